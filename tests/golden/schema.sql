@@ -140,6 +140,10 @@ CREATE TABLE center_challenge_found (
 CREATE TABLE center_found (
   node TEXT PRIMARY KEY, bind TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE clone_target (
+  vm TEXT PRIMARY KEY, target TEXT NOT NULL, pool TEXT NOT NULL, starts INTEGER NOT NULL, operation TEXT NOT NULL,
+  generation INTEGER NOT NULL, migration TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE cluster_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), mark TEXT NOT NULL
 ) STRICT;
@@ -224,6 +228,18 @@ CREATE TABLE doctor_finding (
   node TEXT NOT NULL, name TEXT NOT NULL, code TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
   since_ms INTEGER NOT NULL, PRIMARY KEY (node, name, code)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE drill_result (
+  vm TEXT NOT NULL, depth TEXT NOT NULL, ended_at_ms INTEGER NOT NULL, passed_at_ms INTEGER NOT NULL DEFAULT 0,
+  failed_at_ms INTEGER NOT NULL DEFAULT 0, problem TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, depth)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER drill_ended_at_home AFTER DELETE ON drill_run WHEN old.moved_index > 0 BEGIN
+  DELETE FROM vm_home WHERE vm = old.vm AND node = (SELECT node FROM vm WHERE id = old.vm)
+    AND NOT EXISTS (SELECT 1 FROM vm_migration WHERE vm = old.vm);
+END;
+CREATE TABLE drill_run (
+  vm TEXT NOT NULL, depth TEXT NOT NULL, created_index INTEGER NOT NULL, at_ms INTEGER NOT NULL, home TEXT NOT NULL,
+  standby TEXT NOT NULL, moved_index INTEGER NOT NULL, PRIMARY KEY (vm, depth)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE enforced_group (
   customer TEXT NOT NULL, name TEXT NOT NULL, applies INTEGER NOT NULL, PRIMARY KEY (customer, name)
 ) STRICT, WITHOUT ROWID;
@@ -301,7 +317,7 @@ CREATE TABLE image (
   min_disk_gb INTEGER NOT NULL, firmware TEXT NOT NULL, signed INTEGER NOT NULL, source TEXT NOT NULL,
   node TEXT NOT NULL, state TEXT NOT NULL CHECK (state IN ('pulling', 'ready', 'failed')),
   problem_code TEXT NOT NULL, problem TEXT NOT NULL, created_at_ms INTEGER NOT NULL
-, is_iso INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
+, is_iso INTEGER NOT NULL DEFAULT 0, origin TEXT NOT NULL DEFAULT '', customer TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
 CREATE TABLE image_copy (
   image TEXT NOT NULL, node TEXT NOT NULL, state TEXT NOT NULL CHECK (state IN ('wanted', 'ready')),
   problem_code TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (image, node)
@@ -310,12 +326,20 @@ CREATE INDEX image_copy_node ON image_copy (node, state);
 CREATE TABLE image_gone (
   id TEXT NOT NULL, node TEXT NOT NULL, format TEXT NOT NULL, PRIMARY KEY (id, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE iso_file (
+  node TEXT NOT NULL, file TEXT NOT NULL, stamp TEXT NOT NULL, image TEXT NOT NULL, problem TEXT NOT NULL,
+  PRIMARY KEY (node, file)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE join_token (
   token_hash TEXT PRIMARY KEY, created_index INTEGER NOT NULL, created_by TEXT NOT NULL, expires_at_ms INTEGER NOT NULL,
   used_by TEXT NOT NULL
 , revoked_at_ms INTEGER) STRICT, WITHOUT ROWID;
 CREATE TRIGGER lease_added AFTER INSERT ON lease BEGIN
   DELETE FROM released_address WHERE network = new.network AND version = 4 AND number = new.address;
+END;
+CREATE TRIGGER reverse_name_released AFTER DELETE ON lease BEGIN
+  DELETE FROM reverse_name WHERE vm = old.vm AND lease = old.text
+    AND (SELECT kind FROM network WHERE id = old.network) <> 'vpc';
 END;
 CREATE TRIGGER usage_lease_added AFTER INSERT ON lease WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
@@ -326,18 +350,23 @@ END;
 CREATE TRIGGER usage_lease_deleted AFTER DELETE ON lease WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
-CREATE TABLE "lease" (
-  network TEXT NOT NULL, address INTEGER NOT NULL, text TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, vm TEXT NOT NULL,
-  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, address, mac)
+CREATE TABLE lease (
+  network TEXT NOT NULL, address INTEGER NOT NULL, text TEXT NOT NULL, mac TEXT NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, position INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (network, address, mac), UNIQUE (mac, position)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease_order ON lease (address, mac);
 CREATE INDEX lease_vm ON lease (vm, nic);
 CREATE TRIGGER lease6_added AFTER INSERT ON lease6 BEGIN
   DELETE FROM released_address WHERE network = new.network AND version = 6 AND number = new.number;
 END;
+CREATE TRIGGER reverse_name_released6 AFTER DELETE ON lease6 BEGIN
+  DELETE FROM reverse_name WHERE vm = old.vm AND lease = old.text;
+END;
 CREATE TABLE lease6 (
-  network TEXT NOT NULL, number INTEGER, text TEXT NOT NULL, mac TEXT PRIMARY KEY, vm TEXT NOT NULL,
-  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, UNIQUE (network, number), UNIQUE (text, network)
+  network TEXT NOT NULL, number INTEGER, text TEXT NOT NULL, mac TEXT NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, at_ms INTEGER NOT NULL, position INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (mac, position), UNIQUE (network, number), UNIQUE (text, network)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease6_vm ON lease6 (vm, nic);
 CREATE TABLE lease_history (
@@ -540,6 +569,11 @@ CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE pool_overcommit (pool TEXT PRIMARY KEY, percent INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE port_forward (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, protocol TEXT NOT NULL, port INTEGER NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, vm_port INTEGER NOT NULL, UNIQUE (port, protocol)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX port_forward_nic ON port_forward (vm, nic);
 CREATE TABLE portal (
   one INTEGER PRIMARY KEY CHECK (one = 1), public_url TEXT NOT NULL, name TEXT NOT NULL, colour TEXT NOT NULL,
   support TEXT NOT NULL, trusted_proxies TEXT NOT NULL, logo TEXT NOT NULL
@@ -596,6 +630,12 @@ CREATE TABLE released_address (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX released_address_time ON released_address (at_ms);
 CREATE TABLE replacement_policy (id INTEGER PRIMARY KEY CHECK (id = 1), after_s INTEGER NOT NULL) STRICT;
+CREATE TRIGGER drilled_copy_deleted AFTER DELETE ON replica WHEN old.removing = 0 BEGIN
+  DELETE FROM drill_result WHERE vm = old.vm;
+END;
+CREATE TRIGGER drilled_copy_given_up AFTER UPDATE OF removing ON replica WHEN new.removing <> old.removing BEGIN
+  DELETE FROM drill_result WHERE vm = old.vm;
+END;
 CREATE TRIGGER former_copy_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM former_node WHERE vm = old.vm AND node = old.node;
 END;
@@ -874,6 +914,17 @@ CREATE TABLE snapshot_part (
   vm TEXT NOT NULL, snapshot TEXT NOT NULL, n INTEGER NOT NULL, pool TEXT NOT NULL, booked_bytes INTEGER NOT NULL,
   PRIMARY KEY (vm, snapshot, n)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE snapshot_standby (
+  vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, node TEXT NOT NULL, snapshot TEXT NOT NULL, state TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE snapshot_system (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, system TEXT NOT NULL, user_data TEXT NOT NULL, PRIMARY KEY (vm, snapshot)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE snapshot_volume (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, n INTEGER NOT NULL, path TEXT NOT NULL, size_bytes INTEGER NOT NULL,
+  reserved_bytes INTEGER NOT NULL, keeps INTEGER NOT NULL, PRIMARY KEY (vm, snapshot, n)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX snapshot_volume_path ON snapshot_volume (path);
 CREATE TABLE storage_health (
   node TEXT NOT NULL, kind TEXT NOT NULL, key TEXT NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL,
   state TEXT NOT NULL, findings TEXT NOT NULL, model TEXT NOT NULL, serial TEXT NOT NULL, media TEXT NOT NULL,
@@ -1175,6 +1226,12 @@ CREATE TABLE vm_disk (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_disk_path ON vm_disk (path);
 CREATE INDEX vm_disk_pool ON vm_disk (pool);
+CREATE TABLE vm_export (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, node TEXT NOT NULL, type TEXT NOT NULL,
+  file TEXT NOT NULL, size_bytes INTEGER NOT NULL, consistency TEXT NOT NULL, created_at_ms INTEGER NOT NULL,
+  expires_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_export_vm ON vm_export (vm);
 CREATE TABLE vm_foreign (
   node TEXT NOT NULL, id TEXT NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL, state TEXT NOT NULL,
   vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL, firmware TEXT NOT NULL, disks TEXT NOT NULL,
@@ -1275,6 +1332,9 @@ CREATE TABLE vm_migration_disk (
   vm TEXT NOT NULL, n INTEGER NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL, booked_bytes INTEGER NOT NULL,
   PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER port_forward_nic_deleted AFTER DELETE ON vm_nic BEGIN
+  DELETE FROM port_forward WHERE vm = old.vm AND nic = old.n;
+END;
 CREATE TABLE vm_nic (
   vm TEXT NOT NULL, n INTEGER NOT NULL, network TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, address TEXT NOT NULL,
   tap TEXT NOT NULL, bridge TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, n)
@@ -1293,8 +1353,9 @@ CREATE TRIGGER owner_left AFTER DELETE ON vm_owner BEGIN
   UPDATE vm_task SET task = json_remove(task, '$.ssh_keys')
     WHERE vm = old.vm AND kind IN ('vm.rebuild', 'vm.replicated-rebuild');
 END;
-CREATE TRIGGER owner_left_password AFTER DELETE ON vm_owner BEGIN
+CREATE TRIGGER owner_left_secrets AFTER DELETE ON vm_owner BEGIN
   DELETE FROM root_password WHERE vm = old.vm;
+  UPDATE snapshot_system SET user_data = '', system = json_set(system, '$.columns.ssh_keys', '[]') WHERE vm = old.vm;
 END;
 CREATE TABLE vm_owner (
   vm TEXT PRIMARY KEY, customer TEXT NOT NULL, since_index INTEGER NOT NULL DEFAULT 0,
@@ -1366,6 +1427,10 @@ END;
 CREATE TABLE vm_task (
   vm TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, task TEXT NOT NULL, operation TEXT NOT NULL
 , cancelled_by TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
+CREATE TABLE vm_tpm (
+  vm TEXT PRIMARY KEY, reporter TEXT NOT NULL, generation INTEGER NOT NULL, digest TEXT NOT NULL,
+  problem TEXT NOT NULL, state TEXT NOT NULL
+) STRICT;
 CREATE TABLE vm_uefi (
   vm TEXT PRIMARY KEY, generation INTEGER NOT NULL, digest TEXT NOT NULL, problem TEXT NOT NULL, variables TEXT NOT NULL
 ) STRICT;

@@ -35,7 +35,6 @@ END;
 CREATE TRIGGER owner_left AFTER DELETE ON vm_owner BEGIN
   UPDATE vm SET ssh_keys = '[]', user_data = '' WHERE id = old.vm;
   DELETE FROM user_data_draft WHERE vm = old.vm;
-  UPDATE snapshot_system SET user_data = '', system = json_set(system, '$.columns.ssh_keys', '[]') WHERE vm = old.vm;
   UPDATE vm_task SET task = json_remove(task, '$.ssh_keys')
     WHERE vm = old.vm AND kind IN ('vm.rebuild', 'vm.replicated-rebuild');
 END;
@@ -48,8 +47,9 @@ END;
     SchemaChange(
         2,
         """
-CREATE TRIGGER owner_left_password AFTER DELETE ON vm_owner BEGIN
+CREATE TRIGGER owner_left_secrets AFTER DELETE ON vm_owner BEGIN
   DELETE FROM root_password WHERE vm = old.vm;
+  UPDATE snapshot_system SET user_data = '', system = json_set(system, '$.columns.ssh_keys', '[]') WHERE vm = old.vm;
 END;
 """,
         level=3,

@@ -25,6 +25,7 @@ from girginosvm.features.snapshot.parts import result_key
 from girginosvm.features.snapshot.raw_disks import Capture, observe_replica, remove_copies
 from girginosvm.features.snapshot.volumes import MEMORY, InstantCopy, SnapshotVolume, instant_copies, volumes_of
 from girginosvm.features.storage.service import pool_capacity
+from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.load_desired import desired_vm
@@ -106,12 +107,8 @@ async def _require_pools(work: TaskContext, _: object) -> None:
 
 
 def _available_bytes(reader: Reader, work: TaskContext) -> dict[int, int]:
-    """Return how much the pool of each disk can still reserve on this node, by the number of the disk."""
-    return {
-        disk.n: max(0, space.available_bytes)
-        for disk in disks_of(reader, work.vm.id)
-        if (space := pool_capacity(reader, disk.pool).nodes.get(work.node.node))
-    }
+    """Return how much the pool of each disk after the first can still reserve. Raises the problem of a pool."""
+    return {disk.n: require_space(reader, work.node.node, disk.pool, 0) for disk in disks_of(reader, work.vm.id)[1:]}
 
 
 async def _measure_disks(work: TaskContext, task: CreateSnapshotTask) -> dict[int, int]:

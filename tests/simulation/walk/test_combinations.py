@@ -1,7 +1,7 @@
 """Each change on each kind of VM is carried out, or refused for a reason that stands in ``docs/limits.md``.
 
 After each cell the invariants of the walk hold, so every disk has its marker. ``tests/e2e/test_combinations.py`` has
-the cells that touch data on real hosts.
+changes on real LVM and DRBD.
 """
 
 from pathlib import Path

@@ -83,6 +83,8 @@ class DrbdNode:
 
 
 class EmulatedNode(DrbdNode):
+    start_script = START
+
     def __init__(self, state: Path, switch: ReplicationSwitch, number: int, *, memory_mib: int = 768) -> None:
         self.host = self.kernel = KernelHost(state / f"h{number}", switch, f"h{number}", memory_mib=memory_mib)
         self.root = Path("/")
@@ -91,11 +93,24 @@ class EmulatedNode(DrbdNode):
         """Turn the host on, with girginosvm."""
         self.host.start()
         values = (QEMU_CONF, self.host.address, self.host.name, self.source, sys.executable)
-        self.host.run("sh", "-ec", START, "sh", *values)
+        self.host.run("sh", "-ec", self.start_script, "sh", *values)
 
     def log(self) -> str:
         """The end of girginosvm's log, and of the kernel's."""
         return self.host.run("sh", "-c", "tail -n 30 /var/log/girginosvm.log; dmesg | tail -n 30", check=False).stdout
+
+
+class PatientNode(EmulatedNode):
+    """Its agent waits longer for pools and standby nodes. Nothing restarts its processes."""
+
+    start_script = (
+        START.partition("PYTHONDONTWRITEBYTECODE")[0]
+        + """
+for process in "girginosvm guard" "girginosvm raft" "tests.support.lab.patient_release agent"; do
+    PYTHONDONTWRITEBYTECODE=1 setsid "$5" -m $process >>/var/log/girginosvm.log 2>&1 </dev/null &
+done
+"""
+    )
 
 
 class SplitNode(DrbdNode):

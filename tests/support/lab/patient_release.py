@@ -1,0 +1,11 @@
+"""Runs girginosvm with the patience that an emulated host needs, where each call of LVM takes seconds."""
+
+import sys
+
+from girginosvm.__main__ import main
+from girginosvm.features import work_queue
+from girginosvm.features.snapshot import raw_disks
+
+if __name__ == "__main__":
+    work_queue.MIN_PATIENCE_S = raw_disks._STANDBY_WAIT_S = 60.0
+    sys.exit(main())

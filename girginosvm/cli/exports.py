@@ -35,6 +35,10 @@ def export_to_file(invocation: Invocation, client: Client, console: Console) -> 
     ):
         raise usage_error("--output takes one VM, and waits for its export", "leave out --output")
     suffix = target.rpartition(".")[2].lower()
+    if suffix in ("vmdk", "vdi", "vhd", "vhdx", "raw", "img", "ovf"):
+        raise usage_error(
+            f"an export cannot be a {suffix} file", "export it as qcow2; qemu-img convert makes the others"
+        )
     if suffix in ("ova", "qcow2") and invocation.values.setdefault("type", suffix) != suffix:
         raise usage_error(f"--type {invocation.values['type']} does not fit the name {target}", "leave out --type")
     with _output(target, console) as file:

@@ -778,6 +778,7 @@ export default {
   "says.event.vm.snapshot-reverted": "{name} sanal makinesi {snapshot} anlık görüntüsüne geri döndürüldü",
   "says.event.vm.snapshot-deleted": "{name} sanal makinesinin {snapshot} anlık görüntüsü silindi",
   "says.event.vm.snapshot-on-one-node": "{name} sanal makinesinin yedek düğümünde {snapshot} anlık görüntüsünün kopyası yok",
+  "says.event.vm.snapshots-elsewhere": "{name}, anlık görüntülerinden {count} tanesi olmadan taşındı; bunlara dönmek için geri taşınması gerekir",
   "says.event.vm.snapshot-left": "{name} sanal makinesinde {snapshot} anlık görüntüsü artık olarak kaldı; silin",
   "says.event.vm.cloned": "{name} sanal makinesi, {source} sanal makinesinin klonu olarak oluşturuldu",
   "says.event.vm.user-data-set": "{name} sanal makinesinin sonraki yeniden kurulumu için user-data kaydedildi",

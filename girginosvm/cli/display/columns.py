@@ -85,7 +85,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "operation list": ("id", "kind", "subject_name", "node", "state", "step", "created_at", "problem"),
     "event list": ("at", "kind", "text", "actor", "actor_kind", "node", "why"),
     "ipam leases": ("address", "mac", "network", "vm", "since", "vm_id"),
-    "storage disk list": ("path", "vm", "node", "pool", "size_gb", "image", "since", "problem", "id"),
+    "storage disk list": ("path", "vm", "node", "pool", "size_gb", "image", "since", "state", "problem", "id"),
     "storage disk list --physical": (
         "node",
         "name",

@@ -211,6 +211,11 @@ def _pools_to_import(reader: Reader, node: str, vms: tuple[JoinVm, ...]) -> tupl
 
 
 def _disks_to_import(reader: Reader, node: str) -> tuple[ImportDisk, ...]:
+    # A thin snapshot is booked with its data only. If its VM does not come along, it is a disk like any other.
+    sizes = reader.mapping(
+        "SELECT path, size_bytes FROM snapshot_volume JOIN vm ON vm.id = vm WHERE node <> ? ORDER BY path, snapshot",
+        (node,),
+    )
     rows = reader.all(
         "SELECT disk_kept.*, ifnull(pool.name, '') AS pool_name FROM disk_kept "
         "LEFT JOIN pool ON pool.id = disk_kept.pool WHERE node = ? ORDER BY path",
@@ -221,7 +226,7 @@ def _disks_to_import(reader: Reader, node: str) -> tuple[ImportDisk, ...]:
             node=node,
             path=row["path"],
             pool=row["pool_name"],
-            size_bytes=row["size_bytes"],
+            size_bytes=sizes.get(row["path"], row["size_bytes"]),
             image=row["image"],
             vm_name=row["vm_name"],
             at_ms=row["at_ms"],
@@ -304,8 +309,9 @@ async def import_node(
         rows = tuple(
             msgspec.structs.replace(row, network=network_names.get(row.network, row.network)) for row in vm.rows
         )
-        schedules = tuple(each for each in vm.schedules if level >= _DRILLS_LEVEL or not each.what.startswith("drill"))
-        brought = msgspec.structs.replace(vm, node=node, nics=nics, rows=rows, schedules=schedules)
+        brought = msgspec.structs.replace(vm, node=node, nics=nics, rows=rows)
+        if level < _DRILLS_LEVEL:
+            brought = _without_unknown_parts(brought)
         await _propose_with_free_name(propose, brought, name, log)
     in_use = await query_database(lambda reader: _known_volumes(reader, node))
     for disk in (*import_plan.disks, *(disk for disk in import_plan.remains if disk.path not in in_use)):
@@ -315,6 +321,16 @@ async def import_node(
     path.unlink()
     fsync_path(path.parent)
     log.info("membership.brought", vms=len(import_plan.vms), images=len(import_plan.images))
+
+
+def _without_unknown_parts(vm: JoinVm) -> JoinVm:
+    """Leave out the drills, and the snapshots outside of disks, which a cluster of release 0.2.0 would misread."""
+    outside = {row.values["snapshot"] for row in vm.rows if row.table == "snapshot_volume"}
+    return msgspec.structs.replace(
+        vm,
+        schedules=tuple(each for each in vm.schedules if not each.what.startswith("drill")),
+        snapshots=tuple(each for each in vm.snapshots if each.id not in outside),
+    )
 
 
 def _is_unfinished(vm: JoinVm) -> bool:

@@ -134,7 +134,7 @@ def _convert(tx: Tx, vm: Vm, task: ConvertTask, hardware: AdoptedHardware) -> No
     )
     # Without ``network_only``, cloud-init would take the guest for a new one, and replace host keys and passwords.
     options = msgspec.structs.replace(
-        get_options(tx, vm.id), secure_boot=hardware.secure_boot, tpm=hardware.tpm, network_only=True
+        get_options(tx, vm.id), secure_boot=hardware.secure_boot, tpm=hardware.tpm, network_only=True, was_adopted=True
     )
     store_options(tx, vm.id, options)
     if "q35" not in hardware.machine_type:  # otherwise it keeps the version that it has

@@ -40,6 +40,8 @@ def require_billing_scope(db: Database, request: Request, actor: Actor) -> None:
         raise NotFound("vm-missing", phrase("the role billing sees only the VMs of customers"))
     if getattr(request, "delete_protection", None) is False:
         raise Forbidden("permission-missing", phrase("the role billing cannot end a protection against deletion"))
+    if getattr(request, "mac", ""):  # that of a router or a host would draw the traffic of others
+        raise Forbidden("permission-missing", phrase("the role billing cannot choose a MAC address"))
     operation = getattr(request, "operation", "")
     if operation and not db.one("SELECT 1 FROM operation WHERE id = ? AND actor_id = ?", (operation, actor.id)):
         raise NotFound("operation-missing", phrase("the role billing sees only its own operations"))

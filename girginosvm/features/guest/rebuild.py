@@ -97,7 +97,7 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
         tx.execute("DELETE FROM user_data_draft WHERE vm = ?", (vm.id,))
         options = get_options(tx, vm.id)
         changes = {"instance": options.instance + 1, "is_clone": options.is_clone and draft is None}
-        store_options(tx, vm.id, msgspec.structs.replace(options, network_only=False, **changes))
+        store_options(tx, vm.id, msgspec.structs.replace(options, network_only=False, was_adopted=False, **changes))
         tx.event("vm.rebuilt", "vm", vm.id, event_text("vm.rebuilt", name=vm.name, image=self.image_name))
 
 

@@ -10,6 +10,8 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, PowerState
 from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.host.pool_paths import format_of
+from girginosvm.core.host.replica_size import backing_bytes
+from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.disk_change import handlers as two_nodes
@@ -22,10 +24,13 @@ from girginosvm.features.hardware.attachment import (
     disk_in_use,
 )
 from girginosvm.features.replica.service import device_path
+from girginosvm.features.storage.records import find_retained_disk_at
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.step_executor import disk_spec
 from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler
 from girginosvm.features.vm.tasks import decode_task
+
+_ROUNDING_BYTES: Final = 128 * MIB  # LVM rounds a volume up to whole extents
 
 
 async def _measure_unused(work: TaskContext, path: str) -> int:
@@ -72,7 +77,11 @@ async def _guest_has_disk(work: TaskContext, task: ReuseDiskTask) -> bool:
 
 async def _unused_source(work: TaskContext, retained: str) -> DiskSpec:
     path = work.node.host_path(retained)
-    await _measure_unused(work, path)
+    listed = await work.node.read(lambda reader: find_retained_disk_at(reader, work.node.node, retained))
+    size_bytes = await _measure_unused(work, path)
+    if listed is not None and size_bytes > backing_bytes(listed.size_bytes) + _ROUNDING_BYTES:
+        detail = phrase("{path} is larger than the list has it, so a copy would lack its end", path=path)
+        raise HostError("disk-unsupported", detail)
     return DiskSpec(path, format_of(path), "")
 
 

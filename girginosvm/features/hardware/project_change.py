@@ -6,6 +6,8 @@ from girginosvm.core.errors import Invalid
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.records import resolve_project
 from girginosvm.features.customer.service import DEFAULT_PROJECT, ensure_project, get_project
+from girginosvm.features.image.ownership import require_usable_in
+from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm.rows import check_name_free
 from girginosvm.state.tx import Tx
@@ -22,8 +24,10 @@ def check_project_change(tx: Tx, vm: Vm, text: str, new_name: str | None) -> str
     if project == vm.project:
         return project
     check_name_free(tx, project, new_name or vm.name)
+    if iso := get_options(tx, vm.id).iso:
+        require_usable_in(tx, iso, project)
     network = tx.one(
-        "SELECT name, project FROM vm_nic JOIN network ON network.id = vm_nic.network "
+        "SELECT n, name, project FROM vm_nic JOIN network ON network.id = vm_nic.network "
         "WHERE vm = ? AND project NOT IN ('', ?) ORDER BY n",
         (vm.id, project),
     )
@@ -36,6 +40,6 @@ def check_project_change(tx: Tx, vm: Vm, text: str, new_name: str | None) -> str
                 network=network["name"],
                 project=network["project"],
             ),
-            hint=phrase("remove that interface first: girginosvm vm nic rm {name}", name=vm.name),
+            hint=f"girginosvm vm nic set {vm.name} --number {network['n']} --network NAME",
         )
     return project

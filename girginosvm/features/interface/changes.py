@@ -80,7 +80,9 @@ class AddressRemoval(msgspec.Struct, frozen=True, tag="removal"):
             raise missing_address(vm, self.address)
         if text not in nic.secondary:
             detail = phrase("{address} is a primary address of VM {name}", address=text, name=vm.name)
-            hint = phrase("replace it instead: girginosvm vm nic set {name} --number {n}", name=vm.name, n=nic.n)
+            hint = phrase(
+                "replace it instead: girginosvm vm nic set {name} --number {n} --address auto", name=vm.name, n=nic.n
+            )
             raise Conflict("address-primary", detail, hint=hint)
         leases.release(tx, nic, text)
         tx.event("vm.address-removed", "vm", vm.id, event_text("vm.address-removed", name=vm.name, address=text))

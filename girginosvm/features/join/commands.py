@@ -33,6 +33,7 @@ from girginosvm.features.pinning.service import store_pinning
 from girginosvm.features.schedule.service import ImportedSchedule, insert_schedule
 from girginosvm.features.snapshot.service import (
     ImportedSnapshot,
+    hide_from_tenants,
     insert_snapshot,
     set_saved_processor,
 )
@@ -90,6 +91,9 @@ class JoinVm(Command, frozen=True, kw_only=True):
     saved_processors: Annotated[
         tuple[tuple[GuestProcessor, tuple[str, ...]], ...],
         field("Processors of the guests in saved memory, each with the IDs of its snapshots.", max_length=64, since=3),
+    ] = ()
+    hidden_snapshots: Annotated[
+        tuple[str, ...], field("IDs of the snapshots from before the VM came to its customer.", max_length=64, since=3)
     ] = ()
     rows: Annotated[
         tuple[row_copies.BroughtRow, ...],
@@ -216,6 +220,8 @@ class JoinVm(Command, frozen=True, kw_only=True):
         for snapshot in self.snapshots:
             insert_snapshot(tx, self.id, self.node, snapshot)
         own = {snapshot.id for snapshot in self.snapshots}
+        for snapshot_id in sorted(own.intersection(self.hidden_snapshots)):
+            hide_from_tenants(tx, snapshot_id)
         for guest, snapshots in self.saved_processors:
             for snapshot_id in sorted(own.intersection(snapshots)):
                 set_saved_processor(tx, snapshot_id, guest)

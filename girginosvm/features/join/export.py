@@ -17,7 +17,7 @@ from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.network.records import interfaces_of
 from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.schedule.service import ImportedSchedule, schedules_of
-from girginosvm.features.snapshot.service import ImportedSnapshot, saved_processors, snapshots_of
+from girginosvm.features.snapshot.service import ImportedSnapshot, hidden_snapshots, saved_processors, snapshots_of
 from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic
 from girginosvm.features.vm.options import VmOptions, get_options
 from girginosvm.features.vm.records import Vm
@@ -95,6 +95,7 @@ def _command(reader: Reader, holdings: Sequence[Holding], vm: Vm, decrypt: Calla
         snapshots=msgspec.convert(snapshots_of(reader, vm.id), tuple[ImportedSnapshot, ...], from_attributes=True),
         schedules=tuple(ImportedSchedule(s.id, s.action, s.cron, s.keep) for s in schedules_of(reader, vm.id)),
         saved_processors=_by_processor(saved_processors(reader, vm.id)),
+        hidden_snapshots=hidden_snapshots(reader, vm.id),
         rows=row_copies.rows_to_bring(reader, holdings, vm.id, decrypt),
         stop_mode=vm.stop_mode,
         stop_by_ms=vm.stop_by_ms,

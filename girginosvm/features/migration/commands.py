@@ -31,11 +31,12 @@ Bandwidth = Annotated[
     examples=("girginosvm vm migrate web01 --target node2",),
 )
 class MigrateVm(Command, frozen=True, kw_only=True):
-    """The VM keeps running, with its disks, snapshots, addresses and connections. It pauses for a moment at the end,
+    """The VM keeps running, with its disks, addresses and connections. It pauses for a moment at the end,
     and continues on the other node. If anything fails before that, it stays where it is. Meanwhile it can't be shut
     down or rebooted; `vm migrate-cancel` ends the migration, and so does `vm stop --force`. With `--to-pool` alone,
     only its disks move, on the same node; a VM that is off moves in both ways, and stays off. A VM with replicated
-    disks also moves to its standby node while it cannot start."""
+    disks also moves to its standby node while it cannot start. Snapshots move along, except those in thin pools and in
+    former disks: `vm snapshot list` shows their nodes."""
 
     vm: VmRef
     target: Annotated[

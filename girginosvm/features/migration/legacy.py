@@ -8,6 +8,7 @@ from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import Vm, disks_of
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 
@@ -76,3 +77,13 @@ def with_free_addresses(db: Reader | Tx, row: Vm, request: PlacementRequest) -> 
 def disks_to_deduplicate(reader: Reader, files: SnapshotFiles) -> tuple[str, ...]:
     """Return no disks, since the target may run a release without deduplication."""
     return ()
+
+
+def vms_with_same_address(db: Reader | Tx, vm: str) -> list[Row]:
+    """Compare the addresses of interfaces, and not the leases."""
+    return db.all(
+        "SELECT other_vm.name, other_vm.node, other.address FROM vm_nic mine JOIN vm_nic other "
+        "ON other.network = mine.network AND other.address = mine.address AND other.vm <> mine.vm JOIN vm other_vm "
+        "ON other_vm.id = other.vm WHERE mine.vm = ? AND mine.address <> '' ORDER BY other.vm, other.n",
+        (vm,),
+    )

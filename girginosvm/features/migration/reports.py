@@ -29,7 +29,7 @@ from girginosvm.features.migration.records import Leftover, Migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.snapshot.former_disks import leave_snapshots
+from girginosvm.features.snapshot.former_disks import leave_snapshots, note_snapshots_elsewhere
 from girginosvm.features.snapshot.service import move_snapshots, snapshots_of
 from girginosvm.features.storage import service as storage
 from girginosvm.features.storage.records import find_pool
@@ -176,6 +176,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         arrived = "step.arrived-stopped" if migration.is_offline or is_handover else "step.arrived"
         operations.set_step(tx, self.vm, message(arrived, node=names["target"]))
         tx.event("vm.migrated", "vm", self.vm, event_text("vm.migrated", name=row.name, **names))
+        note_snapshots_elsewhere(tx, get_vm(tx, self.vm))
         return {"accepted": True}
 
     def _record_new_disks(self, tx: Tx, name: str, new: tuple[NewDisk, ...], *, used_replicas: bool) -> None:

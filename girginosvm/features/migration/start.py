@@ -50,12 +50,9 @@ from girginosvm.features.vm.service import (
 from girginosvm.features.vm.tasks import kept_power, require_no_task
 from girginosvm.state import removals
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
-
-_SAME_ADDRESS = """SELECT other_vm.name, other_vm.node, other.text AS address FROM lease mine
-  JOIN lease other ON other.network = mine.network AND other.address = mine.address AND other.vm <> mine.vm
-  JOIN vm other_vm ON other_vm.id = other.vm WHERE mine.vm = ? ORDER BY other.vm, other.nic, other.address"""
 
 
 def placement_request(
@@ -104,7 +101,7 @@ def _with_free_addresses(db: Reader | Tx, row: Vm, request: PlacementRequest) ->
     """Keep the cluster from choosing a node on which another VM has an address of this one."""
     reasons = {
         other["node"]: ("network-unavailable", PlacementMessage("address-taken", {"address": other["address"]}))
-        for other in db.all(_SAME_ADDRESS, (row.id,))
+        for other in vms_with_same_address(db, row.id)
     }
     return request if request.node else msgspec.structs.replace(request, excluded={**reasons, **request.excluded})
 
@@ -487,10 +484,21 @@ def _start_operation(tx: Tx, row: Vm, kind: str, step: Message) -> str:
     )
 
 
+@since(level=3, before=legacy.vms_with_same_address)
+def vms_with_same_address(db: Reader | Tx, vm: str) -> list[Row]:
+    """Return name, node and address of the VMs that share one of a VM's addresses, also a secondary one."""
+    return db.all(
+        "SELECT other_vm.name, other_vm.node, other.text AS address FROM lease mine JOIN lease other "
+        "ON other.network = mine.network AND other.address = mine.address AND other.vm <> mine.vm "
+        "JOIN vm other_vm ON other_vm.id = other.vm WHERE mine.vm = ? ORDER BY other.vm, other.nic, other.address",
+        (vm,),
+    )
+
+
 def address_conflict(db: Reader | Tx, vm: str, node: str) -> Message | str:
     """Why a VM cannot be on a node because of its addresses, or an empty text. In NAT networks, VMs on different nodes
     may have the same address, since they may have joined the cluster with it."""
-    others = [other for other in db.all(_SAME_ADDRESS, (vm,)) if other["node"] == node]
+    others = [other for other in vms_with_same_address(db, vm) if other["node"] == node]
     return (
         phrase(
             "VM {vm} on that node has the same address, {address}", vm=others[0]["name"], address=others[0]["address"]

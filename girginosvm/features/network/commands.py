@@ -268,7 +268,7 @@ def _require_leases_inside(tx: Tx, network: Network, start: int, end: int) -> No
             network=network.name,
             address=address,
         )
-        hint = phrase("choose a wider range, or remove that interface; girginosvm ipam leases shows its VM")
+        hint = phrase("choose a wider range, or change that address; girginosvm ipam leases shows its VM")
         raise InUse("network-in-use", detail, hint=hint)
 
 

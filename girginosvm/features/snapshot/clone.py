@@ -21,7 +21,7 @@ from girginosvm.features.node import service as nodes
 from girginosvm.features.node.placement_types import PlacementRequest
 from girginosvm.features.pinning import service as pinnings
 from girginosvm.features.processor import service as processors
-from girginosvm.features.snapshot import clone_targets, legacy, service, volumes
+from girginosvm.features.snapshot import clone_targets, legacy, service, systems, volumes
 from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.storage import service as storage
@@ -31,7 +31,7 @@ from girginosvm.features.vm.capacity import require_space
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.features.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.records import Disk, Nic, Vm, disks_of, nics_of
-from girginosvm.features.vm.requirements import with_processor, with_requirements
+from girginosvm.features.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.service import OperationStarted, get_vm, save_placement
 from girginosvm.state import row_copies
 from girginosvm.state.tx import Tx
@@ -137,6 +137,8 @@ class CloneVm(Command, frozen=True, kw_only=True):
         snapshot = service.get_snapshot(tx, self.vm, self.snapshot).id if self.snapshot else ""
         if snapshot:
             volumes.require_on_node(tx, source, service.get_snapshot(tx, self.vm, snapshot))
+            source = systems.as_in_snapshot(tx, source, snapshot)
+            require_uefi(source.firmware, get_options(tx, self.vm))
         clone = tx.new_id()
         later = later_disks(tx, self.vm, snapshot)
         self._insert_clone(tx, source, clone, [disk for disk in disks_of(tx, self.vm) if disk.n not in later])

@@ -104,6 +104,13 @@ def _require_processor(tx: Tx, vm: Vm, snapshot: StoredSnapshot) -> None:
         )
 
 
+def _require_primary(tx: Tx, vm: Vm) -> None:
+    """Raise Conflict unless a VM's node may write to its replicated disks. A revert would wait for that without end."""
+    if not tx.one("SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND is_primary", (vm.id, vm.node)):
+        detail = phrase("cannot revert VM {name} now: its node may not write to the replicated disks", name=vm.name)
+        raise Conflict("replica-not-ready", detail, hint=f"girginosvm drbd status --filter vm={vm.name}")
+
+
 def _record(tx: Tx, kind: str, vm: Vm, snapshot: str) -> None:
     tx.event(kind, "vm", vm.id, event_text(kind, name=vm.name, snapshot=snapshot))
 
@@ -282,6 +289,8 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     def cancel(self, tx: Tx, vm: Vm) -> None:
         """Keep the VM off after a failed revert, because some of its disks may have been reverted."""
         rows.next_generation(tx, vm.id, power="off")
+        if vm.deletion == "keep":  # a disk that is half overwritten is of no use without the snapshot
+            volumes.keep_volumes(tx, vm.id, self.id)
 
 
 @action(
@@ -325,6 +334,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
             _require_processor(tx, row, snapshot)
             rows.next_generation(tx, self.vm, power="on", stop_mode="", stop_by_ms=0)
         if replicas.uses_replicas(tx, row.id):
+            _require_primary(tx, row)
             replicas.end_protection(tx, row.id)  # no failover may start a disk that is half reverted
         task = RevertSnapshotTask(id=snapshot.id, name=snapshot.name, memory_path=memory_path)
         return tasks.start_task(tx, row, task)

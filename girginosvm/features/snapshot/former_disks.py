@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.snapshot import parts, volumes
 from girginosvm.features.snapshot.changed_disks import disks_inside
 from girginosvm.features.snapshot.service import snapshots_of
@@ -54,3 +55,9 @@ def keep_memory(tx: Tx, vm: Vm, snapshot: str, path: str, pool: str) -> None:
     volume = SnapshotVolume(vm=vm.id, snapshot=snapshot, n=volumes.MEMORY, path=path, size_bytes=0, reserved_bytes=0)
     volumes.insert_volume(tx, volume)
     volumes.keep_on_node(tx, vm, vm.node, path, pool=pool, size_bytes=0)
+
+
+def note_snapshots_elsewhere(tx: Tx, vm: Vm) -> None:
+    """Write an event if a VM that has moved has snapshots which its new node lacks."""
+    if count := sum(vm.node not in volumes.usable_nodes(tx, vm, row.id) for row in snapshots_of(tx, vm.id)):
+        tx.event("vm.snapshots-elsewhere", "vm", vm.id, event_text("vm.snapshots-elsewhere", name=vm.name, count=count))

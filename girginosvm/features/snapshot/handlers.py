@@ -185,7 +185,7 @@ async def _delete(work: TaskContext, task: DeleteSnapshotsTask) -> None:
 
 async def _copy_firmware_state(work: TaskContext, clone: DesiredVm) -> None:
     """The clone is defined first: libvirt then chooses its files, and the deletion of a failed clone finds them."""
-    if clone.firmware == Firmware.UEFI or clone.options.tpm:
+    if clone.firmware == work.vm.firmware == Firmware.UEFI or clone.options.tpm:
         await work.steps.run(clone, plans.Define("it gets the UEFI variables and the TPM of its source"))
         await work.node.host.firmware.copy(work.vm.id, clone.id)
 

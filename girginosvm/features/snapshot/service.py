@@ -77,6 +77,17 @@ def delete_snapshot(tx: Tx, vm: str, snapshot: str, *, purge: bool = True) -> No
     tx.execute("DELETE FROM snapshot_later_disk WHERE vm = ? AND snapshot = ?", (vm, snapshot))
 
 
+def hide_from_tenants(tx: Tx, snapshot: str) -> None:
+    """Let a snapshot that has come with a node count as older than every owner of its VM."""
+    tx.execute("UPDATE snapshot SET created_index = 0 WHERE id = ?", (snapshot,))
+
+
+def hidden_snapshots(db: Reader | Tx, vm: str) -> tuple[str, ...]:
+    """Return the IDs of the snapshots from before a VM came to its customer."""
+    since_index = db.value("SELECT since_index FROM vm_owner WHERE vm = ?", (vm,)) or 1
+    return tuple(row.id for row in snapshots_of(db, vm) if row.created_index < since_index)
+
+
 def append_id_to_name(tx: Tx, vm: str, name: str) -> None:
     """Rename the snapshot of a VM that has this name, if there is one, by appending the end of its ID."""
     sql = "UPDATE snapshot SET name = substr(name, 1, 54) || '-' || substr(id, -8) WHERE vm = ? AND name = ?"

@@ -16,7 +16,7 @@ from girginosvm.state.versions import since
 
 # What a rebuild changes, besides the encrypted user-data.
 _COLUMNS = ("image", "image_name", "firmware", "ssh_keys")
-_OPTIONS = ("instance", "is_clone", "network_only", "has_reset_hook")
+_OPTIONS = ("instance", "is_clone", "network_only", "has_reset_hook", "was_adopted")
 
 
 class _System(msgspec.Struct, frozen=True):

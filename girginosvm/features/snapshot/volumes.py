@@ -125,10 +125,10 @@ def release_volumes(tx: Tx, vm: str, *, snapshot: str = "", number: int | None =
         if snapshot not in ("", volume.snapshot) or number not in (None, volume.n):
             continue
         tx.execute("DELETE FROM snapshot_volume WHERE (vm, snapshot, n) = (?, ?, ?)", (vm, volume.snapshot, volume.n))
-        if volume.keeps or storage.holds_snapshots(tx, volume.path):
+        if storage.holds_snapshots(tx, volume.path):
             continue
         for node in _nodes_with(tx, volume.path):
-            if purge or volume.n == MEMORY:
+            if (purge and not volume.keeps) or volume.n == MEMORY:
                 storage.purge_disk(tx, node, volume.path)
             else:
                 storage.retain_again(tx, node, volume.path, size_bytes=volume.size_bytes, vm=vm)
@@ -137,4 +137,11 @@ def release_volumes(tx: Tx, vm: str, *, snapshot: str = "", number: int | None =
 def release_with_vm(tx: Tx, vm: str) -> None:
     """Delete the volumes of a VM that a user deletes. If it is lost with its node, they may be all that is left."""
     row = find_vm(tx, vm)
-    release_volumes(tx, vm, purge=row is not None and bool(row.deletion))
+    is_deleted = row is not None and row.deletion and not nodes.unreachable_name(tx, row.node)
+    release_volumes(tx, vm, purge=bool(is_deleted or (row and row.deletion == "purge")))
+
+
+def keep_volumes(tx: Tx, vm: str, snapshot: str) -> None:
+    """Let the volumes of a snapshot become retained disks when they are given up."""
+    for volume in volumes_of(tx, vm, snapshot).values():
+        tx.execute("UPDATE snapshot_volume SET keeps = 1 WHERE path = ?", (volume.path,))

@@ -14,6 +14,7 @@ from girginosvm.features.storage.service import get_pool
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
+MAX_LOST: Final = 5000  # as many as fit into a command
 # The disks that a node has in the pools at a path.
 _DISKS: Final = """
 SELECT d.vm, d.kind, d.path FROM (
@@ -118,10 +119,15 @@ class ReportAcceptance(Command, frozen=True, kw_only=True):
     request: Annotated[int, field("Log index of the request.", ge=0)]
     problem_code: Annotated[str, field("Error code, if it failed.", max_length=64)] = ""
     problem: Annotated[str, field("Description of the error.", max_length=1000)] = ""
+    lost_snapshots: Annotated[
+        tuple[str, ...], field("IDs of the retained disks with snapshots that the pool lacks.", max_length=MAX_LOST)
+    ] = ()
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
         sql = "DELETE FROM pool_acceptance WHERE pool = ? AND node = ? AND created_index = ?"
         if tx.execute(sql, (self.pool, self.node, self.request)):
+            for disk in self.lost_snapshots:
+                tx.execute("DELETE FROM disk_kept WHERE id = ? AND node = ?", (disk, self.node))
             operations.finish(tx, self.pool, 1, code=self.problem_code, problem=self.problem)
         return {"pool": self.pool}

@@ -15,7 +15,7 @@ from girginosvm.core.host.pool_types import POOL_AWAY_CODES, PoolHistory, accept
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
-from girginosvm.features.storage.acceptance import ReportAcceptance
+from girginosvm.features.storage.acceptance import MAX_LOST, ReportAcceptance
 from girginosvm.features.storage.bookings import Bookings, load_bookings
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
 from girginosvm.features.storage.local_pools import LocalPool, load_pools
@@ -28,6 +28,8 @@ _REPORT_STEP_BYTES: Final = 256 * MIB
 _RETRY_S: Final = 1.0
 # A pool that is not mounted is checked at this interval.
 _AWAY_RETRY_S: Final = 5.0
+_SNAPSHOT_VOLUMES: Final = """SELECT d.id, d.path FROM disk_kept d JOIN pool ON pool.id = d.pool
+  WHERE node = ? AND pool.path = ? AND d.path IN (SELECT path FROM snapshot_volume WHERE n >= 0) ORDER BY d.id"""
 
 
 def _is_awaited(reader: Reader, disk: str) -> bool:
@@ -203,8 +205,18 @@ class StorageReconciler:
                     request=pool.acceptance,
                     problem_code=code,
                     problem=report.problem if code else "",
+                    lost_snapshots=() if report.problem else await self._lost_snapshots(pool),
                 )
             )
+
+    async def _lost_snapshots(self, pool: LocalPool) -> tuple[str, ...]:
+        """Return the snapshot volumes that an accepted pool lacks, so that no revert counts on them."""
+        context = self._context
+        listed = await context.read(lambda reader: reader.mapping(_SNAPSHOT_VOLUMES, (context.node, pool.path)))
+        if not listed:
+            return ()
+        found = {volume.path for volume in await context.host.volumes.observe(context.host_path(pool.path))}
+        return tuple(disk for disk, path in listed.items() if context.host_path(path) not in found)[:MAX_LOST]
 
     def _concerns_bookings(self, growth: int, bookings: Bookings) -> bool:
         """Return whether even a small change of the occupied space counts: it may no longer belong to a booked disk,

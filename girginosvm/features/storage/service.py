@@ -96,7 +96,9 @@ def _take_earlier_row(tx: Tx, node: str, path: str) -> RetainedDisk | None:
 
 def retain_again(tx: Tx, node: str, path: str, *, size_bytes: int, vm: str) -> None:
     """Give a retained disk its full size and the project of its VM, when it no longer belongs to a snapshot."""
-    if row := remove_retained_disk(tx, node, path):
+    row = find_retained_disk_at(tx, node, path)
+    if row is not None and not row.project:  # otherwise a user has retained it before
+        remove_retained_disk(tx, node, path)
         insert_retained_disk(
             tx, node, path, pool=row.pool, size_bytes=size_bytes, image=row.image, vm_name=row.vm_name, vm=vm
         )

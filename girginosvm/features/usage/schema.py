@@ -98,4 +98,8 @@ _EXISTING: Final = """INSERT INTO usage_change SELECT 'vm', id FROM vm UNION SEL
   UNION SELECT 'backup', id FROM vm_backup WHERE policy = '' UNION SELECT 'vpc', id FROM network WHERE kind = 'vpc';
 """
 
-CHANGES: Final = (SchemaChange(1, _TABLES + "".join(_TRIGGERS) + _EXISTING, level=3),)
+CHANGES: Final = (
+    SchemaChange(1, _TABLES + "".join(_TRIGGERS) + _EXISTING, level=3),
+    # A change of the network feature creates the table of leases anew, which drops its triggers.
+    SchemaChange(2, _watch("lease", "vm", "vm", columns="vm").replace("TRIGGER", "TRIGGER IF NOT EXISTS"), level=3),
+)

@@ -17,7 +17,8 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ``network_only`` says that the last time was for the network only. ``plan`` names the plan that gave the VM its
     size. ``is_clone`` says that its user-data was written for another VM. ``has_reset_hook`` says that the
     last reset of the network keeps the user-data. ``throttled_mbit_s`` is the speed of a VM that has used up its
-    traffic, or 0. Only feature level 3 and later store these three, and ``watchdog``.
+    traffic, or 0. ``was_adopted`` says that cloud-init has never set the guest up for us, and must not.
+    Only feature level 3 and later store these four, and ``watchdog``.
     """
 
     limits: Limits = Limits()
@@ -30,6 +31,7 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tpm: bool = False
     is_clone: bool = False
     has_reset_hook: bool = False
+    was_adopted: bool = False
     watchdog: bool = False
     interface_changes: int = 0  # counts `vm nic set`, after which saved memory no longer fits; from level 3 on
     throttled_mbit_s: int = 0
@@ -60,7 +62,9 @@ def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
 def _without_level_3(tx: Tx, options: VmOptions) -> VmOptions:
     """Leave out what feature level 2 does not store, also for a VM that comes from a cluster with a higher level."""
     options = msgspec.structs.replace(options, interface_changes=0)
-    return msgspec.structs.replace(options, is_clone=False, has_reset_hook=False, watchdog=False, throttled_mbit_s=0)
+    return msgspec.structs.replace(
+        options, is_clone=False, has_reset_hook=False, was_adopted=False, watchdog=False, throttled_mbit_s=0
+    )
 
 
 @since(level=3, before=_without_level_3)

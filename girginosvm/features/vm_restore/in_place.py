@@ -95,10 +95,14 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
     def _new_options(self, tx: Tx, vm: Vm) -> VmOptions:
         """cloud-init must find the instance that the disks know, or it would set the guest up again."""
         present, saved = self.with_firmware(get_options(tx, vm.id)), self.options
+        present = replace(present, was_adopted=saved.was_adopted)
         if not has_same_interfaces(self.nics, saved_nics(tx, vm.id)):
             return with_network_reset(present, max(present.instance, saved.instance) + 1)
         return replace(
-            present, instance=saved.instance, network_only=saved.network_only, has_reset_hook=saved.has_reset_hook
+            present,
+            instance=saved.instance,
+            network_only=saved.network_only,
+            has_reset_hook=saved.has_reset_hook,
         )
 
 

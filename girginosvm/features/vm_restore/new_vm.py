@@ -162,7 +162,9 @@ def _store_settings(tx: Tx, vm: str, plan: NewVmPlan) -> None:
     spec = plan.spec
     options = replace(spec.options, iso="", boots_iso=False)
     if not plan.returns:  # cloud-init runs for the new ID, as in a clone
-        options = replace(options, instance=0, network_only=False, has_reset_hook=False, is_clone=True)
+        options = replace(
+            options, instance=0, network_only=False, has_reset_hook=False, was_adopted=False, is_clone=True
+        )
     elif not has_same_interfaces(spec.nics, saved_nics(tx, vm)):
         options = with_network_reset(options, options.instance + 1)
     store_options(tx, vm, options)

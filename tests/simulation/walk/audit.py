@@ -41,11 +41,13 @@ _EVENTS_OF_NODES = {
 _EVENTS_OF_SCHEDULES = {
     *("schedule.failed", "schedule.missed", "vm.start-asked", "vm.stop-asked", "vm.reboot-asked"),
     *("vm.snapshot-created", "vm.snapshot-deleted", "vm.snapshot-left", "vm.task-failed"),
+    "vm.snapshot-on-one-node",
 }
 _EVENTS_AFTER_RESTORE = {"vm.replicas-asked", "vm.replicated", "vm.restore-unreplicated"}
 # These name whoever the event before them has named: a user, or a node that evacuates itself or cleans up.
 _BEGINNINGS = {
     "vm.migrated": ("vm.migration-asked",),
+    "vm.snapshots-elsewhere": ("vm.migration-asked",),
     "vm.migration-failed": (
         "vm.migration-asked",
         "vm.disks-move-asked",

@@ -10,6 +10,10 @@ from girginosvm.features.snapshot.changed_disks import disks_inside
 from tests.support.fake_network import answered_addresses
 from tests.support.usage_records import check_usage
 
+# A thin snapshot or reflink reserves the data of its disk, and that takes no space on a fake host.
+_COPIES_WITHOUT_DATA = """SELECT path FROM disk_kept WHERE node = ? AND size_bytes = 0
+  AND path IN (SELECT path FROM snapshot_volume WHERE path GLOB '*-snap*')"""
+
 
 def running_operations(cluster):
     return cluster.list("ListOperations", filter="state=running")
@@ -171,8 +175,8 @@ class _NodeAudit:
                 yield f"bookings: {node.memory_used_mb} MiB of memory are booked, and its VMs have {used_mb}"
         # A backing volume is a little larger than its disk, for the metadata of DRBD.
         sizes = self._section("volumes") | {disk["backing"]: disk["size_bytes"] for disk in self._replica_disks()}
-        for row in self._cluster.engine.rows("SELECT * FROM snapshot_volume WHERE path GLOB '*-snap*'"):
-            sizes.pop(self._host.path(row["path"]), None)  # it reserves the data of its disk, which takes no space here
+        for row in self._cluster.engine.rows(_COPIES_WITHOUT_DATA, self._node.id):
+            sizes.pop(self._host.path(row["path"]), None)
         used, booked = Counter(), Counter()  # by path, which pools may share
         for path, size in sizes.items():
             used[self._pool_of(path)] += size // GIB * GIB

@@ -103,3 +103,19 @@ def test_fault_leaves_the_vm_adopted_or_converted(fault, call):
         assert [disk.pool for disk in run.find_vm("old").disks] == ["default"] * 2
 
     run_sequence(sequence)
+
+
+def test_cloud_init_sets_a_converted_guest_up_only_after_a_rebuild():
+    async def sequence(run):
+        host, seeds = await adopt(run), []
+        await succeed(run, "ConvertVm", **CONVERT)
+        await succeed(run, "StartVm", vm="old")
+        ensure = host.seeds.ensure
+        host.seeds.ensure = lambda spec: seeds.append(spec) or ensure(spec)
+        await succeed(run, "ResetNetwork", vm="old")
+        assert seeds[-1].has_no_hooks
+        await succeed(run, "RebuildVm", vm="old", image="linux", confirm=True)
+        await succeed(run, "ResetNetwork", vm="old")
+        assert not seeds[-1].has_no_hooks
+
+    run_sequence(sequence)

@@ -113,6 +113,10 @@ async def test_image_of_a_customer_is_kept_from_others_until_it_is_shared(run):
         ("RebuildVm", {"vm": "rival", "image": "shop", "confirm": True}),
     ):
         assert await run.do(command, **fields) == "image-private"
+    await step(run, "upload_image", node="h1", name="cd", iso=True)
+    await step(run, "ChangeImage", image="cd", customer="acme")
+    await step(run, "ChangeVm", vm="acme", iso="cd")
+    assert await run.do("ChangeVm", vm="acme", project="rival") == "image-private"
     await step(run, "AddOffers", images=("shop",), customer="acme")
     await step(run, "CreateVm", name="second", image="shop", project="acme", node="h2")
     await step(run, "ChangeImage", image="shop", customer="")

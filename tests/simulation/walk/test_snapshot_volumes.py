@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from girginosvm.hypervisor.fake.pools import FakePlaces
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_snapshots_and_disks import disks, succeed
 
@@ -138,6 +139,8 @@ def test_revert_brings_back_the_system_from_before_a_rebuild_and_the_old_disk_st
         await take_snapshot(run, "old")
         await succeed(run, "RebuildVm", confirm=True, image="other")
         await take_snapshot(run, "new")
+        await succeed(run, "CloneVm", name="copy", snapshot="old")
+        assert run.find_vm("copy").image == "linux"
         for snapshot, image in (("old", "linux"), ("new", "other")):
             await reverted(run, snapshot)
             assert run.find_vm("web").image == image
@@ -174,5 +177,34 @@ def test_snapshot_volumes_come_along_in_a_join():
         await run.settle()
         await succeed(run, "RevertSnapshot", vm="db", snapshot="old")
         assert disks(run, "db") == old
+
+    run_sequence(sequence)
+
+
+def test_deletion_that_interrupts_a_revert_retains_the_snapshot_in_its_full_size():
+    async def sequence(run):
+        await move_to_thin_pool(run)
+        (saved,) = await take_snapshot(run, "one")
+        host = run.cluster.node("h1").host
+        host.snapshots.revert = lambda spec: asyncio.sleep(1000)
+        assert await run.do("RevertSnapshot", vm="web", snapshot="one") == ""
+        await asyncio.sleep(5)
+        await step(run, "DestroyVm", vm="web", force=True)
+        assert saved in [(disk.size_gb, host.read(disk.path)) for disk in run.cluster.list("ListDisks")]
+
+    run_sequence(sequence)
+
+
+def test_snapshot_in_a_pool_whose_disk_was_replaced_is_on_no_node():
+    async def sequence(run):
+        await move_to_thin_pool(run)
+        await take_snapshot(run, "one")
+        await succeed(run, "MigrateVm", pool="default")
+        FakePlaces(run.cluster.node("h1").host.state).replace_disk("/dev/vg0")
+        await asyncio.sleep(60)
+        await step(run, "AcceptPool", pool="thin", node="h1")
+        assert nodes_of_snapshots(run) == {"one": ()}
+        assert await run.do("RevertSnapshot", vm="web", snapshot="one") == "snapshot-elsewhere"
+        await succeed(run, "DeleteSnapshot", snapshot="one")
 
     run_sequence(sequence)

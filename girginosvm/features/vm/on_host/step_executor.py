@@ -215,7 +215,7 @@ class StepExecutor:
             network_config=network_config(vm.nics, self._context.host.facts.name_servers()),
             instance=vm.options.instance,
             network_only=vm.options.network_only,
-            has_no_hooks=vm.options.network_only and not vm.options.has_reset_hook,
+            has_no_hooks=vm.options.network_only and (vm.options.was_adopted or not vm.options.has_reset_hook),
             routes=fragile_routes(vm.nics),
             is_clone=vm.options.is_clone,
         )

@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 import json
+from contextlib import closing
 
 import pytest
+from msgspec.structs import replace
 
-from girginosvm.core.errors import NotFound
+from girginosvm.core.access import Actor, Role
+from girginosvm.core.errors import Forbidden, NotFound
 from girginosvm.features.customer.project_commands import ChangeProject, CreateProject
 from girginosvm.features.guest.cloud_init import SetUserData
 from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.hardware.disks import AddDisk
+from girginosvm.features.join.export import joining_vms
 from girginosvm.features.offer.commands import AddOffers
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
+from girginosvm.features.vm.commands import CreateVm
 from girginosvm.features.vm_restore.commands import ReportRestoredDisks
-from tests.support.feature_engine import NODE
+from tests.support.feature_engine import NODE, Engine
+from tests.support.node_records import create_cluster
 from tests.support.self_service import SSH_KEY, Hosting
 
 USER_DATA = "sealed user-data"
@@ -146,3 +153,40 @@ async def test_hidden_snapshots_of_several_disks_need_the_provider(hosting: Host
     hosting.finish_task(vm)
     give_with_snapshot(hosting, vm)
     assert (await hosting.ada.send("POST", "/v1/vms/gift/rebuild", {"confirm": True})).code == "provider-only"
+
+
+async def test_revert_to_before_a_rebuild_has_no_login_of_the_former_customer(hosting: Hosting) -> None:
+    vm = add_gift(hosting)
+    for command in (CreateSnapshot(vm=vm, name="old"), RebuildVm(vm=vm, confirm=True, purge=True)):
+        hosting.run(command)
+        hosting.finish_task(vm, consistency="crash", allocated_bytes=0)
+    hosting.run(ChangeVm(vm=vm, project="acme"))
+    hosting.run(RevertSnapshot(vm=vm, snapshot="old"))
+    hosting.finish_task(vm)
+    assert login_of(hosting, vm) == NO_LOGIN
+
+
+async def test_hidden_snapshot_stays_hidden_when_its_node_joins_again(hosting: Hosting) -> None:
+    vm = add_gift(hosting)
+    give_with_snapshot(hosting, vm)
+    brought = next(each for each in joining_vms(hosting.engine.reader, REGISTRY.holdings, NODE, str) if each.id == vm)
+    with closing(Engine()) as other:
+        create_cluster(other)
+        other.run(replace(brought, nics=()))
+        assert other.rows("SELECT name, created_index FROM snapshot") == [{"name": "old", "created_index": 0}]
+
+
+async def test_old_disk_that_holds_snapshots_counts_from_the_request_of_a_rebuild_on(hosting: Hosting) -> None:
+    def disk_bytes() -> int:
+        sql = "SELECT disk_bytes FROM usage_interval WHERE object = ? ORDER BY until_ms DESC"
+        return hosting.engine.rows(sql, hosting.vm)[0]["disk_bytes"]
+
+    before = disk_bytes()
+    assert (await hosting.ada.send("POST", "/v1/vms/acme-vm/rebuild", {"confirm": True})).status == 202
+    assert disk_bytes() == 2 * before
+
+
+async def test_billing_system_cannot_choose_a_mac_address(hosting: Hosting) -> None:
+    command = CreateVm(name="new", image=hosting.own["image-id"], project="acme", mac="02:00:00:00:00:01")
+    with pytest.raises(Forbidden, match="MAC"):
+        hosting.engine.run(command, actor=Actor("token", "t", "shop", Role.BILLING))

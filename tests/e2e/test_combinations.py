@@ -3,11 +3,10 @@
 Such hosts are slow. So one VM goes through all changes, and each test continues where the one before has ended.
 """
 
-import time
-
 import pytest
 
 from girginosvm.core.parsing.units import GIB
+from tests.support.lab import kernel_cluster
 from tests.support.lab.drbd_nodes import PatientNode
 from tests.support.lab.guest_image import build_cached
 from tests.support.lab.kernel_cluster import GUEST, KernelCluster, build_guest
@@ -39,7 +38,6 @@ class MarkedVm:
         self.do("disks", size_gb=1, pool="thin")
 
     def do(self, action, **body):
-        print(time.strftime("%T"), action, body, flush=True)
         return self.cluster.run(f"{self.path}/{action}", **body)
 
     def each_disk(self, *options, vm="web"):
@@ -59,7 +57,8 @@ class MarkedVm:
 
 @pytest.fixture(scope="module")
 def vm():
-    with KernelCluster(PatientNode) as cluster:
+    with KernelCluster(PatientNode) as cluster, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(kernel_cluster, "_TIMEOUT_S", 900)  # a revert writes 3 GiB through DRBD
         yield MarkedVm(cluster)
 
 
@@ -94,7 +93,6 @@ def test_revert_reaches_the_standby_node_which_can_use_its_own_snapshot(vm):
     assert vm.markers() == [1, 1]
     vm.do("snapshots/replicated/revert", memory=False)
     assert vm.markers() == [3, 3]
-    print(vm.cluster.nodes["h2"].host.run("sh", "-c", "lvs; ls -ls /srv/xfs").stdout)
 
 
 def test_running_replicated_vm_is_cloned_into_another_pool(vm):

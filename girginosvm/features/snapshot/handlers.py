@@ -172,6 +172,8 @@ async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
         await work.show(message("step.replica"))
         await wait_until(partial(_may_write, work))
     spec = replace(await _spec_to_read(work, task.id, task.memory_path), domain=work.steps.domain_spec(work.vm))
+    if spec.volumes:
+        await work.show(message("step.copying-disks"))
     await work.node.host.snapshots.revert(spec)
 
 

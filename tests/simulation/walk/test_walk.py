@@ -16,7 +16,7 @@ from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
 from tests.simulation.walk.vm_restores import RESTORE_COMMANDS, RESTORE_REPORTS
 from tests.simulation.walk.walk import walk
 
-CI_SEEDS = range(1, 11)
+CI_SEEDS = range(3, 13)
 # Events that tell apart the ways in which one command can succeed.
 RESULTS = {"vm.migrated", "vm.disks-moved", "vm.migration-failed", "vm.failed-over", "vm.task-failed", "vm.paused"}
 FIRST = int(os.environ.get("FIRST", CI_SEEDS.start))

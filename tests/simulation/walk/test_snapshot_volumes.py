@@ -102,6 +102,7 @@ def test_copy_of_a_standby_node_that_fails_or_is_late_does_not_count(trouble):
         await take_snapshot(run, "one")
         await asyncio.sleep(30)
         assert (nodes_of_snapshots(run), retained(run)) == ({"one": ("h1",)}, [("h1", "snapshot")])
+        assert "vm.snapshot-on-one-node" in run.audit.kinds
 
     run_sequence(sequence)
 
@@ -156,6 +157,7 @@ def test_snapshot_stays_behind_when_its_vm_moves_to_lvm_on_another_node():
         await move_to_thin_pool(run, target="h2")
         await take_snapshot(run, "new")
         assert nodes_of_snapshots(run) == {"old": ("h1",), "new": ("h2",)}
+        assert "vm.snapshots-elsewhere" in run.audit.kinds
         await succeed(run, "MigrateVm")
         assert await reverted(run, "old") == old
         await succeed(run, "DeleteSnapshot", snapshot="new")

@@ -58,6 +58,8 @@ def take_address(engine, vm):
     other = run_vm(engine, "twin", node="n2")
     with closing(apsw.Connection(str(engine.path))) as db:
         db.execute("UPDATE vm_nic SET address = (SELECT address FROM vm_nic WHERE vm = ?) WHERE vm = ?", (vm, other))
+        same = "SELECT address, text FROM lease WHERE vm = ?"
+        db.execute(f"UPDATE lease SET (address, text) = ({same}) WHERE vm = ?", (vm, other))
 
 
 # By a part of the text: the code, which is empty for a VM that only waits, and what leads to it.

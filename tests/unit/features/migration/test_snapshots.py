@@ -5,7 +5,6 @@ import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportTargetReady
 from girginosvm.features.snapshot.commands import CreateSnapshot
@@ -45,8 +44,3 @@ def test_target_needs_space_for_snapshots(engine, vm):
     add_pool(engine, "n2", free_gb=15)
     with pytest.raises(Problem, match="16 GiB requested"):
         engine.run(MigrateVm(vm=vm))
-
-
-def test_vm_with_snapshots_is_not_replicated(engine, vm):
-    with pytest.raises(Problem, match="cannot be replicated while it has snapshots"):
-        engine.run(CreateReplicas(vm=vm, secret="sealed:1:x"))

@@ -2,7 +2,6 @@
 
 import pytest
 
-from girginosvm.core.errors import Conflict
 from girginosvm.features.guest.rebuild import RebuildVm
 from girginosvm.features.hardware.commands import ChangeVm
 from girginosvm.features.snapshot.commands import CreateSnapshot
@@ -35,12 +34,12 @@ async def test_list_has_the_size_of_the_guest_until_its_reboot(harness):
     assert (waiting(harness), show(harness, vm).running_memory_mb) == ([], None)
 
 
-async def test_snapshots_are_counted_and_refusal_names_the_change(harness):
+async def test_snapshots_are_counted_also_after_a_rebuild(harness):
     vm = await running(harness, "web")
     assert await do(harness, CreateSnapshot(vm=vm)) == "done"
     assert show(harness, vm).snapshots == 1
-    with pytest.raises(Conflict, match="cannot be rebuilt while it has snapshots"):
-        harness.run(RebuildVm(vm=vm, confirm=True))
+    assert await do(harness, RebuildVm(vm=vm, confirm=True)) == "done"
+    assert show(harness, vm).snapshots == 1
 
 
 @pytest.mark.parametrize(

@@ -33,7 +33,7 @@ class MarkedVm:
         cluster.api.call("POST", "/v1/pools", {"name": "thin", "volume_group": "vg0", "thin_pool": "tp0"})
         cluster.api.call("POST", "/v1/networks", {"name": "lab", "bridge": "br-vsw", "cidr": "10.78.0.0/24"})
         cluster.nodes["h1"].upload_image("counter", build_cached("counter.qcow2", (GUEST,), build_guest))
-        settings = {"memory_mb": 128, "disk_gb": 1, "pool": "xfs", "network": "lab", "start": False}
+        settings = {"memory_mb": 96, "disk_gb": 1, "pool": "xfs", "network": "lab", "start": False}
         self.path = "/v1/vms/" + cluster.run("/v1/vms", name="web", image="counter", node="h1", **settings)["vm"]
         self.do("disks", size_gb=1, pool="thin")
 

@@ -226,7 +226,7 @@ def _disks_to_import(reader: Reader, node: str) -> tuple[ImportDisk, ...]:
             node=node,
             path=row["path"],
             pool=row["pool_name"],
-            size_bytes=sizes.get(row["path"], row["size_bytes"]),
+            size_bytes=sizes.get(row["path"]) or row["size_bytes"],
             image=row["image"],
             vm_name=row["vm_name"],
             at_ms=row["at_ms"],

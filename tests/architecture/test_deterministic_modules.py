@@ -49,6 +49,7 @@ SINGLE_NODE_FILES = (
     "open_backups.py",
     "periods.py",
     "quorum_watch.py",
+    "raw_disks.py",
     "readiness.py",
     "reconciler.py",
     "recovery_codes.py",

@@ -66,7 +66,7 @@ def _inside(addresses: list[str], network: Network) -> list[str]:
 
 
 def _take(addresses: list[str], network: Network, version: int) -> str:
-    found = next((text for text in _inside(addresses, network) if parse_address(text).version == version), "")
+    found = next((text for text in _inside(addresses, network) if (":" in text) == (version == 6)), "")
     if found:
         addresses.remove(found)
     return found

@@ -147,8 +147,9 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
 
     def _keep_memory(self, tx: Tx, vm: Vm) -> None:
         if self.memory_path:
-            sql = "SELECT id FROM pool WHERE path = ? ORDER BY created_index, id"
-            keep_memory(tx, vm, self.id, self.memory_path, tx.value(sql, (self.memory_path.rpartition("/")[0],)) or "")
+            directory = self.memory_path.rpartition("/")[0]
+            pool = tx.value("SELECT id FROM pool WHERE path = ? ORDER BY created_index, id", (directory,))
+            keep_memory(tx, vm, self.id, self.memory_path, pool or "")
 
     def _insert_volumes(self, tx: Tx, vm: Vm, copies: list[volumes.InstantCopy], result: tasks.TaskResult) -> None:
         others = standby.end_request(tx, vm, is_taken=bool(result.get("is_on_standby")))

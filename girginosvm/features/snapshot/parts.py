@@ -53,8 +53,7 @@ def insert_parts(tx: Tx, parts: Iterable[SnapshotPart]) -> None:
 
 def release_part(tx: Tx, snapshot: StoredSnapshot, number: int) -> int:
     """Release what a snapshot reserves inside one disk, and return how much that was."""
-    sql = "SELECT n, booked_bytes FROM snapshot_part WHERE vm = ? AND snapshot = ? ORDER BY n"
-    shares: dict[int, int] = tx.mapping(sql, (snapshot.vm, snapshot.id))
+    shares = {part.n: part.booked_bytes for part in parts_of(tx, snapshot.vm) if part.snapshot == snapshot.id}
     size_bytes = shares.get(number, 0) if number else snapshot.booked_bytes - sum(shares.values())
     tx.execute("UPDATE snapshot SET booked_bytes = booked_bytes - ? WHERE id = ?", (size_bytes, snapshot.id))
     tx.execute("DELETE FROM snapshot_part WHERE (vm, snapshot, n) = (?, ?, ?)", (snapshot.vm, snapshot.id, number))

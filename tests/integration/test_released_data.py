@@ -85,6 +85,9 @@ def find_differences(old: Any, new: Any, path: str) -> Iterator[str]:
         new_items = {item[key]: item for item in new}
         for item in old:
             yield from find_differences(item, new_items.get(item[key]), f"{path}[{item.get('name', item[key])}]")
+    elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
+        for position, pair in enumerate(zip(old, new, strict=True)):
+            yield from find_differences(*pair, f"{path}[{position}]")
     elif old != new:
         yield f"{path}: was {old!r}, is {new!r}"
 

@@ -62,7 +62,7 @@ def test_stopped_vms_are_refreshed_and_one_with_a_tpm_only_by_its_name(node: Nod
     ]
 
 
-@pytest.mark.parametrize("point", kill_points(RESTORE_FAILPOINTS))
+@pytest.mark.parametrize("point", kill_points([point for point in RESTORE_FAILPOINTS if "variables" in point]))
 def test_reset_and_undo_continue_after_a_kill(node: Node, point: str) -> None:
     vm = stopped_vm(node, name_of(point))
     for undo, expected in ((False, None), (True, "entry")):

@@ -25,6 +25,7 @@ from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.secrets import Keyring
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http.backend import Result
+from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.reader import ReaderPool
 from tests.simulation.raft.simulated_cluster import RaftHost, SimulatedCluster
 from tests.simulation.raft.timeline import SeededRandomSource
@@ -49,7 +50,7 @@ class Agent:
         self._pending: dict[asyncio.Future[bytes], None] = {}
         self._tasks: dict[asyncio.Task[Result], None] = {}
         cluster = host.cluster
-        self._readers = ReaderPool(host.database.path)
+        self._readers = ReaderPool(host.database.path, LaterTables(REGISTRY.features))
         self._executor = Executor(
             REGISTRY,
             self._readers,

@@ -21,6 +21,7 @@ const ADMIN_ACTIONS = [
   "module.change",
   "portal.change",
   "firewall.enforce",
+  "forward.change",
   "firewall.expose",
   "pool.create",
   "overcommit.set",

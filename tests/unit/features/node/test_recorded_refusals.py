@@ -18,10 +18,12 @@ from girginosvm.features.backup_policy.restore_tests import AttemptRestoreTest
 from girginosvm.features.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.center_backup.reports import ReportLocalArchives
+from girginosvm.features.clone_move.commands import AdvanceClone
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
 from girginosvm.features.console.requests import RecordConsole
+from girginosvm.features.conversion.reports import AdoptedHardware, BookConversion, CommitConversion
 from girginosvm.features.disk_change.reports import CommitDiskChange, ReportDiskChange
 from girginosvm.features.drill.commands import BeginComparison, MoveForDrill, ReportDrill
 from girginosvm.features.failback.commands import FailBackAutomatically
@@ -30,8 +32,11 @@ from girginosvm.features.guest_probe.commands import ReportGuestProbe, ResetHung
 from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
 from girginosvm.features.ha.failover import DecideFailover, ReportNetworkOpen
 from girginosvm.features.ha.policy_commands import ReportHaSettings
+from girginosvm.features.hardware.attachment import ReportDiskCopied
 from girginosvm.features.host_shutdown.commands import BeginHostShutdown, EndHostShutdown, MoveBeforeShutdown
 from girginosvm.features.image.commands import RecordImage, ReportImage
+from girginosvm.features.image.iso_files import ReportIsoFile
+from girginosvm.features.interface.commands import CommitInterfaceChange
 from girginosvm.features.ipam.announcements import ReportAnnouncement
 from girginosvm.features.join.commands import JoinVm
 from girginosvm.features.join.returning_settings import ReturnSettings
@@ -59,6 +64,7 @@ from girginosvm.features.replica.returning_copies import ReturningCopy
 from girginosvm.features.replication_network.commands import ReportReplicationAddress
 from girginosvm.features.reprotection.commands import ReplaceLostCopy
 from girginosvm.features.schedule.commands import RunSchedule
+from girginosvm.features.snapshot.standby import AskStandbyForSnapshot, ReportStandbySnapshot
 from girginosvm.features.storage.acceptance import ReportAcceptance
 from girginosvm.features.storage.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.storage.expiry import ExpireDisks
@@ -79,6 +85,7 @@ from tests.support.event_chain import first_broken_event
 from tests.support.feature_engine import FACTS, NODE, Engine
 
 # All reports of a node, sent by another one.
+HARDWARE = AdoptedHardware(vcpu=1, memory_bytes=2**20, firmware="bios", disks=())
 REPORTS: dict[str, Callable[[], Command]] = {
     "ReportNode": lambda: ReportNode(node=NODE, name="h1", facts=FACTS),
     "ReportPool": lambda: ReportPool(pool="p", node=NODE, capacity_bytes=1, free_bytes=1, allocated_bytes=0),
@@ -88,6 +95,14 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportTask": lambda: ReportTask(vm="v", node=NODE, task=1),
     "ReportRestoredDisks": lambda: ReportRestoredDisks(vm="v", node=NODE, task=1),
     "ReplicateRestoredVm": lambda: ReplicateRestoredVm(vm="v", node=NODE, secret="sealed:1:x"),
+    "AdvanceClone": lambda: AdvanceClone(vm="v", node=NODE),
+    "ReportIsoFile": lambda: ReportIsoFile(node=NODE, file="a.iso"),
+    "BookConversion": lambda: BookConversion(vm="v", node=NODE, task=1, hardware=HARDWARE),
+    "CommitConversion": lambda: CommitConversion(vm="v", node=NODE, task=1, hardware=HARDWARE),
+    "CommitInterfaceChange": lambda: CommitInterfaceChange(vm="v", node=NODE, task=1),
+    "ReportDiskCopied": lambda: ReportDiskCopied(vm="v", node=NODE, task=1),
+    "AskStandbyForSnapshot": lambda: AskStandbyForSnapshot(vm="v", node=NODE, task=1, snapshot="0" * 36),
+    "ReportStandbySnapshot": lambda: ReportStandbySnapshot(vm="v", node=NODE, request=1, is_taken=True),
     "ReportDiskChange": lambda: ReportDiskChange(vm="v", node=NODE, change=1, step="create"),
     "CommitDiskChange": lambda: CommitDiskChange(vm="v", node=NODE, change=1, is_current=True),
     "ReportLocalArchives": lambda: ReportLocalArchives(node=NODE, archives=()),

@@ -19,6 +19,7 @@ from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.firewall.commands import FirewallReport, ReportFirewalls, SetPreset
 from girginosvm.features.ha.commands import CreateReplicas
 from girginosvm.features.image.commands import ReportImage
+from girginosvm.features.image.iso_files import ReportIsoFile
 from girginosvm.features.network.commands import ReportNetwork
 from girginosvm.features.node.commands import ReportNode, ReportRelease
 from girginosvm.features.portal.commands import ReportPortal
@@ -38,6 +39,8 @@ UNNUMBERED = {
     "ReportTask",  # names the log index of its request
     "ReportReplicationAddress",  # is repeated until the database has it
     "ReportRestoredDisks",  # names the log index of its request
+    "ReportDiskCopied",  # names the log index of its request
+    "ReportStandbySnapshot",  # names the log index of its request
     "ReportDiskChange",  # names its change and its step
     "ReportVmBackup",  # names its backup
     "ReportVmBackupDeletion",  # is sent by the only node that deletes the backup
@@ -143,6 +146,10 @@ SUBJECTS: dict[str, tuple[Says, str]] = {
             node=NODE, domains=tuple(domain(str(one)) for one in range(value)), sequence=n
         ),
         "SELECT count(*) AS value FROM vm_foreign",
+    ),
+    "ReportIsoFile": (
+        lambda engine, vm, value, n: ReportIsoFile(node=NODE, file="a.iso", problem=str(value), sequence=n),
+        "SELECT CAST(problem AS INTEGER) AS value FROM iso_file",
     ),
     "ReportImage": (
         lambda engine, vm, value, n: ReportImage(

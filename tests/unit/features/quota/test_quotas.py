@@ -163,8 +163,8 @@ NO_GROWTH: dict[str, Callable[[Shop], Command]] = {
 NOT_HELD = {
     *("DrainMember", "UndrainMember", "SetLeaderPreference", "RemoveMember", "RevokeJoinToken", "ConfirmRestore"),
     *("CordonNode", "UncordonNode", "BeginMaintenance", "EndMaintenance", "SetFailureDomain", "SetReserve"),
-    *("MigrateVm", "MigrateVms", "CancelMigration", "FailOperation", "CancelOperation"),
-    *("PrepareVm", "UnprepareVm", "PromoteReplica", "RecoverReplicas", "FailBack"),
+    *("MigrateVm", "MigrateVms", "MoveDisk", "CancelMigration", "FailOperation", "CancelOperation"),
+    *("PrepareVm", "UnprepareVm", "PromoteReplica", "RecoverReplicas", "FailBack", "StartDrill"),
     *("ArmHa", "DisarmHa", "PauseFailover", "ResumeFailover", "EndHold", "ChangeHaSettings"),
 }
 NOTHING: dict[str, Any] = dict.fromkeys(("vms", "vcpu", "memory_mb", "disk_gb", "addresses", "snapshots"), 0)

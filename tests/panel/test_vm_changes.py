@@ -353,6 +353,7 @@ def test_only_administrator_creates_and_deletes_plans(chromium: Browser, page: P
 def test_adopted_vm_has_no_buttons_for_devices_and_snapshots(page: Page, node: Node) -> None:
     vm = create_vm(node, "adopted01")
     details = node.call("GET", f"/v1/vms/{vm}") | {"adopted": True}
+    details["nics"][0]["address"] = ""  # the cluster assigns none to an adopted VM
     page.route(f"**/v1/vms/{vm}", lambda route: route.fulfill(json=details))
     for tab in ("disks", "network", "snapshots"):
         visit(page, f"machines/{vm}/{tab}")

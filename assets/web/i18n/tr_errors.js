@@ -1277,6 +1277,7 @@ export default {
   "cannot revert VM {name} now: its node may not write to the replicated disks": "{name} şu anda geri döndürülemez: düğümü çoğaltılan disklere yazamıyor",
   "{path} is larger than the list has it, so a copy would lack its end": "{path} listede göründüğünden büyük; kopyasının sonu eksik kalır",
   "the role billing cannot choose a MAC address": "billing rolü MAC adresi seçemez",
+  "choose another name; these are taken: girginosvm vm snapshot list {vm}": "başka bir ad seçin; kullanılan adlar: girginosvm vm snapshot list {vm}",
   "VM {vm} already has a snapshot named {name}": "{vm} sanal makinesinin {name} adlı bir anlık görüntüsü zaten var",
   "VM {vm} has {max_snapshots} snapshots, which is the limit": "{vm} sanal makinesinin {max_snapshots} anlık görüntüsü var; sınıra ulaşıldı",
   "VM {vm} has changed since": "{vm} sanal makinesi o zamandan beri değişti",

@@ -213,7 +213,7 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
         raise Conflict(
             "snapshot-exists",
             phrase("VM {vm} already has a snapshot named {name}", vm=vm.name, name=name),
-            hint=f"girginosvm vm snapshot list {vm.name}",
+            hint=phrase("choose another name; these are taken: girginosvm vm snapshot list {vm}", vm=vm.name),
         )
     if len(existing) >= MAX_SNAPSHOTS:
         raise Conflict(

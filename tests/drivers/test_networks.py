@@ -77,7 +77,7 @@ def test_no_spoofed_frame_passes_during_migration(new_lab, monkeypatch):
     lab, stop = new_lab(2), threading.Event()
     vpc = lab.run(CreateVpc(name="lan", **DUAL_STACK))
     with monkeypatch.context() as patch:
-        patch.setattr("girginosvm.features.network.service._mac", lambda *_: spoofed_frames.MAC)
+        patch.setattr("girginosvm.features.network.service.generate_mac", lambda *_: spoofed_frames.MAC)
         guest = lab.create_guest(vpc, address=spoofed_frames.IP, firewall="web")
     victim = lab.create_guest(vpc)
     sender, receiver = guest.frames("eth0", 0), victim.frames("eth0")

@@ -142,6 +142,7 @@ def test_invalid_image_upload_leaves_no_file(server: WrongInputNode, transport: 
 
 def test_missing_objects_are_not_found(server: WrongInputNode) -> None:
     actions = [kind.action for kind in REGISTRY.actions if kind.action.path_fields and kind.action.method != "POST"]
+    bodies = {"SetCustomerQuota": {"vms": 1}, "ChangeImage": {"name": "new"}, "ChangeForward": {"vm_port": 22}}
     for action in actions:
         if action.permission.startswith("self."):  # neither root nor a token has sessions
             continue
@@ -151,7 +152,7 @@ def test_missing_objects_are_not_found(server: WrongInputNode) -> None:
             continue
         path = re.sub(r"\{\w+\}", "ghost", action.path)
         query = "?remote=192.0.2.1" if path.endswith("/firewall/test") else ""
-        body = {"vms": 1} if action.name == "SetCustomerQuota" else None
+        body = bodies.get(action.name)
         status, problem, _ = server.request("socket", action.method, path + query, body)
         assert (status, problem["family"]) == (404, "Missing"), path
 

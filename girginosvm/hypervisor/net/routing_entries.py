@@ -127,7 +127,7 @@ def _vpc_entries(network: NetworkSpec) -> Iterator[Entry]:
             yield tunnel(endpoint.mac, device, endpoint.node)
             yield tunnel("00:00:00:00:00:00", device, endpoint.node)  # broadcasts
         elif network.gateways:
-            yield from (neighbour(text, network.bridge, endpoint.mac) for text in endpoint.addresses)
+            yield from (neighbour(text, network.bridge, endpoint.mac) for text in endpoint.addresses if "." in text)
     for gateway in network.gateways:
         yield address(f"{LINK_GATEWAY}/32", network.bridge)
         yield rule(table)

@@ -23,6 +23,7 @@ from girginosvm.features.migration.reconciler import MigrationReconciler
 from girginosvm.features.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replica.reconciler import ReplicaReconciler
+from girginosvm.features.tpm.reconciler import TpmReconciler
 from girginosvm.features.uefi.reconciler import UefiReconciler
 from girginosvm.features.vm.on_host.reconciler import VmReconciler
 from girginosvm.features.warm_standby.reconciler import WarmStandbyReconciler
@@ -56,6 +57,7 @@ RECONCILERS = (
     FailoverReconciler,
     FailedStartReconciler,
     UefiReconciler,
+    TpmReconciler,
     WarmStandbyReconciler,
 )
 READS = ("observe", "read_variables", "read_tpm", "problem", "progress", "facts", "networks")

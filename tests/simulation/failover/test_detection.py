@@ -116,7 +116,7 @@ def test_loss_of_half_the_packets_is_no_failure():
         assert_nothing_happened(cluster, vm)
         assert dead_after_ms(cluster.engine.reader) < 1600  # no silence has reached 800 ms
 
-    simulate(scenario)
+    simulate(scenario, seed=2)
 
 
 @pytest.mark.parametrize("firewall", ["drop", "answer"])

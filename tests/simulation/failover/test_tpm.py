@@ -7,17 +7,10 @@ import pytest
 from girginosvm.features.ha.commands import CreateReplicas, UnprepareVm
 from girginosvm.features.ha.queries import protection_of
 from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.tpm.reconciler import TpmReconciler
 from girginosvm.features.vm.power import StartVm, StopVm
-from tests.simulation.failover import simulated_node
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.simulation.failover.test_uefi_variables import fail_over, kept_files, report_nodes, run, warnings
 from tests.support.member_records import FIRST, SECOND
-
-
-@pytest.fixture(autouse=True)
-def with_tpm_reconciler(monkeypatch):
-    monkeypatch.setattr(simulated_node, "RECONCILERS", (*simulated_node.RECONCILERS, TpmReconciler))
 
 
 def tpms(node):

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Compiles girginosvm into dist/girginosvm.dist, a directory that runs without Python, and tests it.
-# Compiled code is kept outside the checkout until a source changes, for all clones; see docs/contributing.md.
+# Compiled code is kept outside the checkout for all clones; see docs/development/contributing.md.
 #
 #   compile.sh [cache]     with "cache", it ends when the compiled code is kept there
 #   PY=PYTHON  creates the build environment     JOBS=N  compilers at a time     OUT=DIR  instead of dist

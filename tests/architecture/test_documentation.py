@@ -22,7 +22,7 @@ from tests.architecture.test_problem_pages import is_valid_command
 
 ROOT = Path(__file__).parents[2]
 DOCS = ROOT / "docs"
-PAGES = [ROOT / "README.md", *sorted(DOCS.glob("*.md")), *sorted((DOCS / "adr").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted(DOCS.rglob("*.md"))]
 # Node names that stand for `girginosvm` in the demo.
 PROGRAMS = ("girginosvm", "h1", "h2", "h3")
 
@@ -61,8 +61,9 @@ def test_links_and_commands_are_valid(page: Path) -> None:
 
 
 def test_index_lists_every_page() -> None:
-    listed = set(re.findall(r"\]\(([a-z-]+\.md)\)", (DOCS / "README.md").read_text(encoding="utf-8")))
-    assert listed == {page.name for page in DOCS.glob("*.md")} - {"README.md"}
+    listed = set(re.findall(r"\]\(((?:development/)?[a-z-]+\.md)\)", (DOCS / "README.md").read_text("utf-8")))
+    pages = [*DOCS.glob("*.md"), *DOCS.glob("development/*.md")]
+    assert listed == {page.relative_to(DOCS).as_posix() for page in pages} - {"README.md"}
 
 
 def test_panel_links_to_existing_pages() -> None:

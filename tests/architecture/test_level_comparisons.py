@@ -1,6 +1,6 @@
 """Code is written for the newest feature level, so it rarely asks for the level or for the version of a command.
 
-``docs/feature-levels.md`` shows what to write in place of such a comparison.
+``docs/development/feature-levels.md`` shows what to write in place of such a comparison.
 """
 
 import ast

@@ -49,7 +49,7 @@ def test_installation_page_lists_all_ports() -> None:
 
 
 def test_architecture_page_lists_all_ports() -> None:
-    rows = port_table("architecture.md")
+    rows = port_table("development/architecture.md")
     assert numbers(*(ports for ports, _ in rows)) == PORTS["tcp"] | PORTS["udp"]
     assert numbers(*(ports for ports, use in rows if "UDP" in use)) == PORTS["udp"]
 

@@ -91,7 +91,7 @@ async def check_recovery(cluster, vm, *, replicated=True):
     """After the repair the VM runs where the log has it, writes, and is protected again, with two equal copies.
 
     It needs no user, except for a copy that is reported with an error of its disk, and for the split brain that
-    such an error can cause (see the limits in docs/failover.md).
+    such an error can cause (see the limits in docs/development/failover.md).
     """
 
     def has_recovered():

@@ -89,7 +89,7 @@ async def cause_random_faults(cluster):
         *(AddInterface(vm=vm, network=network), RemoveInterface(vm=vm, number=1), AnnounceVm(vm=vm)),
     )
 
-    cluster.links[vm].read().marks_failed_copies = True  # see the limits in docs/failover.md
+    cluster.links[vm].read().marks_failed_copies = True  # see the limits in docs/development/failover.md
 
     def send_request():
         for node in filter(cluster.reaches_leader, cluster.nodes):

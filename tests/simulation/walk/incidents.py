@@ -118,7 +118,7 @@ async def attach_failed_copies(run):
 
 
 def _was_turned_away(run, copy):
-    """Whether a primary without a disk has refused this copy, which causes the split brain in docs/failover.md."""
+    """Whether a primary without a disk has refused this copy: the split brain in docs/development/failover.md."""
     own = run.world.links[copy.vm_id].read().copies.get(run.cluster.node(copy.node).id)
     return own is not None and own.was_turned_away
 

@@ -57,7 +57,6 @@ class Upload(msgspec.Struct, frozen=True, kw_only=True):
 
     path: Path
     size_bytes: int
-    sha256: str
 
 
 class Backend(Protocol):

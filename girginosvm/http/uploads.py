@@ -1,9 +1,8 @@
-"""Receives uploaded files: written to disk and hashed while they arrive, with limits for size, speed and number."""
+"""Receives uploaded files: written to disk while they arrive, with limits for size, speed and number."""
 
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import os
 from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
@@ -45,8 +44,7 @@ async def receive_upload(
     with limit.acquire(caller.actor):
         path, check_size = backend.reserve_upload_space(agent_request, request.content_length)
         try:
-            size, digest = await _save_body(request, path, check_size)
-            uploaded = Upload(path=path, size_bytes=size, sha256=digest)
+            uploaded = Upload(path=path, size_bytes=await _save_body(request, path, check_size))
             result = await backend.store_upload(
                 agent_request, caller.actor, uploaded, idempotency_key=key, reason=reason
             )
@@ -55,7 +53,7 @@ async def receive_upload(
     return json_response(request, result, msgspec.to_builtins(result.value), agent_request.action.status)
 
 
-async def _save_body(request: web.Request, path: Path, check_size: CheckSize) -> tuple[int, str]:
+async def _save_body(request: web.Request, path: Path, check_size: CheckSize) -> int:
     try:
         return await _copy_body(request, path, check_size)
     except ConnectionError:
@@ -64,14 +62,13 @@ async def _save_body(request: web.Request, path: Path, check_size: CheckSize) ->
         raise disk_error("upload-failed", phrase("cannot save the upload"), error) from error
 
 
-async def _copy_body(request: web.Request, path: Path, check_size: CheckSize) -> tuple[int, str]:
-    digest, size = hashlib.sha256(), 0
+async def _copy_body(request: web.Request, path: Path, check_size: CheckSize) -> int:
+    size = 0
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
     failpoint("upload.write:before")
     file, block = WriteBehind(handle), bytearray()
 
     def write_block() -> None:
-        digest.update(block)
         file.write(size - len(block), block)
         block.clear()
 
@@ -89,7 +86,7 @@ async def _copy_body(request: web.Request, path: Path, check_size: CheckSize) ->
     failpoint("upload.write:after")
     if not size:
         raise Invalid("body-empty", phrase("the request has no body; send the file as the body"))
-    return size, digest.hexdigest()
+    return size
 
 
 async def _read_chunks(content: StreamReader) -> AsyncGenerator[bytes, None]:

@@ -167,7 +167,7 @@ class MemoryBackend:
         self.directory = directory
         self.callers: list[Caller] = []
         self.reasons: list[str] = []
-        self.uploads: list[tuple[int, str, bytes]] = []
+        self.uploads: list[tuple[int, bytes]] = []
         self.upload_keys: list[str] = []
         self.revoked: set[str] = set()
         self.is_isolated = False
@@ -258,7 +258,7 @@ class MemoryBackend:
         self, stream: AgentRequest, actor: Actor, upload: Upload, *, idempotency_key: str, reason: str
     ) -> Result:
         self.upload_keys.append(idempotency_key)
-        self.uploads.append((upload.size_bytes, upload.sha256, upload.path.read_bytes()))
+        self.uploads.append((upload.size_bytes, upload.path.read_bytes()))
         return Result(value={"image": "i1"}, index=self.index)
 
     def reserve_upload_space(self, stream: AgentRequest, size: int | None) -> tuple[Path, Callable[[int], None]]:

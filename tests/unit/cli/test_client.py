@@ -80,7 +80,7 @@ async def test_upload_arrives_unchanged(server: SampleServer, tmp_path: Path) ->
     code, stdout, stderr = await run_command(server, "image", "upload", "rocky-10", "--file", str(file))
     assert (code, stderr) == (0, "")
     assert "i1" in stdout
-    assert server.backend.uploads[0][2] == file.read_bytes()
+    assert server.backend.uploads[0][1] == file.read_bytes()
 
 
 @pytest.mark.parametrize("tls", [False, True])
@@ -105,7 +105,7 @@ async def test_upload_reads_from_pipe(server: SampleServer, monkeypatch: pytest.
         code, _, stderr = await run_command(server, "image", "upload", "rocky-10", "--file", name.format(end=end))
         writer.join()
     assert (code, stderr) == (0, "")
-    assert server.backend.uploads[0][2] == data
+    assert server.backend.uploads[0][1] == data
 
 
 async def test_missing_object_exits_with_4(server: SampleServer) -> None:

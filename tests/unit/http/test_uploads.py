@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 
 import pytest
 
@@ -13,11 +12,11 @@ from tests.support.sample_server import UPLOAD_LIMIT, SampleServer
 HEADERS = {"Authorization": "Bearer good"}
 
 
-async def test_upload_is_stored_with_its_hash(server: SampleServer):
+async def test_upload_is_stored_whole(server: SampleServer):
     data = bytes(range(256)) * 1000
     status, body, _ = await server.request("POST", "/v1/images/upload/tiny", body=data, Idempotency_Key="k1")
     assert (status, body, server.backend.upload_keys) == (201, {"image": "i1"}, ["k1"])
-    assert server.backend.uploads == [(len(data), hashlib.sha256(data).hexdigest(), data)]
+    assert server.backend.uploads == [(len(data), data)]
     assert not list(server.directory.glob("*.part"))
 
 

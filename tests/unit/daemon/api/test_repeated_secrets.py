@@ -142,7 +142,7 @@ async def test_repeated_upload_stores_the_image_once(node: LogNode, tmp_path: Pa
         request = UploadImage(name=name)
         path, _ = uploads.prepare(None)
         path.write_bytes(image())
-        upload = Upload(path=path, size_bytes=path.stat().st_size, sha256="")
+        upload = Upload(path=path, size_bytes=path.stat().st_size)
         return await uploads.store(request, ADMIN, upload, idempotency_key=key, reason="")
 
     first, repeated = await upload_image("k1"), await upload_image("k1")

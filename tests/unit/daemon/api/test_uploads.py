@@ -97,7 +97,7 @@ async def test_failed_upload_keeps_its_file_only_if_it_may_be_recorded(
     uploads = ImageUploads(FailingExecutor(problem), context, SystemRandomSource())
     path, _ = uploads.prepare(None)
     path.write_bytes(image())
-    upload = Upload(path=path, size_bytes=path.stat().st_size, sha256="")
+    upload = Upload(path=path, size_bytes=path.stat().st_size)
     with pytest.raises(type(problem)):
         await uploads.store(UploadImage(name="tiny"), ADMIN, upload, idempotency_key="", reason="")
     assert len(list(path.parent.iterdir())) == file_count

@@ -100,3 +100,15 @@ def test_wrong_requests_are_refused(nodes: Pair, tmp_path: Path) -> None:
     for what in ("credentials", "file"):
         assert node.request("GET", f"/v1/imports/any/{what}")[0] == 403
     assert not uploads(node)
+
+
+def test_fake_host_keeps_only_the_text_at_the_start_of_a_full_disk(nodes: Pair, tmp_path: Path) -> None:
+    (tmp_path / "full.qcow2").write_bytes(as_format(b"start\0".ljust(DISK_BYTES, b"\xff"), "qcow2"))
+    vm_import(nodes[0], tmp_path / "full.qcow2", "--name", "full")
+    assert markers(nodes[0], "full") == ["start"]
+
+
+def test_address_outside_of_the_network_is_refused_with_its_range(nodes: Pair, tmp_path: Path) -> None:
+    cidr = nodes[0].call("GET", "/v1/networks/default")["cidr"]
+    output = vm_import(nodes[0], disk(tmp_path / "a.qcow2", "a"), "--name", "far", "--address", "203.0.113.9", code=2)
+    assert f"203.0.113.9 is outside of default ({cidr})" in output

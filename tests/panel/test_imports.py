@@ -73,7 +73,7 @@ def test_operator_imports_an_ovf(chromium: Browser, node: Node) -> None:
         page.select_option("#f-network0", "default")
         page.fill("#f-address0", "203.0.113.9")
         press(page, "Update preview")
-        expect_text(page, "no interface can have '0=203.0.113.9'")
+        expect_text(page, "203.0.113.9 is outside of default (")
         address = node.call("GET", "/v1/networks/default")["cidr"].rpartition(".")[0] + ".77"
         page.fill("#f-address0", address)
         press(page, "Update preview")

@@ -212,6 +212,7 @@ export default {
   "the request has not reached node {node} yet": "istek henüz {node} düğümüne ulaşmadı",
   "a VM has at most {count} interfaces; leave some out with --map NET=none": "bir sanal makinenin en çok {count} arayüzü olabilir; bazılarını --map NET=none ile dışarıda bırakın",
   "choose a network for {name} of the source, with --map or --network": "kaynaktaki {name} için bir ağ seçin (--map ya da --network)",
+  "{address} is outside of {networks}; choose another address or network": "{address} adresi şu ağların dışında: {networks}. Başka bir adres veya ağ seçin",
   "no interface can have {value}; check its number and its network": "{value} hiçbir arayüze verilemiyor; arayüzün numarasını ve ağını denetleyin",
   "interface {number} cannot use {addresses} in network {network}": "{number} numaralı arayüz, {network} ağında şu adresleri kullanamaz: {addresses}",
   "interface {number} gets a free address of network {network}, and every other one is blocked; if the guest has a fixed address, give the interface that one": "{number} numaralı arayüz {network} ağından boş bir adres alır ve diğer tüm adresler engellenir; konuğun sabit bir adresi varsa arayüze o adresi verin",

@@ -130,13 +130,27 @@ def _by_interface(field: str, entries: Sequence[str], networks: dict[int, Networ
         named, _, value = (part.strip().lower() for part in entry.rpartition("="))
         numbers = [number for number in networks if named in ("", str(number))]
         if value != _AUTO:
-            numbers = [number for number in numbers if field == "macs" or _contains(networks[number], value)][:1]
+            numbers = numbers[:1] if field == "macs" else _first_that_fits(value, {n: networks[n] for n in numbers})
         if not (numbers and value):
             detail = phrase("no interface can have {value}; check its number and its network", value=repr(entry))
             raise _invalid(field, detail)
         for number in numbers:
             values[number].append(value)
     return values
+
+
+def _first_that_fits(address: str, networks: dict[int, Network]) -> list[int]:
+    """Return the first interface whose network has this address. Raises Invalid if only the networks are wrong."""
+    numbers = [number for number, network in networks.items() if _contains(network, address)]
+    if networks and not numbers and _plain_address(address):
+        names = dict.fromkeys(f"{each.name} ({', '.join(prefixes(each)) or '-'})" for each in networks.values())
+        detail = phrase(
+            "{address} is outside of {networks}; choose another address or network",
+            address=address,
+            networks=", ".join(names),
+        )
+        raise _invalid("addresses", detail)
+    return numbers[:1]
 
 
 def _plain_address(text: str) -> str:

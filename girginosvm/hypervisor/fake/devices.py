@@ -27,6 +27,14 @@ _EXTENT = 4 * MIB
 _USES = HostNetworkUsage(("eth0", "lo"), (HostNetwork("198.51.100.0/24", "eth0", "198.51.100.10"),))
 
 
+def _read_text(descriptor: int) -> str:
+    """Return what a file has before its first zero byte. All of a real disk would make the state file too large."""
+    text = bytearray()
+    while b"\0" not in (block := os.pread(descriptor, MIB, len(text))) and block:
+        text += block
+    return (text + block.partition(b"\0")[0]).decode(errors="replace")
+
+
 class FakeVolumes:
     """Volumes are in the section ``volumes``: path -> size. ``thin_volumes`` has the path of the thin pool by that of a
     volume. ``bases`` has the backing file of each linked clone. Tests can write the space that a volume uses to
@@ -133,13 +141,13 @@ class FakeVolumes:
             with path.open("w+b") as file:
                 file.truncate(size_bytes)
                 yield DiskSpec(str(path), "raw", disk.target)
-                text = os.pread(file.fileno(), os.lseek(file.fileno(), 0, os.SEEK_HOLE), 0)
+                text = _read_text(file.fileno())
         finally:
             path.unlink(missing_ok=True)
         await self._state.apply_faults("volumes.fill")
         await self._known.require(str(Path(disk.path).parent))
         with self._state.edit("contents") as contents:
-            contents[disk.path] = text.rstrip(b"\0").decode(errors="replace")
+            contents[disk.path] = text
 
     async def remove(self, path: str) -> None:
         await self._state.apply_faults("volumes.remove")

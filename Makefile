@@ -23,7 +23,7 @@ MARK_lab := lab and not soak
 MARK_build := build
 MARK_all := not soak
 
-.PHONY: help setup tools check lint types imports unit test compile demo demo-kill demo-look demo-back demo-down demo-failover golden exe rpm bundle releases bench soak lock sim
+.PHONY: help setup tools check lint types imports unit test compile demo demo-kill demo-look demo-back demo-down demo-failover golden pictures exe rpm bundle releases bench soak lock sim
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-10s %s\n", $$1, $$2}'
@@ -96,6 +96,10 @@ golden: tools ## write the golden files; look at the difference before you commi
 	@# The help texts are made from the catalogue of verbs as it is on disk when the process starts: that comes first.
 	@GOLDEN=write $(PY) -m pytest tests/unit/cli/test_command_table.py
 	@GOLDEN=write $(PY) -m pytest tests -m "$(MARK_unit)" -k "golden"
+
+pictures: tools ## renew the pictures of the panel in docs/images; ONLY="overview vm" renews these
+	@command -v pngquant >/dev/null || { echo "make pictures needs pngquant: apt install pngquant" >&2; exit 1; }
+	@$(PY) -m tests.support.pictures $(ONLY)
 
 exe: tools ## girginosvm compiled into dist/girginosvm.dist, which needs no Python (first time 3 minutes)
 	@PY=$(PY) nice -n 10 build/compile.sh

@@ -66,6 +66,19 @@ def test_index_lists_every_page() -> None:
     assert listed == {page.relative_to(DOCS).as_posix() for page in pages} - {"README.md"}
 
 
+def test_each_picture_is_used_described_and_small() -> None:
+    """``make pictures`` renews them. Each version stays in the history of the repository, and is part of a release."""
+    uses = [
+        (description, (page.parent / file).resolve())
+        for page in PAGES
+        for description, file in re.findall(r"!\[([^]]*)\]\(([^)]*)\)", page.read_text(encoding="utf-8"))
+    ]
+    pictures = {file.resolve() for file in (DOCS / "images").iterdir()}
+    assert {file for _, file in uses} == pictures
+    assert [file.name for description, file in uses if len(description.split()) < 4] == []
+    assert [file.name for file in pictures if file.suffix != ".png" or file.stat().st_size >= 150_000] == []
+
+
 def test_panel_links_to_existing_pages() -> None:
     scripts = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "assets/web/pages").rglob("*.js"))
     names = re.findall(r'withDocumentation\(.*, "([a-z-]+)"\)', scripts)

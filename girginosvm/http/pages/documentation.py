@@ -1,4 +1,4 @@
-"""Serves the documentation: ``/docs/`` and ``/docs/<page>``. Like the help pages, it needs no sign-in."""
+"""Serves the documentation: ``/docs/``, ``/docs/<page>`` and its pictures. It needs no sign-in."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ class Page(NamedTuple):
 def routes(directory: Path) -> list[web.RouteDef]:
     """Return the routes of all Markdown files below ``directory``. A page is rendered at its first request."""
     pages = find_pages(directory)
+    pictures = {path.name: path for path in directory.glob("images/*.png")}
 
     @cache
     def load_page(name: str) -> Page:
@@ -49,7 +50,16 @@ def routes(directory: Path) -> list[web.RouteDef]:
         navigation = f'<nav aria-label="On this page">{links}</nav>' if links else ""
         return html_response(page.title, header + page.content + footer, navigation=navigation)
 
-    return [web.get("/docs", show_page), web.get("/docs/{page:.*}", show_page)]
+    async def show_picture(request: web.Request) -> web.FileResponse:
+        if (path := pictures.get(request.match_info["file"])) is None:
+            raise route_not_found(request)
+        return web.FileResponse(path, headers={"Content-Type": "image/png", "Cache-Control": "no-cache"})
+
+    return [
+        web.get("/docs", show_page),
+        web.get("/docs/images/{file}", show_picture),
+        web.get("/docs/{page:.*}", show_page),
+    ]
 
 
 def find_pages(directory: Path) -> dict[str, Path]:
@@ -110,6 +120,8 @@ def _resolve_links(tokens: list[Token], folder: str, pages: Mapping[str, Path]) 
             is_dead = not _EXTERNAL.match(address) and not (target.endswith(".md") and name in pages)
             if not _EXTERNAL.match(address):
                 token.attrSet("href", f"/docs/{name}" + (f"#{anchor}" if anchor else ""))
+        elif token.type == "image" and not _EXTERNAL.match(source := str(token.attrGet("src"))):
+            token.attrSet("src", posixpath.normpath(posixpath.join("/docs", folder, source)))
         if not (is_dead and token.type in ("link_open", "link_close")):
             result.append(token)
     return result

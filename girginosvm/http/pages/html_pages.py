@@ -38,6 +38,8 @@ th, td { padding: .45rem 1rem .45rem 0; border-bottom: 1px solid var(--line); te
   overflow-wrap: normal }
 th { color: var(--soft); font-weight: 600 }
 td:nth-child(n+3):last-child { min-width: 14rem }
+img { display: block; width: 100%; border: 1px solid var(--line); border-radius: 8px }
+p:has(> img) { max-width: none }
 a { color: var(--mark) }
 h1 code, h2 code, h3 code { font-size: .9em }
 .code { margin: 0; color: var(--soft); font: .85rem ui-monospace, monospace }
@@ -56,9 +58,10 @@ nav + main { max-width: 54rem }
 @media print { main { max-width: none; border: 0 } nav { display: none } }
 """
 _HASH: Final = base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
-# Allows this style only: no scripts, images, frames or forms.
+# Allows this style and the node's own pictures: no scripts, frames or forms.
 _CSP: Final = (
-    f"default-src 'none'; style-src 'sha256-{_HASH}'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+    f"default-src 'none'; style-src 'sha256-{_HASH}'; img-src 'self'; "
+    "base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 )
 
 

@@ -36,6 +36,31 @@ async def test_pages_need_no_sign_in_and_allow_no_script(server: SampleServer):
         assert (status, body["code"]) == (404, "route-missing")
 
 
+async def test_pictures_of_pages_are_served_and_no_other_files(server: SampleServer):
+    docs = server.directory / "docs"
+    (docs / "images").mkdir(parents=True)
+    (docs / "images.md").write_text("# Images\n\n![A <list>](images/list.png)\n")
+    (docs / "images" / "list.png").write_bytes(b"\x89PNG")
+    (docs / "images" / "notes.txt").write_text("canary")
+    (docs / "other.png").write_text("canary")
+    await server.stop()
+    await server.start()
+
+    _, text, headers = await server.request("GET", "/docs/images", token="")
+    assert b'<img src="/docs/images/list.png" alt="A &lt;list&gt;">' in text
+    assert "; img-src 'self';" in headers["Content-Security-Policy"]
+    status, picture, headers = await server.request("GET", "/docs/images/list.png", token="")
+    assert (status, headers["Content-Type"], picture) == (200, "image/png", b"\x89PNG")
+    assert (await server.request("GET", "/docs/images/", token=""))[0] == 200
+    for other in ("missing.png", "notes.txt", "..%2fother.png"):
+        status, body, _ = await server.request("GET", f"/docs/images/{other}", token="")
+        assert (status, body["code"]) == (404, "route-missing")
+
+
+def test_picture_is_found_from_a_page_in_a_folder():
+    assert 'src="/docs/images/a.png"' in render("![a](../images/a.png)", "development/panel.md")
+
+
 def test_links_lead_to_pages_or_become_text():
     pages = ("", "join", "adr", "adr/0001-a")
     assert 'href="/docs/join#token"' in render("[a](join.md#token)", pages=pages)

@@ -28,7 +28,7 @@ CLEAN_UP = {
     "addresses.md": ["ipam release servers 192.0.2.150"],
     "firewall.md": ["vm delete shop01 --force --purge --yes"],
     "images.md": ["image rm rocky-10"],
-    "networking.md": ["net pool rm lab", "vpc rm acme-net"],
+    "networking.md": ["net pool rm lab", "vpc rm acme-net", "project rm acme"],
     "plans.md": ["vm delete shop01 --purge"],
     "processors.md": ["cpu-model reset"],
     "snapshots.md": ["vm snapshot rm web01 --name pre-upgrade", "vm delete test01 --force --purge"],

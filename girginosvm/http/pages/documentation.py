@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from markdown_it.token import Token
 
 _EXTERNAL: Final = re.compile(r"[a-z][a-z0-9+.-]*:|/|#", re.I)
+_PICTURE: Final = re.compile(r'<img src="(/docs/[^"]*)"[^>]*>')
 
 
 class Page(NamedTuple):
@@ -93,6 +94,7 @@ def render_page(text: str, file: Path, pages: Mapping[str, Path]) -> Page:
             token.children = _resolve_links(token.children, file.parent.as_posix(), pages)
     content = parser.renderer.render(tokens, parser.options, {})
     content = content.replace("<table>", '<div class="table"><table>').replace("</table>", "</table></div>")
+    content = _PICTURE.sub(r'<a href="\1">\g<0></a>', content)  # the page is narrower than its pictures
     return Page(title, content, tuple(sections))
 
 

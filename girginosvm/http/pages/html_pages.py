@@ -39,7 +39,7 @@ th, td { padding: .45rem 1rem .45rem 0; border-bottom: 1px solid var(--line); te
 th { color: var(--soft); font-weight: 600 }
 td:nth-child(n+3):last-child { min-width: 14rem }
 img { display: block; width: 100%; border: 1px solid var(--line); border-radius: 8px }
-p:has(> img) { max-width: none }
+p:has(img) { max-width: none }
 a { color: var(--mark) }
 h1 code, h2 code, h3 code { font-size: .9em }
 .code { margin: 0; color: var(--soft); font: .85rem ui-monospace, monospace }

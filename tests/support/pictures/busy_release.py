@@ -42,7 +42,7 @@ def guest_load(guest: Guest, time_s: float) -> Load:
 
     memory_share = traits.uniform(0.45, 0.8) + math.sin(time_s / 900) / 50
     rates = (round(vary(traits.uniform(0.2, 1) * most_mib * _MIB)) for most_mib in (6, 3, 2, 5))
-    return Load(vary(traits.uniform(8, 55)), round(guest.memory_bytes * memory_share), *rates)
+    return Load(vary(traits.uniform(22, 55)), round(guest.memory_bytes * memory_share), *rates)
 
 
 def host_load(guests: Iterable[Guest], time_s: float) -> Load:

@@ -71,6 +71,7 @@ def run_company(directory: Path) -> Iterator[PortalNode]:
         _fill_disks(nodes)
         _add_backups(center, directory / "backups")
         center.wait_for("/v1/pools", _is_measured)
+        _do_daily_work(center)
         _add_history(nodes)
         yield center
 
@@ -120,11 +121,19 @@ def _add_vms(center: PortalNode) -> None:
     for number, vm in enumerate(_VMS):
         fields: dict[str, Any] = {"name": vm.name, "plan": vm.plan, "tags": vm.tags.split(), "project": vm.project}
         fields |= {"image": _IMAGES[number % 2], "node": _NODES[number % len(_NODES)], "network": "public"}
-        call(center, "POST", "/v1/vms", **fields, firewall="web", start=vm.tags != "test")
+        call(center, "POST", "/v1/vms", **fields, firewall="web")
     for vm in _VMS:
         if vm.is_protected:
             call(center, "POST", f"/v1/vms/{vm.name}/replicas")
+
+
+def _do_daily_work(center: PortalNode) -> None:
+    """Switch failover on, and make the changes that the list of the newest events shows."""
     call(center, "POST", "/v1/ha/arm", dead_after="5s")  # a busy computer must not cause a failover
+    center.wait_for("/v1/ha/vms", lambda vms: all(each["state"] == "protected" for each in vms["items"]))
+    call(center, "POST", "/v1/vms/git/snapshots", name="before-upgrade")
+    call(center, "POST", "/v1/vms/git/reboot")
+    call(center, "POST", "/v1/vms/staging/stop")
     rules = [
         {"protocol": "tcp", "ports": "80,443", "comment": "website"},
         {"protocol": "tcp", "ports": "9100", "source": "network", "comment": "monitoring"},

@@ -47,7 +47,7 @@ async def test_pictures_of_pages_are_served_and_no_other_files(server: SampleSer
     await server.start()
 
     _, text, headers = await server.request("GET", "/docs/images", token="")
-    assert b'<img src="/docs/images/list.png" alt="A &lt;list&gt;">' in text
+    assert b'<a href="/docs/images/list.png"><img src="/docs/images/list.png" alt="A &lt;list&gt;"></a>' in text
     assert "; img-src 'self';" in headers["Content-Security-Policy"]
     status, picture, headers = await server.request("GET", "/docs/images/list.png", token="")
     assert (status, headers["Content-Type"], picture) == (200, "image/png", b"\x89PNG")

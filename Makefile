@@ -98,7 +98,6 @@ golden: tools ## write the golden files; look at the difference before you commi
 	@GOLDEN=write $(PY) -m pytest tests -m "$(MARK_unit)" -k "golden"
 
 pictures: tools ## renew the pictures of the panel in docs/images; ONLY="overview vm" renews these
-	@command -v pngquant >/dev/null || { echo "make pictures needs pngquant: apt install pngquant" >&2; exit 1; }
 	@$(PY) -m tests.support.pictures $(ONLY)
 
 exe: tools ## girginosvm compiled into dist/girginosvm.dist, which needs no Python (first time 3 minutes)

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import IO, Any, Final, TypeVar
 
+from girginosvm.cli import remote, transfers
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
@@ -51,7 +52,7 @@ def _download(invocation: Invocation, query: dict[str, Any], target: str, client
     try:
         with open(console.stdout.fileno(), "wb", closefd=False) if target == "-" else new_file(target) as file:
             first, others = _when_open(begin, console)
-            size_bytes = file.write(first) + sum(map(file.write, others))
+            size_bytes = file.write(first) + transfers.save(others, file, console)
     except BrokenPipeError:
         raise
     except OSError as error:
@@ -62,7 +63,7 @@ def _download(invocation: Invocation, query: dict[str, Any], target: str, client
             error.hint = "repeat it; the node's log has the reason: journalctl -u girginosvm -g backup"
         raise
     if target != "-":
-        console.print_result({"file": target, "size_bytes": size_bytes}, invocation)
+        remote.print_answer({"file": target, "size_bytes": size_bytes}, invocation, None, console)
 
 
 @contextlib.contextmanager

@@ -29,6 +29,8 @@ _BATCH_PATHS = {
     "vm snapshot create": "/v1/batches/snapshot",
 }
 _MAX_BATCH_VMS = 1000
+# For more objects than this, a sentence is not worth a further request for each.
+_MAX_LOOKUPS = 50
 # After these errors of a batch nothing was changed: a name is wrong, or the server is older.
 _REFUSED_FAMILIES = frozenset({"Invalid", "Missing", "Conflict", "Forbidden"})
 
@@ -177,12 +179,17 @@ def _wait(tasks: list[_Task], refused: Container[Invocation], client: Client, co
                         console.print_message(f"{other.name}: the operation continues: {hint}")
                 raise
         if task.invocation not in refused:  # their errors were printed before the question
-            _print_line(task, console)
+            _print_line(task, client if len(tasks) <= _MAX_LOOKUPS else None, console)
 
 
-def _print_line(task: _Task, console: Console) -> None:
+def _print_line(task: _Task, client: Client | None, console: Console) -> None:
     if task.error is not None:
         console.print_error(translate_error(task.invocation.command, task.error, COMMANDS, console.prog), task.name)
+    elif console.has_reader(task.invocation):
+        from girginosvm.cli.answers import print_sentence  # for terminals only
+
+        answer = {name: item for name, item in task.answer.items() if name != "batch"}
+        print_sentence(answer | ({"state": task.state} if task.operation else {}), task.invocation, client, console)
     elif task.invocation.is_table:
         operation = f" ({console.prog} operation show {task.operation})" if task.state == "running" else ""
         console.print_line(f"{task.name}: {task.state}{operation}")

@@ -283,21 +283,21 @@ class Invocation:
 
 def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple[CliCommand | None, int]:
     """Return the command that the words begin with, by its name or an alias, and the number of words in that name."""
-    best: tuple[CliCommand | None, int] = (None, 0)
-    for command in commands:
-        name = str(command["name"]).split()
-        if list(words[: len(name)]) == name and len(name) > best[1]:
-            best = (command, len(name))
     by_name = {str(command["name"]): command for command in commands}
-    if list(words[:3]) == ["net", "pool", "add"] and any(word.partition("=")[0] == "--file" for word in words):
-        return by_name["net pool import"], 3
+    best: tuple[CliCommand | None, int] = (None, 0)
+    for released, command in by_name.items():
+        for name in (released.split(), aliases.uniform_name(released).split()):
+            if list(words[: len(name)]) == name and len(name) > best[1]:
+                best = (command, len(name))
+    if best[0] is None and words:
+        alias, length = aliases.match_alias(by_name, words)
+        best = (by_name.get(alias), length)
+    if best[0] and best[0]["name"] == "net pool add" and any(word.partition("=")[0] == "--file" for word in words):
+        return by_name["net pool import"], best[1]
     if list(words[:2]) == ["ha", "drill"] and any(word.partition("=")[0] in ("--node", "--domain") for word in words):
         return by_name["ha what-if"], 2
     if best[0] and best[0]["name"] == "storage disk list" and "--physical" in words:
         return by_name["storage disk list --physical"], best[1]
-    if best[0] is None and words:
-        alias, length = aliases.match_alias(by_name, words)
-        return by_name.get(alias), length
     return best
 
 

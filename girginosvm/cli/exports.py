@@ -7,7 +7,7 @@ import signal
 from collections.abc import Iterator
 from typing import IO
 
-from girginosvm.cli import remote
+from girginosvm.cli import remote, transfers
 from girginosvm.cli.backup_files import new_file, not_written
 from girginosvm.cli.client import Client, new_idempotency_key
 from girginosvm.cli.commands import Invocation
@@ -21,7 +21,7 @@ def download(invocation: Invocation, client: Client, console: Console) -> int:
     if not invocation.options._output:
         raise usage_error("--output is missing", f"{console.prog} export download EXPORT --output FILE")
     with _output(invocation.options._output, console) as file:
-        size_bytes = sum(map(file.write, client.stream(invocation.path, {})))
+        size_bytes = transfers.save(client.stream(invocation.path, {}), file, console)
     return _print_result(invocation, size_bytes, console)
 
 
@@ -44,7 +44,7 @@ def export_to_file(invocation: Invocation, client: Client, console: Console) -> 
     with _output(target, console) as file:
         export = _make_export(invocation, client, console)
         try:
-            size_bytes = sum(map(file.write, client.stream(f"/v1/exports/{export}/content", {})))
+            size_bytes = transfers.save(client.stream(f"/v1/exports/{export}/content", {}), file, console)
         except (CliError, OSError, KeyboardInterrupt):
             command = f"{console.prog} export download {export} --output FILE"
             console.print_message(f"the node keeps the export for 24 hours: {command}")
@@ -64,8 +64,6 @@ def _make_export(invocation: Invocation, client: Client, console: Console) -> st
         with contextlib.suppress(CliError):
             client.send("POST", f"/v1/operations/{answer['operation']}/cancel", {}, new_idempotency_key(), "")
         raise
-    if console.stderr_is_tty:
-        console.print_message("downloading the export")
     return str(answer["export"])
 
 
@@ -87,5 +85,5 @@ def _output(target: str, console: Console) -> Iterator[IO[bytes]]:
 
 def _print_result(invocation: Invocation, size_bytes: int, console: Console) -> int:
     if invocation.options._output != "-":
-        console.print_result({"file": invocation.options._output, "size_bytes": size_bytes}, invocation)
+        remote.print_answer({"file": invocation.options._output, "size_bytes": size_bytes}, invocation, None, console)
     return 0

@@ -9,8 +9,8 @@ import sys
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
-from girginosvm.cli import node_installation, remote
-from girginosvm.cli.client import Client, open_upload, with_query
+from girginosvm.cli import node_installation, remote, transfers
+from girginosvm.cli.client import Client, with_query
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, wait_for_operation
@@ -123,7 +123,7 @@ def _upload(files: list[str], client: Client, console: Console) -> str:
         name = os.fsencode(name).decode(errors="replace")
         console.print_message(f"uploading {name}")
         try:
-            with open_upload(path) as file:
+            with transfers.open_with_progress(path, console) as file:
                 route = with_query("/v1/import-uploads", {"name": name, "upload": upload or None})
                 upload = client.upload("POST", route, file, "").value["upload"]
         except OSError as error:
@@ -138,7 +138,10 @@ def _offer_upload(invocation: Invocation, console: Console) -> None:
 
 def _preview(invocation: Invocation, client: Client, console: Console) -> int:
     preview = client.send("POST", "/v1/import-previews", invocation.parameters, "").value
-    _print(preview, [name for name in preview if name not in ("remarks", "refused")], invocation, console)
+    console.print_result(
+        _only([name for name in preview if name not in ("remarks", "refused")], preview, invocation), invocation
+    )
+    _print_remarks(preview, invocation, console)
     if preview["refused"]:
         raise error_from_response(409, preview["refused"])
     _offer_upload(invocation, console)
@@ -178,14 +181,20 @@ def _conclude(invocation: Invocation, found: dict[str, Any], console: Console) -
         if problem["code"] == _NEEDS_CREDENTIALS:
             hint = f"{console.prog} vm import resume {name} --private-key FILE, or --password-file FILE"
         raise error_from_response(409, problem | {"hint": hint})
-    _print(found, ["name", "id", "node", "state", "copied_bytes"], invocation, console)
+    remote.print_answer(
+        _only(["name", "id", "node", "state", "copied_bytes"], found, invocation), invocation, None, console
+    )
+    _print_remarks(found, invocation, console)
     if invocation.is_table:
         console.print_message(f"Next: {hint}")
     return 0
 
 
-def _print(value: dict[str, Any], shown: list[str], invocation: Invocation, console: Console) -> None:
-    console.print_result({name: value[name] for name in shown} if invocation.is_table else value, invocation)
+def _only(shown: list[str], value: dict[str, Any], invocation: Invocation) -> dict[str, Any]:
+    return {name: value[name] for name in shown} if invocation.is_table else value
+
+
+def _print_remarks(value: dict[str, Any], invocation: Invocation, console: Console) -> None:
     console.stdout.flush()
     for remark in value["remarks"] if invocation.is_table else ():
         console.print_message(f"Note: {remark['says']}.")

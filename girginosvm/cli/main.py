@@ -6,14 +6,15 @@ import argparse
 import io
 import os
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from typing import IO, Final
 
 from girginosvm.cli import commands, local, remote, table_additions
 from girginosvm.cli.client import REQUEST_TIMEOUT_S, Client
 from girginosvm.cli.command_table import COMMANDS
-from girginosvm.cli.commands import CliCommand, Invocation
+from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import output
+from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.errors import (
     EXIT_CODES,
     INTERRUPTED,
@@ -23,7 +24,7 @@ from girginosvm.cli.errors import (
     exit_code_of,
     usage_error,
 )
-from girginosvm.cli.parsing import arguments, command_parser, secret_input
+from girginosvm.cli.parsing import aliases, arguments, command_parser, secret_input
 from girginosvm.core.system.root import resolve_root
 
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
@@ -69,7 +70,11 @@ class CommandLine:
         formatter = _help_formatter(colors=wants_help and self._console.stdout_is_tty)
         try:
             invocation = arguments.parse(
-                command, [*global_options, *words[name_length:]], self._console.prog, formatter
+                command,
+                [*global_options, *words[name_length:]],
+                self._console.prog,
+                formatter,
+                uniform=self._console.stdout_is_tty,
             )
         except SystemExit as end:  # argparse has printed the help
             return int(end.code or 0)
@@ -78,7 +83,10 @@ class CommandLine:
         if command["kind"] == "local":
             return self._run_local(invocation)
         try:
-            return self._run_remote(invocation, self._create_client(invocation.options, command["name"]))
+            client = self._create_client(invocation.options, command["name"])
+            if command["name"] in aliases.CREATE_OR_CHANGE.values() and words[name_length - 1] != "set":
+                remote.require_new_name(invocation, client, self._console)
+            return self._run_remote(invocation, client)
         except CliError as error:
             if command["name"] == "doctor" and error.code in _OFFLINE_CODES and not self._is_remote(invocation):
                 return self._run_offline_doctor(invocation, error.detail)
@@ -86,11 +94,16 @@ class CommandLine:
 
     def _print_overview(self, words: list[str], wants_help: bool) -> int:
         """List the commands that begin with these words; suggest others if there are none."""
+        from girginosvm.cli.help import overview  # other commands do not need it
+
         if not words:
-            self._list_commands(self._commands, commands.DAEMONS)
+            overview.print_start_page(self._commands, self._console)
             return 0 if wants_help else 2
+        if words == ["all"] and wants_help:
+            overview.print_all(self._commands, self._console)
+            return 0
         if subcommands := commands.subcommands(self._commands, words):
-            self._list_commands(subcommands)
+            overview.print_subcommands(subcommands, self._console)
             return 0 if wants_help else 2
         from girginosvm.cli.parsing import suggestions  # for mistakes only
 
@@ -102,19 +115,6 @@ class CommandLine:
         suggestion = suggestions.suggest_command(names, words)
         hint = f"did you mean '{prog} {suggestion}'?" if suggestion else f"to list the commands: {prog} {resource}"
         raise usage_error(f"unknown command {' '.join(words[:3])!r}", hint)
-
-    def _list_commands(self, listed: Sequence[CliCommand], daemons: Sequence[tuple[str, str]] = ()) -> None:
-        prog, stdout = self._console.prog, self._console.stdout
-        rows = [(str(command["name"]), str(command["summary"])) for command in listed]
-        rows += daemons
-        width = max(len(name) for name, _ in rows)
-        stdout.write(f"usage: {prog} COMMAND [OPTIONS]\n\n")
-        for name, summary in sorted(rows):
-            first, *others = output.wrap_on_terminal(summary, width + 4, self._console.stdout_is_tty)
-            stdout.write(
-                f"  {name.ljust(width)}  {first}\n" + "".join(f"{' ' * (width + 4)}{line}\n" for line in others)
-            )
-        stdout.write(f"\nDetails and examples of a command: {prog} COMMAND --help\n")
 
     def _run_local(self, invocation: Invocation) -> int:
         root = resolve_root(invocation.options._root, self._environment)
@@ -131,17 +131,17 @@ class CommandLine:
                 from girginosvm.cli.signing.catalogue import write_catalogue  # imports cryptography
 
                 paths = (Path(invocation.values[name]).expanduser() for name in ("directory", "signing_key"))
-                self._console.print_result(write_catalogue(*paths), invocation)
+                remote.print_answer(write_catalogue(*paths), invocation, None, self._console)
             case "module sign":
                 from girginosvm.cli.signing.licence import write_licence  # imports cryptography
 
-                self._console.print_result(write_licence(invocation.values), invocation)
+                remote.print_answer(write_licence(invocation.values), invocation, None, self._console)
             case "doctor bundle":
                 from girginosvm.cli.diagnostics import support_bundle  # imports half of the product
 
                 bundle = support_bundle.SupportBundle(root, self._environment, self._create_client(invocation.options))
                 path = invocation.values.get("file") or support_bundle.default_name()
-                self._console.print_result(bundle.write(path), invocation)
+                remote.print_answer(bundle.write(path), invocation, None, self._console)
             case "doctor logs":
                 from girginosvm.cli.diagnostics.logs import command as logs  # imports the database code
 
@@ -182,7 +182,7 @@ class CommandLine:
         if command["name"] == "vm console":
             from girginosvm.cli import serial_console  # imports aiohttp
 
-            return serial_console.run(invocation, client, self._console)
+            return serial_console.run(invocation, client, self._console, self._environment)
         if command["name"] == "vm backup files":
             from girginosvm.cli import backup_files  # rarely needed
 
@@ -227,7 +227,7 @@ class CommandLine:
         next_cursor = value.pop("next", "") if command.get("paged") else ""
         if command["name"] == "vm cloud-init get" and invocation.is_table:  # as a file, to be edited and set again
             lines = value["user_data"].splitlines()
-            shown = map(output.escape_control_characters, lines) if self._console.stdout_is_tty else lines
+            shown = map(escape_control_characters, lines) if self._console.stdout_is_tty else lines
             self._console.stdout.writelines(f"{line}\n" for line in shown)
             return 0
         if command["name"] == "rdns zone" and invocation.is_table:  # as a file, for a name server
@@ -255,7 +255,9 @@ class CommandLine:
             self._print_note(table_additions.quorum_warning(value["node"], client))
         if next_cursor:
             self._console.stdout.flush()  # the hint belongs below the table
-            self._console.print_message(f"more rows follow; for the next page: --cursor {next_cursor}")
+            sort = remote.terminal_sort(invocation, self._console)
+            options = f"{f'--sort {sort} ' if sort else ''}--cursor {next_cursor}"
+            self._console.print_message(f"more rows follow; for the next page: {options}")
         return exit_code_of(command["name"], value)
 
     def _print_note(self, text: str) -> None:

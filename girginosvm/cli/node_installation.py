@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
-from girginosvm.cli.display.output import Console, escape_control_characters
+from girginosvm.cli.display.cells import escape_control_characters
+from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError, error_from_response, usage_error
 
 COMMAND: Final = "node install"

@@ -6,11 +6,12 @@ import contextlib
 from functools import partial
 from typing import Any, Final
 
-from girginosvm.cli import node_installation
-from girginosvm.cli.client import Client, Response, new_idempotency_key, open_upload, with_query
+from girginosvm.cli import node_installation, transfers
+from girginosvm.cli.client import Client, Response, new_idempotency_key, with_query
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import confirmation
-from girginosvm.cli.display.output import Console, escape_control_characters
+from girginosvm.cli.display.cells import escape_control_characters
+from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_membership, wait_for_operation
 from girginosvm.cli.errors import STILL_RUNNING, CliError, usage_error
 
@@ -39,6 +40,8 @@ def _fetch_pages(invocation: Invocation, client: Client, console: Console) -> di
     newest_first = _NEWEST_FIRST.get(invocation.command["name"], "")
     if newest_first and not {"cursor", "sort"} & query.keys() and (max_rows := _max_newest_rows(invocation, console)):
         return _fetch_newest(client, invocation.path, {**query, "sort": newest_first}, max_rows, console)
+    if default_sort := terminal_sort(invocation, console):
+        query["sort"] = default_sort
     row_limit = query.get("limit", _PAGE_SIZE if "cursor" in query else None)
     rows: list[Any] = []
     while True:
@@ -53,9 +56,17 @@ def _fetch_pages(invocation: Invocation, client: Client, console: Console) -> di
     return {"items": rows} | {name: value for name, value in rest.items() if value}
 
 
+def terminal_sort(invocation: Invocation, console: Console) -> str:
+    """Return the field by which a terminal sorts this list, unless the user has chosen an order or a page."""
+    has_order = bool({"cursor", "sort"} & invocation.values.keys())
+    return (
+        "name" if invocation.command["name"] == "vm list" and console.has_reader(invocation) and not has_order else ""
+    )
+
+
 def _max_newest_rows(invocation: Invocation, console: Console) -> int:
     """Return how many of the newest rows to show: ``--limit``, the default of a terminal, or 0 for all rows."""
-    default = _TERMINAL_ROWS if console.stdout_is_tty and invocation.is_table else 0
+    default = _TERMINAL_ROWS if console.has_reader(invocation) else 0
     return int(invocation.values.get("limit") or default)
 
 
@@ -106,12 +117,36 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     if command["name"] == "alert rule set":
         with contextlib.suppress(CliError):
             value |= _rule_settings(client, value["rule"])
-    if value is not None:
-        console.print_result(_with_given_names(value, invocation) if invocation.is_table else value, invocation)
+    is_plain_table = invocation.is_table and not console.stdout_is_tty
+    print_answer(_with_given_names(value, invocation) if is_plain_table else value, invocation, client, console)
     print_disk_hint(invocation, console)
     if options._no_wait or invocation.values.get("rehearse"):
         return 0
     return _wait_for_membership(client, invocation, value, console)
+
+
+def require_new_name(invocation: Invocation, client: Client, console: Console) -> None:
+    """Refuse to create an object that exists, since the request would change it."""
+    name = invocation.values["name"]
+    try:
+        existing = client.get(invocation.fill_path(invocation.path + "/{name}")).value
+    except CliError as error:
+        if error.family == "Missing":
+            return
+        raise
+    if existing["name"] == name:  # otherwise the name is the beginning of another object's ID
+        hint = f"to change it: {console.prog} {invocation.command['name']} {name}"
+        raise CliError("Conflict", "", f"the name {name} is taken, so nothing was created", hint=hint)
+
+
+def print_answer(value: Any, invocation: Invocation, client: Client | None, console: Console) -> None:
+    """Print the answer of a change: on a terminal as a sentence, and elsewhere as its fields."""
+    if console.has_reader(invocation):
+        from girginosvm.cli import answers  # for terminals only
+
+        answers.print_for_reader(value, invocation, client, console)
+    elif value is not None:
+        console.print_result(value, invocation)
 
 
 def _rule_settings(client: Client, name: str) -> dict[str, Any]:
@@ -132,7 +167,7 @@ def _install_node(invocation: Invocation, client: Client, console: Console) -> i
             console.print_message(f"the installation continues: {hint}")
             raise
     shown = ("id", "address", "node", "state")
-    console.print_result({name: value[name] for name in shown} if invocation.is_table else value, invocation)
+    print_answer({name: value[name] for name in shown} if invocation.is_table else value, invocation, client, console)
     if value["state"] == "running" and not options._no_wait:
         console.print_message(f"{console.prog}: still running; the installation continues: {hint}")
         return STILL_RUNNING
@@ -225,7 +260,7 @@ def upload(invocation: Invocation, client: Client, console: Console) -> int:
     key, reason = idempotency(invocation)
     path = invocation.options._file
     try:
-        with open_upload(path) as file:
+        with transfers.open_with_progress(path, console) as file:
             route = with_query(invocation.path, invocation.parameters)
             response = client.upload(invocation.command["method"], route, file, key, reason)
     except CliError as error:
@@ -233,7 +268,7 @@ def upload(invocation: Invocation, client: Client, console: Console) -> int:
         raise
     except OSError as error:
         raise usage_error(f"cannot read {path}: {error.strerror}") from error
-    console.print_result(response.value, invocation)
+    print_answer(response.value, invocation, client, console)
     return 0
 
 

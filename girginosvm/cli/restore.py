@@ -8,7 +8,7 @@ from typing import Any
 
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
-from girginosvm.cli.display import confirmation, output
+from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError
 
@@ -42,7 +42,7 @@ def _ask(invocation: Invocation, client: Client, console: Console) -> None:
         raise CliError(
             "Unsafe", "confirm-missing", "restore needs confirmation, but stdin is not a terminal", hint=hint
         )
-    output.write(preview, "table", console.stderr)
+    console.print_preview(preview)
     console.stderr.write(
         "\nThese users and tokens will work again, with the passwords of that time.\n"
         "Replace the state of this node by the backup? [y/N] "

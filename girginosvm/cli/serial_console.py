@@ -10,7 +10,7 @@ import termios
 import threading
 import time
 import tty
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from girginosvm.cli.client import Client
@@ -18,24 +18,25 @@ from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.terminal_filter import TerminalFilter
 from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError, error_from_response, usage_error
+from girginosvm.cli.parsing import escape_key
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.consoles import Channel
 from girginosvm.http import websocket
 from girginosvm.http.problems import problem_document
 
-_ESCAPE: Final = b"\x1d"  # Ctrl-]
 _MAX_OUTAGE_S: Final = 60.0
 _RECONNECT_INTERVAL_S: Final = 1.0
 # After the end of a file or pipe on standard input, the console ends when the guest is silent for so long.
 _SILENCE_S: Final = 2.0
 
 
-def run(invocation: Invocation, client: Client, console: Console) -> int:
-    """Returns when the user presses Ctrl-], or the input has ended."""
+def run(invocation: Invocation, client: Client, console: Console, environment: Mapping[str, str]) -> int:
+    """Returns when the user presses the escape key, or the input has ended."""
+    key = escape_key.choose(invocation.options._escape, environment.get(escape_key.VARIABLE, ""))
     if invocation.values.get("kind") == "vnc":
         raise usage_error("a terminal cannot show the screen of a VM", "open the tab Console of the VM in the panel")
     with _raw_terminal():
-        asyncio.run(_Session(invocation.path, client, console).run())
+        asyncio.run(_Session(invocation.path, client, console, key).run())
     return 0
 
 
@@ -57,8 +58,8 @@ def _raw_terminal() -> Iterator[None]:
 
 
 class _Session:
-    def __init__(self, path: str, client: Client, console: Console) -> None:
-        self._path, self._client, self._console = path, client, console
+    def __init__(self, path: str, client: Client, console: Console, key: escape_key.EscapeKey) -> None:
+        self._path, self._client, self._console, self._escape_key = path, client, console, key
         self._keys: asyncio.Queue[bytes] = asyncio.Queue()
         self._is_ended = asyncio.Event()
         self._output_at_s = 0.0
@@ -84,7 +85,7 @@ class _Session:
         """In a thread, because an event loop cannot wait for a file."""
         with contextlib.suppress(RuntimeError):  # the loop has ended
             while data := os.read(sys.stdin.fileno(), 4096):
-                keys, escape, _ = data.partition(_ESCAPE)
+                keys, escape, _ = data.partition(self._escape_key.byte)
                 if keys:
                     loop.call_soon_threadsafe(self._keys.put_nowait, keys)
                 if escape:
@@ -114,7 +115,11 @@ class _Session:
         except OSError as error:
             raise CliError("Unknown", "connection-lost", f"cannot open the console: {error}") from error
         if self._lost_at_s is None and sys.stdin.isatty():
-            self._console.print_message("Connected to the serial console. To end it, press Ctrl-]")
+            self._console.print_message(f"Connected to the serial console. To end it, press {self._escape_key.name}")
+            if self._escape_key == escape_key.DEFAULT:
+                self._console.print_message(
+                    "If your keyboard lacks that key, try Ctrl-5; --escape chooses another one."
+                )
         return channel
 
     async def _show(self, channel: Channel) -> None:

@@ -9,8 +9,8 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from girginosvm.cli import remote
-from girginosvm.cli.client import Client, open_upload
+from girginosvm.cli import answers, remote, transfers
+from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, STILL_RUNNING, CliError, usage_error
@@ -18,6 +18,7 @@ from girginosvm.core.parsing.text import redact_url
 
 _POLL_S: Final = 0.5
 _MAX_OUTAGE_S: Final = 600.0  # an agent that fails with the new release answers again after its host has returned
+_SAID: Final = ("from_release", "to_release", "state")  # the lines of the nodes have said the rest
 _STEPS: Final = {
     "copy": "getting the bundle",
     "check": "checking the release",
@@ -35,10 +36,10 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
     """Carry the command out, and return the exit code."""
     options = invocation.options
     if getattr(options, "_file", None):
-        invocation.values["bundle"] = _upload(options._file, client)
+        invocation.values["bundle"] = _upload(options._file, client, console)
     answer = remote.send(invocation, client, can_server_wait=False)[0].value
     if invocation.values.get("dry_run") or options._no_wait:
-        console.print_result(answer, invocation)
+        remote.print_answer(answer, invocation, None, console)
         if not options._no_wait:
             console.print_message("dry run: nothing was changed")
         return 0
@@ -53,7 +54,11 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
     if status is None:
         console.print_message(f"{console.prog}: not ended yet; {hint}")
         return STILL_RUNNING
-    console.print_result(status, invocation)
+    if console.has_reader(invocation):
+        answers.print_sentence({name: status[name] for name in _SAID}, invocation, None, console)
+        console.print_notes(status, invocation)
+    else:
+        console.print_result(status, invocation)
     if status["code"]:
         advice = "correct the cause and run `update resume`, or run `update rollback` or `update abandon`"
         raise CliError("HostFault", status["code"], f"the update has stopped: {status['why']}", hint=advice)
@@ -64,9 +69,9 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
     return 0
 
 
-def _upload(path: str, client: Client) -> str:
+def _upload(path: str, client: Client, console: Console) -> str:
     try:
-        with open_upload(path) as file:
+        with transfers.open_with_progress(path, console) as file:
             return str(client.upload("POST", "/v1/update/bundles", file, "").value["bundle"])
     except OSError as error:
         raise usage_error(f"cannot read {path}: {error.strerror}") from error

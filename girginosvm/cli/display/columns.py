@@ -110,6 +110,21 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "drbd status": ("vm", "node", "role", "disk", "connection", "synced_percent", "changed_bytes", "problem"),
     "user list": ("email", "role", "disabled", "must_change_password", "second_factor", "sessions", "created_at", "id"),
 }
+# Nested lists of texts that do not fit into a table: the columns before the text, the text, and the line below it.
+TEXT_LISTS: Final[dict[str, tuple[tuple[str, ...], str, str]]] = {
+    "checks": (("state", "name"), "says", "next"),
+    "parts": (("state", "node"), "says", "next"),
+    "by_hand": ((), "command", "what"),
+}
+# The columns of nested lists.
+NESTED_COLUMNS: Final = {
+    "cables": COLUMNS["dcim cable list"],
+    "device_list": ("unit", "height", "face", "name", "kind", "node", "state", "model"),
+    "lost_devices": ("name", "rack", "node", "loss"),
+    "rack_list": ("name", "room", "row", "units", "free_units", "devices", "nodes"),
+    "outcomes": ("vm", "node", "outcome", "detail"),
+    "operations": ("kind", "state", "step", "created_at", "finished_at", "problem", "id"),
+}
 
 
 def add_vm_columns(columns: list[str], vms: list[dict[str, Any]]) -> list[str]:

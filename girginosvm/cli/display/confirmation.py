@@ -10,7 +10,7 @@ from typing import Any, Final
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS, LIST_PATHS
 from girginosvm.cli.commands import CommandField, Invocation, translate_error
-from girginosvm.cli.display import output
+from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import CliError
 from girginosvm.core.parsing.units import GIB, format_size
@@ -134,16 +134,16 @@ def _ask(invocations: Sequence[Invocation], client: Client, console: Console) ->
     if not question:
         for preview in previews:
             if invocations[0].command["name"] == "vm convert":
-                console.stderr.writelines(f"{output.escape_control_characters(line)}\n" for line in preview["changes"])
+                console.stderr.writelines(f"{escape_control_characters(line)}\n" for line in preview["changes"])
             else:
-                output.write(preview, "table", console.stderr)
+                console.print_preview(preview)
             console.stderr.write("\n")
             if note := _snapshot_note(invocations[0], preview):
                 console.stderr.write(f"{note}\n")
         names = [str(value) for invocation in invocations for value in invocation.positional_values.values()]
         command_line = _command_line(invocations[0], console.prog, names)
         question = f"{invocations[0].command['summary']}: {command_line}. Continue?"
-    console.stderr.write(output.escape_control_characters(f"{question} [y/N] "))
+    console.stderr.write(escape_control_characters(f"{question} [y/N] "))
     console.stderr.flush()
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):
         raise CliError("Conflict", "not-confirmed", "not confirmed; nothing was changed", hint="answer y, or use --yes")

@@ -1,6 +1,6 @@
 """Waits for operations and membership changes, and shows their progress on stderr.
 
-On a terminal, one line is updated in place. In a pipe, each step is a line.
+A terminal gets a progress bar. In a pipe, each step is a line.
 """
 
 from __future__ import annotations
@@ -8,12 +8,15 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable
-from typing import IO, Any, Final, NamedTuple
+from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple
 
 from girginosvm.cli.client import Client
-from girginosvm.cli.display.output import KIND_TITLES, escape_control_characters
+from girginosvm.cli.display.cells import KIND_TITLES, escape_control_characters
 from girginosvm.cli.errors import RESTARTING_FAMILIES, CliError, StillRunning, error_from_response
 from girginosvm.core.parsing.units import format_size
+
+if TYPE_CHECKING:
+    from girginosvm.cli.display.progress_bar import ProgressBar
 
 _FIRST_POLL_S: Final = 0.1
 _MAX_POLL_S: Final = 2.0
@@ -32,14 +35,18 @@ _MEMBERSHIP_POLL_S: Final = 0.5
 
 
 class ProgressPrinter:
-    """Prints progress: on a terminal in one line that is overwritten, elsewhere a line for each change.
+    """Prints progress: on a terminal as a bar, elsewhere a line for each change.
 
     There, a transfer gets a line for each tenth.
     """
 
     def __init__(self, out: IO[str], terminal: bool) -> None:
         self._out = out
-        self._terminal = terminal
+        self._bar: ProgressBar | None = None
+        if terminal:
+            from girginosvm.cli.display import progress_bar  # imports rich
+
+            self._bar = progress_bar.ProgressBar(out)
         self._last_line = ""
         self._last_tenth = -1
         self._retried: set[str] = set()
@@ -52,11 +59,12 @@ class ProgressPrinter:
         parts = (KIND_TITLES.get(kind, kind), operation.get("subject_name"), step)
         line = escape_control_characters(" ".join(str(part) for part in parts if part))
         transfer = operation.get("transfer") or {}
-        speed = _speed(transfer)
+        speed = format_speed(transfer)
         if error := transfer.get("retrying"):
             self._report_retry(error["detail"])
-        if self._terminal:
-            self._write(f"\r\x1b[K{line}" if percent is None else f"\r\x1b[K{_with_bar(line, int(percent), speed)}")
+        if self._bar:
+            text = ": ".join(str(part) for part in (operation.get("subject_name"), step) if part)
+            self._bar.show(text, percent, speed)
         elif speed and percent is not None:
             if (line, percent // 10) != (self._last_line, self._last_tenth):
                 self._write(f"{line} {percent} %{speed}\n")
@@ -67,12 +75,13 @@ class ProgressPrinter:
 
     def print_line(self, line: str) -> None:
         """Print a line that is not overwritten."""
-        self._write(("\r\x1b[K" if self._terminal else "") + escape_control_characters(line) + "\n")
+        self.clear()  # the next update draws the bar below the line
+        self._write(escape_control_characters(line) + "\n")
 
     def clear(self) -> None:
-        """Clear the progress line of a terminal."""
-        if self._terminal and self._last_line:
-            self._write("\r\x1b[K")
+        """Remove the bar from a terminal."""
+        if self._bar:
+            self._bar.clear()
 
     def _report_retry(self, detail: str) -> None:
         if detail not in self._retried:
@@ -84,7 +93,7 @@ class ProgressPrinter:
         self._out.flush()
 
 
-def _speed(transfer: dict[str, Any]) -> str:
+def format_speed(transfer: dict[str, Any]) -> str:
     """Return rate and time left as the end of a line, if they are known and data is left."""
     rate, remaining_s = transfer.get("rate_bytes_s"), transfer.get("remaining_s")
     if rate is None or transfer.get("done_bytes", 0) == transfer.get("total_bytes"):
@@ -94,22 +103,6 @@ def _speed(transfer: dict[str, Any]) -> str:
     hours, minutes = divmod(round(remaining_s / 60), 60)
     left = f"{hours} h {minutes} min" if hours else f"{minutes} min" if remaining_s >= 60 else f"{remaining_s} s"
     return f", {format_size(rate)}/s, {left} left"
-
-
-def _with_bar(line: str, percent: int, speed: str) -> str:
-    """Add the progress to the line. One that is wider than the terminal could not be overwritten, so it is cut."""
-    if not speed:
-        return f"{line} {_bar(percent)}"
-    import shutil  # rarely needed
-
-    width = shutil.get_terminal_size().columns - 1
-    full, figures = f"{line} {_bar(percent)}{speed}", f" {percent} %{speed}"
-    return full if len(full) <= width else line[: max(0, width - len(figures))] + figures
-
-
-def _bar(percent: int) -> str:
-    filled = max(0, min(20, percent // 5))
-    return f"[{'#' * filled}{'.' * (20 - filled)}] {percent} %"
 
 
 def wait_for_operation(

@@ -1,18 +1,28 @@
-"""Prints tables on terminals. A table that is too wide loses its least important columns; no word is broken."""
+"""Prints tables on terminals. A table that is too wide loses its least important columns."""
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 from collections.abc import Sequence
 from typing import IO, Final
 
+from rich.cells import cell_len
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from girginosvm.cli.display.cells import write_aligned
+
 _GAP: Final = 2
 _MIN_TEXT_WIDTH: Final = 24
 _MIN_ID_LENGTH: Final = 8
+# rich needs about a millisecond for each row. Longer lists get no colors and no line breaks.
+_MAX_STYLED_ROWS: Final = 500
 # Columns that are wrapped between words: sentences, and values that can be long.
-_SENTENCES: Final = frozenset({"text", "title", "problem", "why", "cluster"})
+_SENTENCES: Final = frozenset(
+    {"text", "title", "problem", "why", "cluster", "detail", "description", "last_error", "note"}
+)
 _TEXT_COLUMNS: Final = _SENTENCES | {"value", "addresses"}
 # Columns that a narrow terminal does not show, the least important first. The other ones are always shown.
 _DROP_ORDER: Final = (
@@ -28,7 +38,6 @@ _DROP_ORDER: Final = (
     "image",
     "must_change_password",
     "heard_ms",
-    "heard",
     "order",
     "drained",
     "witness",
@@ -65,8 +74,11 @@ _DROP_ORDER: Final = (
     "actor",
 )
 _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d)(\.\d+)?Z")
-_STATE_COLORS: Final = {"running": 32, "done": 32, "ready": 32, "failed": 31, "crashed": 31, "unknown": 33}
+_STATE_STYLES: Final = {
+    **dict.fromkeys(("running", "done", "ready", "protected", "active"), "green"),
+    **dict.fromkeys(("failed", "crashed", "unreachable"), "red"),
+    **dict.fromkeys(("unknown", "paused", "unprotected"), "yellow"),
+}
 
 
 class _Column:
@@ -75,12 +87,8 @@ class _Column:
         self.title = title
         self.cells = cells
         self.is_text = name in _TEXT_COLUMNS
-        self.is_last_text = False  # its long words may begin further left
-
-    @property
-    def width(self) -> int:
-        """The width without line breaks."""
-        return max(map(text_width, [self.title, *self.cells]))
+        self.width = max(map(cell_len, [title, *cells]))  # without line breaks
+        self.is_last_text = False  # its long words may be broken
 
     @property
     def min_width(self) -> int:
@@ -89,7 +97,7 @@ class _Column:
             return self.width
         if self.is_last_text:
             return min(self.width, _MIN_TEXT_WIDTH)
-        longest_word = max(text_width(word) for text in [self.title, *self.cells] for word in text.split() or [""])
+        longest_word = max(cell_len(word) for text in [self.title, *self.cells] for word in text.split() or [""])
         return min(self.width, max(longest_word, _MIN_TEXT_WIDTH))
 
 
@@ -110,23 +118,28 @@ def write_table(
     terminal_width = shutil.get_terminal_size().columns
     if may_drop:
         columns = _fit(columns, terminal_width, drop_first)
-    widths = _divide_width(columns, terminal_width)
-    has_colors = not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
-    for n in range(-1, len(rows)):
-        cells = [
-            wrap(column.title if n < 0 else column.cells[n], width)
-            for column, width in zip(columns, widths, strict=True)
-        ]
-        for line_number in range(max(map(len, cells), default=0)):
-            line = ""
-            for column, lines, width in zip(columns, cells, widths, strict=True):
-                text = lines[line_number] if line_number < len(lines) else ""
-                padding = " " * (width - text_width(text) + _GAP)
-                color = 1 if n < 0 else _STATE_COLORS.get(text, 0) if column.name == "state" else 0
-                line += (f"\x1b[{color}m{text}\x1b[0m" if color and has_colors else text) + padding
-            if line_number and text_width(line.rstrip()) > terminal_width:
-                line = line.strip().rjust(terminal_width)  # a long word, which begins further left
-            out.write(line.rstrip() + "\n")
+    if len(rows) > _MAX_STYLED_ROWS:
+        write_aligned(list(zip(*([column.title, *column.cells] for column in columns), strict=True)), out)
+    else:
+        _write_styled(columns, _divide_width(columns, terminal_width), out)
+
+
+def _write_styled(columns: Sequence[_Column], widths: Sequence[int], out: IO[str]) -> None:
+    """Print the columns with rich. Each cell is a `Text`, so that no value is read as markup."""
+    table = Table(box=None, padding=(0, _GAP, 0, 0), pad_edge=False, header_style=None)
+    for column, width in zip(columns, widths, strict=True):
+        table.add_column(Text.assemble((column.title, "bold")), width=width, overflow="fold")
+    for row in zip(*(column.cells for column in columns), strict=True):
+        styles = (
+            _STATE_STYLES.get(cell, "") if column.name == "state" else ""
+            for column, cell in zip(columns, row, strict=True)
+        )
+        table.add_row(*map(Text.assemble, zip(row, styles, strict=True)))
+    # With less width than the table has, rich would cut names and addresses.
+    console = Console(file=out, width=_total(widths) + _GAP, height=25)
+    with console.capture() as capture:
+        console.print(table)
+    out.writelines(f"{line.rstrip()}\n" for line in capture.get().splitlines())
 
 
 def _total(widths: Sequence[int]) -> int:
@@ -134,12 +147,10 @@ def _total(widths: Sequence[int]) -> int:
 
 
 def _fit(columns: list[_Column], terminal_width: int, drop_first: Sequence[str]) -> list[_Column]:
-    """Shorten ids and times, and then leave out columns, until the rest fits into the terminal."""
+    """Shorten ids, and then leave out columns, until the rest fits into the terminal."""
     if _total([column.width for column in columns]) <= terminal_width:
         return columns
-    for column in columns:
-        column.cells = _shorten_ids([_TIME.sub(r"\1 \2Z", cell) for cell in column.cells])
-    columns = [column for column in columns if any(column.cells) or column is columns[0]]
+    columns = [_Column(column.name, column.title, _shorten_ids(column.cells)) for column in columns]
     if sentences := [column for column in columns if column.name in _SENTENCES]:
         sentences[0].is_last_text = True
         columns = [*(column for column in columns if column is not sentences[0]), sentences[0]]
@@ -169,28 +180,3 @@ def _divide_width(columns: Sequence[_Column], terminal_width: int) -> list[int]:
         widths[column.name] = min(column.width, max(column.min_width, remaining // (len(texts) - n)))
         remaining -= widths[column.name]
     return [widths[column.name] for column in columns]
-
-
-def wrap(text: str, width: int) -> list[str]:
-    """Break a text between words. A word that is too long stays whole, and has a line of its own after the first."""
-    if text_width(text) <= width:
-        return [text]
-    lines = [""]
-    for word in text.split():
-        if text_width(f"{lines[-1]} {word}".strip()) > width:
-            lines.append(word)
-        else:
-            lines[-1] = f"{lines[-1]} {word}".strip()
-    return lines
-
-
-def text_width(text: str) -> int:
-    """Return how many columns of a terminal a text takes: East Asian characters take two, combining ones none."""
-    if text.isascii():
-        return len(text)
-    import unicodedata  # rarely needed
-
-    return sum(
-        0 if unicodedata.combining(letter) else 2 if unicodedata.east_asian_width(letter) in "WF" else 1
-        for letter in text
-    )

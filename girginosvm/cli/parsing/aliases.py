@@ -1,10 +1,29 @@
-"""Other names of commands and options, which people know from other tools. They work like the names in the help."""
+"""The names of commands and options. All of them work, and keep working.
+
+The table of commands has the names under which they were released. Terminals and the reference show the uniform name,
+whose verb is `create`, `set`, `delete`, `list` or `show`. Further aliases are known from other tools.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+_UNIFORM_VERBS: Final = {"add": "create", "rm": "delete", "remove": "delete", "revoke": "delete", "get": "show"}
+# Uniform names that do not follow from the verb.
+_UNIFORM_NAMES: Final = {
+    "alert silence": "alert silence create",
+    "alert silence end": "alert silence delete",
+    "net pool add": "net create",
+    "net pool import": "net import",
+    "net pool rm": "net delete",
+    "net pool set": "net set",
+    # These create nothing: the key and the host exist already.
+    "backup key add": "backup key add",
+    "witness add": "witness add",
+}
+# Commands that create an object or change it. Called with `create`, they refuse to change one.
+CREATE_OR_CHANGE: Final = {"fw group create": "fw group set", "backup policy create": "backup policy set"}
 # Names of whole commands.
 _COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     "vm list": ("ls",),
@@ -37,8 +56,20 @@ _VERBS: Final[dict[str, tuple[str, ...]]] = {
 OPTIONS: Final[dict[str, tuple[str, ...]]] = {"vcpu": ("cpus", "cpu", "cores"), "memory": ("ram", "mem")}
 
 
+def uniform_name(command: str) -> str:
+    """Return the name of a command with the verb that all groups use."""
+    start, _, verb = command.rpartition(" ")
+    return _UNIFORM_NAMES.get(command) or (f"{start} {_UNIFORM_VERBS.get(verb, verb)}" if start else command)
+
+
+def other_names(command: str) -> list[str]:
+    """Return the names of a command beside its uniform one."""
+    names = [command, *aliases_of(command), *(name for name, target in CREATE_OR_CHANGE.items() if target == command)]
+    return [name for name in dict.fromkeys(names) if name != uniform_name(command)]
+
+
 def aliases_of(command: str) -> list[str]:
-    """Return the other names of a command that its help lists."""
+    """Return the aliases of a name."""
     group, _, rest = command.partition(" ")
     start, _, verb = command.rpartition(" ")
     names = list(_COMMANDS.get(command, ()))
@@ -62,7 +93,7 @@ def all_aliases(commands: Iterable[str]) -> dict[str, str]:
     """Return the command for each name, with the commands themselves: aliases of words can be combined."""
     by_alias: dict[str, str] = {}
     for command in commands:
-        for name in (command, *aliases_of(command)):
+        for name in (uniform_name(command), *other_names(command)):
             for alias in (name, *aliases_of(name)):
                 by_alias.setdefault(alias, command)
     return by_alias

@@ -22,16 +22,19 @@ from girginosvm.cli.parsing.field_values import converter, is_secret
 from girginosvm.core.parsing.options import empty_message
 
 
-def parse(command: CliCommand, words: list[str], prog: str, formatter: type[argparse.HelpFormatter]) -> Invocation:
+def parse(
+    command: CliCommand, words: list[str], prog: str, formatter: type[argparse.HelpFormatter], *, uniform: bool = False
+) -> Invocation:
     """Parse the arguments of a command. Only fields that were given have a value.
 
     Positional arguments may stand anywhere, and also be given as options: ``--name web01``.
-    Raises CliError (exit code 2) for wrong arguments, and SystemExit after printing the help.
+    Raises CliError (exit code 2) for wrong arguments, and SystemExit after printing the help. With ``uniform``,
+    both call the command by its uniform name.
     """
     if any(word in ("-h", "--help") for word in words):
-        build_parser(command, prog, formatter).print_help()
+        build_parser(command, prog, formatter, uniform=uniform).print_help()
         raise SystemExit(0)
-    parser = build_parser(command, prog, formatter, only_options=True)
+    parser = build_parser(command, prog, formatter, only_options=True, uniform=uniform)
     words, after_dashes = _split_at_double_dash(words)
     # An option that is a part of the command's name may stand anywhere, too.
     words = [word for word in words if not (word.startswith("--") and word in command["name"].split())]

@@ -115,17 +115,23 @@ def split_global_options(words: list[str]) -> tuple[list[str], list[str]]:
 
 
 def build_parser(
-    command: CliCommand, prog: str, formatter: type[argparse.HelpFormatter], *, only_options: bool = False
+    command: CliCommand,
+    prog: str,
+    formatter: type[argparse.HelpFormatter],
+    *,
+    only_options: bool = False,
+    uniform: bool = False,
 ) -> argparse.ArgumentParser:
     """Return the argument parser of one command, for its help.
 
     With ``only_options``, the positional arguments are options as well, and nothing is required: `parse` needs that.
+    With ``uniform``, the help calls the command by its uniform name.
     """
-    examples = "\n".join(f"  {line}" for line in command["examples"])
+    examples = "\n".join(f"  {line}" for line in (uniform_examples(command) if uniform else command["examples"]))
     parser = _Parser(
-        prog=f"{prog} {command['name']}",
+        prog=f"{prog} {aliases.uniform_name(command['name']) if uniform else command['name']}",
         usage=f"%(prog)s {' '.join([*required_arguments(command), '[OPTIONS]'])}",
-        description="" if only_options else _description(command),
+        description="" if only_options else _description(command, uniform=uniform),
         epilog=f"Examples:\n{examples}" if examples else None,
         formatter_class=formatter,
         add_help=False,
@@ -140,6 +146,20 @@ def build_parser(
             _add_positional(positional_group, command, field)
         elif not is_positional or f"--{field['flag']}" not in global_flags():
             _add_option(option_group, command, field, only_options=only_options)
+    _add_local_options(option_group, command)
+    if command["kind"] == "stream" and command["method"] != "GET":
+        option_group.add_argument(
+            "--file", dest="_file", required=not only_options, metavar="FILE", help="file or URL; - is standard input"
+        )
+        _add_idempotency_options(parser.add_argument_group("request options"), command)
+    if command["kind"] == "command":
+        _add_request_options(parser.add_argument_group("request options"), command)
+    _add_global_options(parser, command)
+    return parser
+
+
+def _add_local_options(option_group: argparse._ArgumentGroup, command: CliCommand) -> None:
+    """Add the options that the command line handles itself, so that the request has no field for them."""
     if accepts_filter(command):
         filter_help = "instead of names: all VMs that `vm list --filter` shows with it"
         option_group.add_argument("--filter", dest="_filter", action=JoinWithCommas, metavar="FILTER", help=filter_help)
@@ -157,22 +177,22 @@ def build_parser(
     if command["name"] == "event list":
         follow_help = "print the newest events, and then new ones as they come"
         option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)
-    if command["kind"] == "stream" and command["method"] != "GET":
-        option_group.add_argument(
-            "--file", dest="_file", required=not only_options, metavar="FILE", help="file or URL; - is standard input"
-        )
-        _add_idempotency_options(parser.add_argument_group("request options"), command)
-    if command["kind"] == "command":
-        _add_request_options(parser.add_argument_group("request options"), command)
-    _add_global_options(parser, command)
-    return parser
+    if command["name"] == "vm console":
+        escape_help = "key that ends the console, such as ctrl-x; default: ctrl-] (GIRGINOSVM_CONSOLE_ESCAPE)"
+        option_group.add_argument("--escape", dest="_escape", metavar="KEY", help=escape_help)
 
 
-def _description(command: CliCommand) -> str:
+def uniform_examples(command: CliCommand) -> list[str]:
+    """Return the examples of a command with its uniform name."""
+    released, uniform = (f" {name} " for name in (command["name"], aliases.uniform_name(command["name"])))
+    return [f"{line} ".replace(released, uniform, 1).rstrip() for line in command["examples"]]
+
+
+def _description(command: CliCommand, *, uniform: bool) -> str:
     import shutil
     import textwrap  # for the help only
 
-    other_names = ", ".join(aliases.aliases_of(command["name"]))
+    other_names = ", ".join((aliases.other_names if uniform else aliases.aliases_of)(command["name"]))
     paragraphs = [f"{command['summary']}.", command["doc"], f"Other names: {other_names}" if other_names else ""]
     width = shutil.get_terminal_size().columns - 2
     return "\n\n".join(textwrap.fill(text, width, break_on_hyphens=False) for text in paragraphs if text)

@@ -9,7 +9,8 @@ from typing import Final
 from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS, LIST_PATHS
 from girginosvm.cli.commands import DAEMONS, LOCAL_COMMANDS, CliCommand, CommandField, match_command, subcommands
-from girginosvm.cli.display.output import FORMATS, escape_control_characters
+from girginosvm.cli.display.cells import escape_control_characters
+from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.parsing import aliases
 from girginosvm.cli.parsing.command_parser import (
@@ -78,6 +79,8 @@ def candidates(words: Sequence[str], names: Callable[[str], list[str]]) -> list[
             completions += [(word, str(other["summary"])) for word in str(other["name"]).split()[name_length:]]
     else:
         completions = _values(command, previous, plain[name_length:], names)
+        if len(plain) == name_length and len(subcommands(_COMMANDS, plain)) > 1:  # such as `doctor logs`
+            completions += _next_words(plain, current)
     return [(word, text) for word, text in completions if word.startswith(current)]
 
 
@@ -85,7 +88,11 @@ def _next_words(plain: list[str], current: str) -> list[tuple[str, str]]:
     """Return the words that continue the name of a command. Aliases are offered only if no name begins so."""
     completions: dict[str, str] = {} if plain else dict(DAEMONS)
     for command in subcommands(_COMMANDS, plain):
-        _add_next_word(completions, str(command["name"]).split(), len(plain), str(command["summary"]))
+        if (words := aliases.uniform_name(command["name"]).split())[1 : len(plain)] == plain[1:]:
+            _add_next_word(completions, words, len(plain), str(command["summary"]))
+    for alias, target in aliases.CREATE_OR_CHANGE.items():
+        if alias.split()[:-1] == plain:
+            completions["create"] = f"like {target}, for a new one"
     if not any(word.startswith(current) for word in completions):
         by_name = {str(command["name"]): str(command["summary"]) for command in _COMMANDS}
         for alias, name in aliases.all_aliases(by_name).items():
@@ -111,6 +118,8 @@ def _flags(command: CliCommand) -> list[tuple[str, str]]:
         flags.append(("--file", "file to send"))
     if writes_file(command):
         flags.append(("--output", "file to write"))
+    if command["name"] == "vm console":
+        flags.append(("--escape", "key that ends the console"))
     if command["name"] == "event list":
         flags.append(("--follow", "print new events as they come"))
     if command["kind"] == "command":

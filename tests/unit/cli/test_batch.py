@@ -79,7 +79,7 @@ def test_one_question_for_all(agent: Any, run_cli: Callable[..., Any], monkeypat
     refusal, _, question = result.stderr.splitlines()[:3]
     assert refusal == "girginosvm: b: VM b is running (vm-running)"
     assert question.startswith("Delete 2 VMs: a (stopped on n1), c (stopped on n1)? Their disks are kept. [y/N] ")
-    assert (result.code, result.stdout) == (5, "a: done\nc: done\n")
+    assert (result.code, result.stdout) == (5, "a was deleted.\nc was deleted.\n")
     assert [request.path for request in agent.requests if request.method == "DELETE"] == ["/v1/vms/a", "/v1/vms/c"]
     monkeypatch.setattr(sys, "stdin", Terminal("n\n"))
     assert "nothing was changed (not-confirmed)" in run_cli("vm delete a c", terminal=True).stderr

@@ -99,9 +99,8 @@ def test_quorum_keeps_addresses_whole(agent: Any, show: Callable[..., list[str]]
     agent.on("GET", "/v1/quorum", (200, {"quorum": True, "members": [MEMBER, {**MEMBER, "name": "node-b"}]}))
     lines = show("quorum")
     assert max(map(len, lines)) <= 80
-    assert [line.split()[:5] for line in lines[-2:]] == [
-        [name, "follower", "yes", MEMBER["address"], MEMBER["api"]] for name in ("node-a", "node-b")
-    ]
+    for name, line in zip(("node-a", "node-b"), lines[-2:], strict=True):
+        assert {name, "follower", MEMBER["address"], MEMBER["api"]} <= set(line.split())
 
 
 def test_wide_terminal_and_other_formats_show_everything(agent: Any, show: Callable[..., list[str]]) -> None:
@@ -123,9 +122,17 @@ def test_ids_are_cut_where_they_differ() -> None:
     assert terminal_table._shorten_ids(ids) == ["0190f3c2-0000", "0190f3c2-0001", "admin@local"]
 
 
-def test_wide_characters_are_aligned() -> None:
-    assert terminal_table.text_width("客户") == 4
-    assert terminal_table.text_width("s\u0327") == 1
+def test_wide_characters_are_aligned(agent: Any, show: Callable[..., list[str]]) -> None:
+    rows = [{"name": name, "state": "ready"} for name in ("客户客户", "s\u0327")]
+    agent.on("GET", "/v1/nodes?limit=500", (200, {"items": rows, "next": ""}))
+    assert show("node list") == ["NAME      STATE", "客户客户  ready", "s\u0327         ready"]
+
+
+@pytest.mark.parametrize("count", [1, 501])
+def test_names_are_neither_markup_nor_escape_sequences(agent: Any, show: Callable[..., list[str]], count: int) -> None:
+    rows = [{"name": "[red]a[/] :smile:", "state": "\x1b]0;x\x07"}] * count
+    agent.on("GET", "/v1/nodes?limit=500", (200, {"items": rows, "next": ""}))
+    assert show("node list")[1:] == ["[red]a[/] :smile:  \\x1b]0;x\\x07"] * count
 
 
 def test_texts_of_details_are_wrapped_between_words(agent: Any, show: Callable[..., list[str]]) -> None:
@@ -135,13 +142,13 @@ def test_texts_of_details_are_wrapped_between_words(agent: Any, show: Callable[.
     assert max(len(line) for line in lines if "next:" not in line) <= 80
     assert f"          next: {checks[0]['next']}" in lines  # a command can be copied
     agent.on("GET", "/v1/membership/leave", (200, {"disks": [f"/{name * 90}" for name in "ab"]}))
-    assert show("membership leave --dry-run") == [f"DISKS  /{'a' * 90},", f"       /{'b' * 90}"]
+    assert show("membership leave --dry-run") == [f"Disks: /{'a' * 90},", f"       /{'b' * 90}"]
 
 
 def test_command_to_copy_stays_in_one_line(agent: Any, show: Callable[..., list[str]]) -> None:
     command = "girginosvm membership join --center https://192.0.2.1:1996 --token-file - <<< " + "x" * 60
     agent.on("POST", "/v1/membership/tokens", (201, {"id": "7d6d", "command": command}))
-    assert f"COMMAND  {command}" in show("cluster add-token")
+    assert f"Command: {command}" in show("cluster add-token")
 
 
 def test_overview_of_commands_fits(show: Callable[..., list[str]]) -> None:

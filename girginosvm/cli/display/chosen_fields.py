@@ -1,0 +1,64 @@
+"""The fields that a terminal shows of the objects that are looked at most, in their order.
+
+Other objects show each field that has a value. `-f yaml` has all fields.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+FIELDS: Final[dict[str, tuple[str, ...]]] = {
+    "vm show": (
+        *("name", "project", "customer", "state", "state_reason", "desired", "problem", "pending", "suspension"),
+        *("restart_changes", "ours", "node", "addresses", "plan", "vcpu", "memory_mb", "disk_gb", "limits", "image"),
+        *("os", "firmware", "secure_boot", "tpm", "iso", "second_iso", "boot", "cpu_model", "machine_type", "pinning"),
+        *("disk_bus", "nic_model", "acceleration", "agent", "snapshots", "ssh_keys", "anti_affinity"),
+        *("anti_affinity_soft", "delete_protection", "adopted", "tags", "external_id", "notes", "created_at", "id"),
+        *("disks", "nics", "placement", "operations"),
+    ),
+    "node show": (
+        *("name", "state", "seen_at", "hostname", "addresses", "replication_address", "domain", "vms", "vcpus"),
+        *("cpus", "cpu_model", "cpu_level", "memory_mb", "memory_used_mb", "memory_reserve_mb", "memory_failover_mb"),
+        *("memory_overcommit_mb", "overcommit_percent", "acceleration", "acceleration_reason", "firmwares", "os"),
+        *("kernel", "libvirt", "qemu", "release", "id", "cordons"),
+    ),
+    "operation show": (
+        *("kind", "subject_name", "state", "step", "progress", "transfer", "problem", "node", "actor", "why"),
+        *("created_at", "finished_at", "id"),
+    ),
+    "quorum": ("quorum", "says", "node", "leader", "voters", "voters_reached", "may_fail", "members", "by_hand"),
+    "whoami": (
+        *("name", "role", "kind", "provider", "second_factor", "recovery_codes_left", "must_change_password"),
+        "must_enable_second_factor",
+    ),
+}
+# The columns of the lists inside these objects.
+NESTED_FIELDS: Final[dict[tuple[str, str], tuple[str, ...]]] = {
+    ("vm show", "disks"): ("number", "size_gb", "pool", "image", "format", "path"),
+    ("vm show", "nics"): ("number", "network", "address", "address6", "secondary_addresses", "mac", "bridge"),
+    ("vm show", "operations"): ("kind", "state", "created_at", "actor", "problem", "id"),
+}
+_MAX_OPERATIONS: Final = 5
+# Values that nearly every object has, so that only another one is worth a line.
+_USUAL: Final[dict[str, Any]] = {
+    "ours": True,
+    "boot": "disk",
+    "disk_bus": "virtio",
+    "nic_model": "virtio",
+    "overcommit_percent": 100,
+}
+
+
+def choose_fields(command: str, value: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of an object that a terminal shows, with its ID behind the others."""
+    names = FIELDS.get(command) or sorted(value, key=lambda name: name == "id")
+    chosen = {name: value[name] for name in names if name in value and (name, value[name]) not in _USUAL.items()}
+    if command == "vm show" and (value.get("state"), value.get("desired")) in (("running", "on"), ("stopped", "off")):
+        chosen.pop("desired", None)
+    if command == "vm show" and value.get("state") == "running":
+        chosen.pop("state_reason", None)
+    if command == "vm show" and "operations" in chosen:
+        chosen["operations"] = chosen["operations"][:_MAX_OPERATIONS]
+    if chosen.get("step") == chosen.get("state"):
+        chosen.pop("step", None)
+    return chosen

@@ -17,6 +17,7 @@
 
 # modules that are imported by a computed name
 --include-package=pyroute2.netlink.rtnl.ifinfmsg.plugins
+--include-package=rich._unicode_data
 --include-module=_cffi_backend
 --include-module=cryptography.x509
 --include-module=cryptography.hazmat.primitives.asymmetric.ed25519

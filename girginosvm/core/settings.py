@@ -115,7 +115,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 _PREFIX: Final = "GIRGINOSVM_"
 # Variables with our prefix that are not settings of a node.
-_OTHER_VARIABLES: Final = frozenset({"API", "API_TOKEN", "API_CA", "SOCKET", "ROOT"})
+_OTHER_VARIABLES: Final = frozenset({"API", "API_TOKEN", "API_CA", "CONSOLE_ESCAPE", "SOCKET", "ROOT"})
 _FAILPOINT_PREFIX: Final = "POINTS_"
 # Documented variables of features that do not exist yet. They cause a warning instead of an error. Move them to
 # ``Settings`` with the feature.

@@ -49,6 +49,7 @@ THIRD_PARTY: Final = (
     "pyrage",
     "pyroute2",
     "pysyncobj",
+    "rich._unicode_data.unicode17-0-0",
     "rich.table",
     "rich_argparse",
     "segno",

@@ -94,6 +94,8 @@ def with_companions(sources: list[str]) -> list[str]:
             names = _referenced_names(file)
         except OSError as error:
             raise usage_error(f"cannot read {file}: {error.strerror}") from error
+        if os.path.isfile(file) and not os.path.getsize(file):
+            raise CliError("Invalid", "body-empty", f"{file} is empty", hint="copy or export it again")
         for path in (os.path.join(os.path.dirname(file), name) for name in names if "/" not in name):
             if path not in files and os.path.isfile(path) and not os.path.islink(path):
                 files.append(path)
@@ -138,9 +140,12 @@ def _offer_upload(invocation: Invocation, console: Console) -> None:
 
 def _preview(invocation: Invocation, client: Client, console: Console) -> int:
     preview = client.send("POST", "/v1/import-previews", invocation.parameters, "").value
-    console.print_result(
-        _only([name for name in preview if name not in ("remarks", "refused")], preview, invocation), invocation
-    )
+    shown = _only([name for name in preview if name not in ("remarks", "refused")], preview, invocation)
+    if console.has_reader(invocation) and shown.pop("installs_drivers"):
+        for name in ("disk_bus", "nic_model"):
+            if shown[name] != "virtio":
+                shown[name] = f"virtio if its drivers can be installed, otherwise {shown[name]}"
+    console.print_result(shown, invocation)
     _print_remarks(preview, invocation, console)
     if preview["refused"]:
         raise error_from_response(409, preview["refused"])

@@ -97,6 +97,8 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
         confirmation.confirm([invocation], client, console)
     if command["name"] == node_installation.COMMAND:
         return _install_node(invocation, client, console)
+    if command["name"] == "vm create":
+        _require_size_of_plan(invocation.values, client)
     can_server_wait = not options._no_wait and options._timeout is None and not console.stderr_is_tty
     response, ended = send(invocation, client, can_server_wait=can_server_wait)
     value = response.value
@@ -123,6 +125,16 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     if options._no_wait or invocation.values.get("rehearse"):
         return 0
     return _wait_for_membership(client, invocation, value, console)
+
+
+def _require_size_of_plan(values: dict[str, Any], client: Client) -> None:
+    """Refuse a size that contradicts the plan, also the default one, which the API takes for no size at all."""
+    given = {name: values[name] for name in ("vcpu", "memory_mb") if name in values}
+    for plan in client.get("/v1/plans").value["items"] if given and values.get("plan") else ():
+        if plan["name"] == values["plan"] and any(plan[name] != value for name, value in given.items()):
+            size = f"{plan['vcpu']} vCPUs and {plan['memory_mb']} MiB of memory"
+            hint = "leave out --vcpu and --memory, or --plan"
+            raise CliError("Invalid", "body-invalid", f"plan {plan['name']} sets the size: {size}", hint=hint)
 
 
 def require_new_name(invocation: Invocation, client: Client, console: Console) -> None:

@@ -51,6 +51,20 @@ def test_create_does_not_replace_a_security_group(shell: Shell) -> None:
     assert "the name web is taken" in show(shell, "fw group create web", code=5)
 
 
+def test_default_size_that_contradicts_a_plan_is_refused(shell: Shell) -> None:
+    show(shell, "plan create duo --vcpu 2 --memory 64M --disk 1G")
+    for size in ("--vcpu 1", "--memory 1G"):
+        assert "2 vCPUs and 64 MiB" in show(shell, f"vm create duo --image tiny --plan duo {size}", code=2)
+
+
+def test_import_explains_its_preview_and_names_an_empty_file(shell: Shell, tmp_path: Path) -> None:
+    disk, empty = create_qcow2(tmp_path / "disk.qcow2"), tmp_path / "empty.qcow2"
+    empty.touch()
+    preview = shell.run_on_terminal(f"girginosvm vm import {disk} --name new --dry-run").output
+    assert "virtio if its drivers can be installed, otherwise sata" in preview
+    assert "empty.qcow2 is empty" in show(shell, f"vm import {disk} {empty} --name new", code=2)
+
+
 def test_chosen_key_ends_the_console_and_the_default_one_reaches_the_guest(shell: Shell) -> None:
     assert shell.run_in_script("girginosvm vm create guest --image tiny").code == 0
     primary, terminal = os.openpty()

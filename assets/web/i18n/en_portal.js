@@ -6,7 +6,7 @@ export default {
   "portal.off": "Disabled. In the portal, the users of customers manage their own VMs.",
   "portal.move": "Change URL…",
   "portal.warning": "Warning",
-  "portal.warning.no-center": "The portal runs on centers, and the cluster has none. Promote one on the page Cluster.",
+  "portal.warning.no-center": "The portal runs on centers, and the cluster has none. Promote one on the Cluster page.",
   "portal.warning.shared-name": "Its URL or certificate has the host name of the panel. Give it its own name, since browsers send the cookies of operators to every port of a host.",
   "portal.warning.other-name": "The certificate is not valid for the public URL.",
   "portal.warning.self-signed": "Browsers warn about the self-signed certificate.",

@@ -22,7 +22,7 @@ export default {
   "usage": "Usage",
   "usage.month": "Month",
   "usage.object": "Name",
-  "usage.none": "Nothing was used in this month.",
+  "usage.none": "Nothing was used this month.",
   "usage.export": "All figures, for a billing system:",
   "usage.more": "These are the first {n} rows. All of them:",
   "usage.kind.disk": "retained disk",
@@ -56,6 +56,6 @@ export default {
   "hint.traffic-volume": "For each VM, such as 500 or 2 TiB.",
   "field.traffic-counts": "What counts",
   "hint.traffic-counts": "Traffic in VPCs never counts.",
-  "field.traffic-speed": "Speed beyond it",
+  "field.traffic-speed": "Speed above the limit",
   "hint.traffic-speed": "Mbit/s. Empty: the speed stays the same.",
 };

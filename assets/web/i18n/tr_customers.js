@@ -45,7 +45,7 @@ export default {
   "vm-suspend": "Askıya al…",
   "vm-suspend.title": "{name} askıya alınsın mı?",
   "vm-suspend.say": "Sanal makine kapatılır (iki dakika sonra zorla). Askıdan çıkarılana kadar kimse başlatamaz.",
-  "vm-suspend.do": "{name} makinesini askıya al",
+  "vm-suspend.do": "{name} sanal makinesini askıya al",
   "vm-suspend.said": "{name} askıya alındı.",
   "vm-unsuspend": "Askıdan çıkar…",
   "vm-unsuspend.title": "{name} askıdan çıkarılsın mı?",

@@ -20,7 +20,7 @@ export default {
   "portal.field.name": "Ad",
   "portal.field.colour": "Renk (#rrggbb)",
   "portal.field.support": "Destek iletişim bilgisi",
-  "portal.field.trusted_proxies": "Ters vekil sunucuların adresleri",
+  "portal.field.trusted_proxies": "Reverse proxy sunucularının adresleri",
   "portal.logo": "Logo",
   "portal.logo.file": "Logo: PNG, JPEG ya da WebP, en fazla 128 KiB",
   "portal.logo.remove": "Logoyu kaldır",

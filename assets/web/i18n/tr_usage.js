@@ -42,7 +42,7 @@ export default {
   "traffic.none": "Henüz trafik bildirilmedi.",
   "traffic.say": "Düğümler trafiği 15 dakikada bir bildirir. VPC trafiği sayılmaz.",
   "traffic.included": "Sanal makinenin planına dahil olan trafik.",
-  "traffic.throttled": "Hız {n} Mbit/sn'ye düşürüldü.",
+  "traffic.throttled": "Hız {n} Mbit/s ile sınırlandı.",
   "traffic.throttled.say": "Sanal makine bu ayın trafiğini tüketti. Ay bitince eski hızına döner.",
   "traffic.volume.title": "{name} planının trafiği",
   "traffic.volume.say": "Mevcut olanlar dahil, planın her sanal makinesi için geçerlidir.",
@@ -57,5 +57,5 @@ export default {
   "field.traffic-counts": "Sayılan trafik",
   "hint.traffic-counts": "VPC trafiği hiçbir zaman sayılmaz.",
   "field.traffic-speed": "Aşıldığında hız",
-  "hint.traffic-speed": "Mbit/sn. Boş: hız değişmez.",
+  "hint.traffic-speed": "Mbit/s. Boş: hız değişmez.",
 };

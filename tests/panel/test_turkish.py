@@ -108,7 +108,7 @@ def test_error_inside_event_is_turkish(open_page: Any, replace_rows: Any) -> Non
 
 def test_acceleration_reason_and_field_errors_are_turkish(open_page: Any) -> None:
     page = open_page("#/nodes/n1", locale="tr-TR")
-    expect(page.locator("main")).to_contain_text("KVM çalışıyor: sınama sanal makinesi 212 ms sürdü.")
+    expect(page.locator("main")).to_contain_text("KVM çalışıyor: test sanal makinesi 212 ms sürdü.")
     page = open_page("#/machines/new", locale="tr-TR")
     page.fill("[name=name]", "web01")
     page.fill("[name=vcpu]", "600")

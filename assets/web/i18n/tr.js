@@ -131,7 +131,7 @@ export default {
   "need.slow": "{n} düğüm sanal makineleri KVM olmadan çalıştırıyor: {names}",
   "need.slow.say": "İşlemcileri emüle edildiği için çok daha yavaş çalışırlar. Sunucunun BIOS/UEFI ayarlarında sanallaştırmayı (VT-x ya da AMD-V) açın.",
   "need.network.say": "{cidr} içindeki {n} adresin tümü atanmış.",
-  "need.network.problem": "{name} ağı her düğümde kurulamadı",
+  "need.network.problem": "{name} ağı bazı düğümlerde kurulamadı",
   "need.operation": "“{what}” işlemi başarısız oldu",
   "need.operations": "İşlemleri göster",
   "need.parted": "Küme ikiye bölündü",

@@ -12,7 +12,7 @@ import { memoryLimit, usageLevel } from "./components/capacity.js";
 import { isBatch, operationTitle } from "./components/frame/operations_drawer.js";
 import { stateReason } from "./components/server_messages.js";
 import { statusKind, statusText } from "./components/status.js";
-import { bytes, duration, errorText, language, mebibytes, number, t } from "./i18n.js";
+import { bytes, causeText, duration, errorText, language, mebibytes, number, t } from "./i18n.js";
 import { replicaNeedsAttention, replicasOf, replicaState, replicaText, takeoverText } from "./replica_state.js";
 import { to } from "./router.js";
 import { loadState, rowsOf, stream } from "./store.js";
@@ -75,7 +75,7 @@ function poolItem(pool) {
     return {
       kind: isUsedInPart(pool) ? "attn" : "fault",
       title: t(isUsedInPart(pool) ? "need.pool.part" : "need.pool", { name: pool.name }),
-      why: pool.problem,
+      why: causeText(pool.problem),
       text: openText(pool.name),
       address,
     };
@@ -152,7 +152,7 @@ function clusterItems() {
     .map((center) => ({
       kind: "attn",
       title: t("need.center", { name: center.name }),
-      why: center.problem,
+      why: causeText(center.problem),
       text,
       address,
     }));
@@ -179,7 +179,7 @@ const networkItem = (net) =>
     ? {
         kind: "fault",
         title: t("need.network.problem", { name: net.name }),
-        why: net.problem,
+        why: causeText(net.problem),
         text: openText(net.name),
         address: to("network", net.id),
       }

@@ -1,5 +1,5 @@
 // Requests to the daemon. The bearer token is kept in memory and in this tab's sessionStorage, never in a cookie.
-import { errorText, loadErrorTexts, t, translateMessage } from "./i18n.js";
+import { causeText, errorText, loadErrorTexts, t, translateMessage } from "./i18n.js";
 
 const STORAGE_KEY = "girginosvm.session";
 let session = readSession();
@@ -37,7 +37,7 @@ export class Problem extends Error {
     );
     this.status = status;
     this.code = code;
-    this.hint = isNoQuorum ? "" : (translateMessage(body.hint_said) ?? body.hint ?? "");
+    this.hint = isNoQuorum ? "" : (translateMessage(body.hint_said) ?? causeText(body.hint) ?? "");
     this.faults = body.faults ?? body.errors ?? [];
   }
 }
@@ -69,7 +69,7 @@ async function readProblem(answer) {
 
 /** The Problem for the body of an answer, in the user's language. */
 export async function translatedProblem(status, body) {
-  if (body.detail_said || body.hint_said || body.errors) await loadErrorTexts();
+  if (body.detail || body.errors) await loadErrorTexts();
   return new Problem(status, body);
 }
 
@@ -94,8 +94,8 @@ export async function request(path, { method = "GET", extraHeaders = {}, body, s
 }
 
 // An error inside an answer: the problem of an operation, or the cause in an event or a step.
-// Its code is a template, and so has a blank, unlike all other codes.
-const HAS_ERROR_MESSAGE = /"code":\s*"[^" ]* /;
+// Its code is a template, and so has a blank, unlike all other codes. Some problems are plain sentences.
+const HAS_ERROR_MESSAGE = /"code":\s*"[^" ]* |"(?:problem|damage|ports)":\s*"[^" ]* /;
 
 /** The JSON body of a GET request. */
 export async function get(path, signal) {

@@ -1,10 +1,12 @@
 // Texts, numbers and times in the user's language.
+import { sentenceTranslator, valueText } from "./english_values.js";
 
 // Only the catalogues of the language in use are loaded. The server's messages are English already.
 const CATALOGUES = { en: ["en"], tr: ["tr", "tr_messages", "tr_problems"] };
 // The details and hints of errors are many, so they are loaded with the first error.
-const ERROR_CATALOGUES = { tr: "tr_errors" };
+const ERROR_CATALOGUES = { tr: ["tr_errors", "tr_sentences"] };
 const errorTexts = {};
+const sentenceTranslators = {};
 // Further catalogues that pages have asked for: "upkeep" stands for en_upkeep.js and tr_upkeep.js.
 const parts = new Set();
 let hasErrors = false;
@@ -35,8 +37,12 @@ export async function loadErrorTexts() {
   hasErrors = true;
   const name = current;
   if (!ERROR_CATALOGUES[name] || errorTexts[name]) return;
-  const module = await import(`./i18n/${ERROR_CATALOGUES[name]}.js`).catch(() => null);
-  if (module) errorTexts[name] = new Map(Object.entries(module.default));
+  const imports = ERROR_CATALOGUES[name].map((file) => import(`./i18n/${file}.js`));
+  const modules = await Promise.all(imports).catch(() => null);
+  if (!modules) return;
+  const [phrases, sentences] = modules.map((module) => module.default);
+  errorTexts[name] = new Map(Object.entries(phrases));
+  sentenceTranslators[name] = sentenceTranslator(phrases, sentences);
 }
 
 function readLanguage() {
@@ -91,10 +97,21 @@ export function translate(key, values = {}) {
   return fillMessage(findText(key), values);
 }
 
+/** A cause that the server has only as an English sentence, in the user's language. An unknown one stays as it is. */
+export const causeText = (sentence) => (sentence && sentenceTranslators[current]?.(sentence)) || sentence;
+
+/** The value of the placeholder `name`, with its English words in the user's language. */
+export const translateValue = (name, value) =>
+  current === "en" ? value : valueText(name, value, { findText, causeText, language: current });
+
 function fillMessage(template, values) {
   const texts = Object.entries(values).map(([name, value]) => [
     name,
-    Array.isArray(value) ? joinMessages(value) : typeof value === "number" ? number(value) : value,
+    Array.isArray(value)
+      ? joinMessages(value)
+      : typeof value === "number"
+        ? number(value)
+        : translateValue(name, value),
   ]);
   return template === null || texts.some(([, value]) => value === null)
     ? null
@@ -136,7 +153,7 @@ export function errorText({ code, detail, detail_said: message }) {
   const [, failed, all] = (code === "batch-failed" && /^(\d+) of (\d+) VMs failed$/.exec(detail)) || [];
   if (all) return t("batch.failed", { failed: number(failed), all: number(all) });
   const title = findText(`title.${code}`);
-  const text = translateMessage(message) ?? detail;
+  const text = message ? (translateMessage(message) ?? detail) : causeText(detail);
   return title ? `${title}: ${text}` : text;
 }
 

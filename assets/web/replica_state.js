@@ -1,7 +1,7 @@
 // Replicated disks: the state of a VM's copies, and where the VM can run if its node has failed.
 import { cluster, memberOf, quorumProblem } from "./cluster_state.js";
 import { failoverPolicy, isProtected, wouldRestart } from "./failover_state.js";
-import { findText, t } from "./i18n.js";
+import { causeText, findText, t } from "./i18n.js";
 import { to } from "./router.js";
 import { rowsOf, stream } from "./store.js";
 
@@ -106,7 +106,7 @@ export const isDetached = (copy) => copy.disk === "missing" && Boolean(copy.prob
 
 function problemText(copy) {
   const key = `replica.problem.${copy.problem_code}`;
-  return isDetached(copy) && findText(key) ? t(key, { node: copy.node }) : `${copy.node}: ${copy.problem}`;
+  return isDetached(copy) && findText(key) ? t(key, { node: copy.node }) : `${copy.node}: ${causeText(copy.problem)}`;
 }
 
 /** What the state means for this VM, or what to do next. */

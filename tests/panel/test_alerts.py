@@ -99,7 +99,7 @@ def test_alert_is_counted_live_acknowledged_and_silenced(open_panel: OpenPanel, 
     line.get_by_role("button", name="Acknowledge").press("Enter")
     expect(line).to_contain_text("acknowledged by operator@example.org")
     expect(count).not_to_have_class("end fault")
-    expect(line.get_by_role("button", name="Take back")).to_be_focused()
+    expect(line.get_by_role("button", name="Unacknowledge")).to_be_focused()
     page.keyboard.press("Enter")
     expect(line).not_to_contain_text("acknowledged")
 

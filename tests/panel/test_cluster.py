@@ -113,7 +113,7 @@ def test_health_checks_are_translated(open_page: Any, daemon: Any) -> None:
     daemon.fake.problems = [known, unknown]
     try:
         lines = open_page("#/cluster", locale="tr-TR").locator(".health-checks li")
-        expect(lines.nth(0)).to_contain_text("Çoğaltma gecikmesi: n3 liderden 1.201 değişiklik geride")
+        expect(lines.nth(0)).to_contain_text("Replikasyon gecikmesi: n3 liderden 1.201 değişiklik geride")
         expect(lines.nth(1)).to_contain_text("weather: it rains")  # from a node of a newer release
         expect(lines.nth(1).locator("[lang=en]")).to_have_count(1)
         expect(open_page("#/cluster").locator(".health-checks li").nth(0)).to_contain_text(
@@ -279,8 +279,8 @@ def test_refusal_without_leader_is_translated(open_page: Any, daemon: Any, page_
     daemon.fake.leaderless = True
     try:
         page.get_by_role("link", name="Düğüm ekle…").click()
-        page.get_by_role("button", name="Bunun yerine katılma belirteci oluştur…").click()
-        page.get_by_role("alertdialog").get_by_role("button", name="Katılma belirteci oluştur").click()
+        page.get_by_role("button", name="Bunun yerine katılım token'ı oluştur…").click()
+        page.get_by_role("alertdialog").get_by_role("button", name="Katılım token'ı oluştur").click()
         page.get_by_role("alert").get_by_text("Yapılmadı: kümenin lideri yok").wait_for()
     finally:
         daemon.fake.leaderless = False

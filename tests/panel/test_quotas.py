@@ -84,7 +84,7 @@ def test_usage_is_shown_by_month(open_panel: OpenPanel) -> None:
     page = open_panel("#/customers/acme")
     expect(page.locator(".usage tbody th")).to_have_text("web · small")
     page.select_option("[name=usage-month]", "-2")
-    expect(page.locator(".usage")).to_contain_text("Nothing was used in this month.")
+    expect(page.locator(".usage")).to_contain_text("Nothing was used this month.")
 
 
 def test_volume_of_a_plan_appears_at_its_vm(open_panel: OpenPanel, node: Node) -> None:

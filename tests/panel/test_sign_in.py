@@ -200,7 +200,7 @@ def test_user_signs_in_through_openid_connect_and_returns_to_the_page(visit, ori
         submit(admin)
         expect_toast(admin, "sso works")
         narrow = sign_in(visit("#/settings/sign-in", LOOKS[1]))
-        expect(narrow.locator(".entry-line")).to_contain_text("Yönlendirme")
+        expect(narrow.locator(".entry-line")).to_contain_text("Redirect URI")
         assert check(admin, "providers-1440") + check(narrow, "providers-390") == []
 
         page = visit("sign-in-sso?code=old&state=old")

@@ -73,12 +73,12 @@ def test_update_from_a_mirror_survives_the_restart_of_the_serving_node(
     assert check(page, "updates-dry-run") == []
     submit(page)
 
-    expect(page.locator(".update-nodes")).to_contain_text(re.compile("Has its turn.*Restarting"))
+    expect(page.locator(".update-nodes")).to_contain_text(re.compile("Updating.*Restarting"))
     page.evaluate("window.isOldPage = true")
     page.route("**/v1/**", lambda route: route.abort())  # keeps the node away until the page has been looked at
     restart_as(node, NEXT_RELEASE)
     expect(page.locator("main")).to_contain_text("n1, which serves this page, does not answer")
-    expect(page.locator(".update-nodes")).to_contain_text("Has its turn")
+    expect(page.locator(".update-nodes")).to_contain_text("Updating")
     page.unroute("**/v1/**")
     page.wait_for_function("() => !window.isOldPage", timeout=60_000)
     expect(note_of(page)).to_contain_text(re.compile(f"{RELEASE} is installed.*Until .* a rollback to {__version__}"))
@@ -131,7 +131,7 @@ def test_uploaded_update_stops_is_resumed_and_rolled_back(
     submit(page)
     states = page.locator(".update-nodes .entry-line")
     expect(states.filter(has_text="Restarting")).to_have_count(1)
-    expect(states.filter(has_text="Waits for its turn")).to_have_count(2)
+    expect(states.filter(has_text="Waiting for its turn")).to_have_count(2)
     assert check(page, "updates-running-1440") + check(narrow, "updates-running-390") == []
     press(page, "Roll back…")
     submit(page)

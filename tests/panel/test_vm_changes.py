@@ -115,7 +115,7 @@ def test_serial_console_shows_echo_and_connects_again_after_start(page: Page, no
     expect(console.get_by_role("status")).to_have_text("Connected")
 
     with page.expect_popup() as popup:
-        console.get_by_role("button", name="Own window").click()
+        console.get_by_role("button", name="Open in new window").click()
     expect(popup.value.get_by_role("status")).to_have_text("Connected")
     popup.value.close()
     console.get_by_role("button", name="Reconnect").click()

@@ -1,11 +1,15 @@
 // Messages of the server: in the user's language, or in English if this page does not know their code.
-import { findText, language, t, translateMessage } from "../i18n.js";
+import { causeText, findText, language, t, translateMessage } from "../i18n.js";
 import { rowsOf } from "../store.js";
 import { h } from "./dom.js";
 
 /** `message`: {code, values}, or null; `text`: the same in English. */
-export const translatedElement = (sentence, text) =>
-  translateMessage(sentence) ?? (text ? h("span", { lang: "en" }, text) : "");
+export function translatedElement(sentence, text) {
+  const translated = translateMessage(sentence);
+  if (translated !== null || !text) return translated ?? "";
+  const cause = sentence ? text : causeText(text);
+  return cause === text ? h("span", { lang: "en" }, text) : cause;
+}
 
 /** What an operation is doing or waiting for, as plain text. */
 export const stepText = (operation) => translateMessage(operation.step_said) ?? operation.step;

@@ -935,7 +935,7 @@ export default {
   "VM {name} has no ISO image to boot from": "{name} sanal makinesinde önyükleme yapılacak ISO imajı yok",
   "add --iso IMAGE": "--iso İMAJ ekleyin",
   "have a TPM": "TPM kullanamaz",
-  "get other disks": "disk değişikliğine izin vermez",
+  "have its disks changed": "disk değişikliğine izin vermez",
   "node {name} is unreachable": "{name} düğümüne erişilemiyor",
   "girginosvm vm show {name} lists its disks": "girginosvm vm show {name} disklerini listeler",
   "VM {name} has no disk {number}": "{name} sanal makinesinin {number} numaralı diski yok",

@@ -51,7 +51,7 @@ def _require_changeable_copies(tx: Tx, row: Vm, what: Message) -> None:
 def get_vm_for_change(tx: Tx, vm: str) -> Vm:
     """Return a VM whose disks can be added, enlarged or removed."""
     row = tasks.get_own_vm(tx, vm)
-    _require_changeable_copies(tx, row, phrase("get other disks"))
+    _require_changeable_copies(tx, row, phrase("have its disks changed"))
     return row
 
 

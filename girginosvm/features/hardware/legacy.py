@@ -13,7 +13,7 @@ from girginosvm.state.tx import Tx
 
 def get_vm_for_disk_change(tx: Tx, vm: str) -> Vm:
     """Below level 3, the disks of a VM that is replicated or has snapshots cannot be changed."""
-    row, what = tasks.get_own_vm(tx, vm), phrase("get other disks")
+    row, what = tasks.get_own_vm(tx, vm), phrase("have its disks changed")
     replicas.require_local_disks(tx, row, what)
     require_no_snapshots(tx, row, what)
     return row

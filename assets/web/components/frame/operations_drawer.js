@@ -77,7 +77,7 @@ export function operationLine(operation) {
           "span",
           { class: "clip" },
           h("a", { class: "strong", href: to("operations", operation.id) }, operationTitle(operation)),
-          operation.node && ` ${t("on-node", { node: operation.node })}`,
+          operation.node && ` · ${t("on-node", { node: operation.node })}`,
         ),
       ),
       progress(operation),

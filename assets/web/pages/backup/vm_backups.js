@@ -7,7 +7,7 @@ import { column, resourcePage } from "../../components/lists/resource_page.js";
 import { stateMark } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
-import { bytes, dateTime, number, t } from "../../i18n.js";
+import { bytes, causeText, dateTime, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { filterList, loadState, rowsOf } from "../../store.js";
@@ -50,7 +50,7 @@ function newestMatches(kind) {
 
 function restoreTestFact({ restore_test: result, restore_tested_at: testedAt, restore_test_problem: problem }) {
   const text = h("span", { class: result === "failed" ? "bad" : null }, t(`backup.test.${result}`));
-  return fact(t("backup.restore-test"), [text, problem && h("span", { lang: "en" }, `: ${problem}`)], time(testedAt));
+  return fact(t("backup.restore-test"), [text, problem && `: ${causeText(problem)}`], time(testedAt));
 }
 
 function backupDetails(backup) {
@@ -59,7 +59,7 @@ function backupDetails(backup) {
   const isAboutIt = ({ id, subject_id: subject }) => id === backup.operation || subject === backup.id;
   return [
     runningOperations(isAboutIt).map(workNote),
-    backup.damage && statusNote("fault", t("backup.damaged"), h("span", { lang: "en" }, backup.damage)),
+    backup.damage && statusNote("fault", t("backup.damaged"), causeText(backup.damage)),
     h(
       "dl",
       { class: "facts" },

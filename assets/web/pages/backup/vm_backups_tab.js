@@ -4,7 +4,7 @@ import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
-import { bytes, dateTime, t } from "../../i18n.js";
+import { bytes, causeText, dateTime, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { runningWork } from "./running_work.js";
@@ -30,7 +30,7 @@ const backupLine = (backup) =>
       ),
       backup.restore_test &&
         h("p", { class: backup.restore_test === "failed" ? "bad" : "muted" }, t(`backup.test.${backup.restore_test}`)),
-      backup.damage && h("p", { class: "bad", lang: "en" }, backup.damage),
+      backup.damage && h("p", { class: "bad" }, causeText(backup.damage)),
     ],
     backupButtons(backup),
   );

@@ -17,7 +17,7 @@ import { translatedElement } from "../../components/server_messages.js";
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { duration, mebibytes, number, t } from "../../i18n.js";
+import { causeText, duration, mebibytes, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { rowsOf, stream, watch, watchStream } from "../../store.js";
@@ -254,7 +254,7 @@ function centersSection() {
         h(
           "p",
           { class: center.problem ? "bad" : "muted" },
-          center.problem || t("center.binds", { bind: center.bind || "–" }),
+          causeText(center.problem) || t("center.binds", { bind: center.bind || "–" }),
         ),
       ),
       h("span", { class: "end" }, time(center.since)),

@@ -8,7 +8,7 @@ import { errorBox } from "../../components/forms/dialog.js";
 import { form } from "../../components/forms/form.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { newKey, send } from "../../http.js";
-import { number, t } from "../../i18n.js";
+import { causeText, number, t, translateValue } from "../../i18n.js";
 import { stream } from "../../store.js";
 
 /** The result of the check. */
@@ -28,7 +28,7 @@ function checkResult(answer) {
       h(
         "ul",
         { class: "conflicts" },
-        answer.conflicts.map((conflict) => h("li", {}, conflict)),
+        answer.conflicts.map((conflict) => h("li", {}, causeText(conflict))),
       ),
     h(
       "dl",
@@ -38,7 +38,7 @@ function checkResult(answer) {
         h("span", { class: "mono" }, answer.cluster),
         t(answer.nodes === 1 ? "nodes.one" : "nodes.n", { n: number(answer.nodes) }),
       ),
-      fact(t("join.brings"), answer.brings || t("join.brings.nothing")),
+      fact(t("join.brings"), translateValue("brings", answer.brings) || t("join.brings.nothing")),
       fact(t("join.stays"), t("join.stays.say"), answer.archive),
     ),
     !hasConflicts && h("p", { class: "note" }, t("join.signs-out")),

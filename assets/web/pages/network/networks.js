@@ -7,7 +7,7 @@ import { editDialog } from "../../components/forms/edit_dialog.js";
 import { smallButton } from "../../components/forms/fields.js";
 import { column, nameColumn, resourcePage } from "../../components/lists/resource_page.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { number, t } from "../../i18n.js";
+import { causeText, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { removeNetwork } from "../delete_dialogs.js";
@@ -24,7 +24,7 @@ const presetText = (net) => t(`preset.${net.firewall ?? "open"}`);
 
 function networkDetails(net) {
   return [
-    net.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, net.problem))),
+    net.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, causeText(net.problem)))),
     h(
       "dl",
       { class: "facts" },

@@ -9,7 +9,7 @@ import { column, fullWidthList, nameColumn, resourcePage } from "../../component
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { bytes, number, t } from "../../i18n.js";
+import { bytes, causeText, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { acceptPool, deleteDisk, forgetDisk, removePool } from "../delete_dialogs.js";
@@ -72,7 +72,7 @@ function nodeShare(pool, share) {
   const node = h("a", { class: "strong", href: to("nodes", share.node) }, share.node);
   if (share.problem_code === "pool-unavailable")
     return h("li", {}, node, h("span", { class: "muted grow" }, t("pool.away")), acceptButton(pool, share.node));
-  if (share.problem) return h("li", {}, node, h("span", { class: "muted grow" }, share.problem));
+  if (share.problem) return h("li", {}, node, h("span", { class: "muted grow" }, causeText(share.problem)));
   const size = bytes(pool.available_bytes[share.node] ?? 0);
   return h(
     "li",
@@ -92,7 +92,7 @@ const nodeShares = (pool) =>
 function poolDetails(pool) {
   const retained = [...rowsOf("disks").values()].filter((disk) => disk.pool === pool.name);
   return [
-    pool.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, pool.problem))),
+    pool.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, causeText(pool.problem)))),
     poolCapacity(pool, t("col.use")),
     h(
       "dl",

@@ -127,12 +127,24 @@ function closePage() {
   page = frame = null;
 }
 
-function showSignIn() {
+function forgetData() {
   closePage();
   disconnect();
   stopClusterUpdates();
-  root.replaceChildren(signInPage(languageAndTheme(), showPage));
+}
+
+function showSignIn() {
+  forgetData();
+  root.replaceChildren(signInPage(languageAndTheme()));
   root.querySelector("input")?.focus();
+}
+
+// A user has signed in or out, in this tab or in another one.
+// What a dialog shows, such as a new token, must not stay.
+function changeUser() {
+  for (const box of document.querySelectorAll("dialog[open]")) box.close();
+  forgetData();
+  showPage();
 }
 
 function rebuild() {
@@ -147,6 +159,7 @@ loadIcons();
 addEventListener("hashchange", showPage);
 addEventListener("crumbs", () => frame && page && showPlace(pageName));
 addEventListener("language", rebuild);
-addEventListener("signed-out", showSignIn);
+addEventListener("signed-out", changeUser);
+addEventListener("signed-in", changeUser);
 addEventListener("keydown", (event) => handleKey(event, page));
 showPage();

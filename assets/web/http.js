@@ -1,26 +1,8 @@
-// Requests to the daemon. The bearer token is kept in memory and in this tab's sessionStorage, never in a cookie.
+// Requests to the daemon. They carry the session's token in a header, never in a cookie.
 import { errorText, loadErrorTexts, t, translateMessage } from "./i18n.js";
+import { currentUser, dropToken, keepSession, shareSession, signOut } from "./session.js";
 
-const STORAGE_KEY = "girginosvm.session";
-let session = readSession();
-
-function readSession() {
-  try {
-    return JSON.parse(sessionStorage.getItem(STORAGE_KEY));
-  } catch {
-    return null;
-  }
-}
-
-function saveSession(value) {
-  session = value;
-  try {
-    if (value) sessionStorage.setItem(STORAGE_KEY, JSON.stringify(value));
-    else sessionStorage.removeItem(STORAGE_KEY);
-  } catch {
-    /* without storage the session ends with the page */
-  }
-}
+export { currentUser, signOut };
 
 /** An error: a message, a stable code, and what is wrong with which field. */
 export class Problem extends Error {
@@ -42,28 +24,27 @@ export class Problem extends Error {
   }
 }
 
-/** The signed-in user, {name, token, role}, or null. */
-export const currentUser = () => session;
-
 /** An idempotency key. */
 export const newKey = () =>
   crypto.randomUUID?.() ??
   [...crypto.getRandomValues(new Uint8Array(16))].map((n) => n.toString(16).padStart(2, "0")).join("");
 
 function headers(extraHeaders) {
-  const bearer = session ? { Authorization: `Bearer ${session.token}` } : {};
+  const bearer = currentUser() ? { Authorization: `Bearer ${currentUser().token}` } : {};
   return { Accept: "application/json, application/problem+json", ...bearer, ...extraHeaders };
 }
 
-async function readProblem(answer) {
+// `token`: the one that the request was sent with. The session may have another one by now.
+async function readProblem(answer, token) {
   let body = {};
   try {
     body = await answer.json();
   } catch {
     /* no JSON: the status is all there is */
   }
+  if (token && answer.status === 401) dropToken(token);
   // The next sign-in leads through the set-up of a second factor that has become required.
-  if (session && (answer.status === 401 || body.code === "second-factor-required")) signOut();
+  if (body.code === "second-factor-required") signOut();
   return translatedProblem(answer.status, body);
 }
 
@@ -75,6 +56,7 @@ export async function translatedProblem(status, body) {
 
 /** Send a request; returns the Response, for streams. Throws Problem. */
 export async function request(path, { method = "GET", extraHeaders = {}, body, signal } = {}) {
+  const token = currentUser()?.token;
   let answer;
   try {
     answer = await fetch(path, {
@@ -89,7 +71,7 @@ export async function request(path, { method = "GET", extraHeaders = {}, body, s
     if (error.name === "AbortError") throw error;
     throw new Problem(0, { detail: t("problem.offline"), code: "offline" });
   }
-  if (!answer.ok) throw await readProblem(answer);
+  if (!answer.ok) throw await readProblem(answer, token);
   return answer;
 }
 
@@ -115,8 +97,10 @@ const encodeHeader = (text) => (/^[\x20-\x7e]*$/.test(text) ? text : encodeURICo
  * key that it cannot store.
  */
 export const hasNoIdempotencyKey = (path) =>
-  /^\/v1\/(auth\/(?!settings)|admin\/|witness$|selftest$|cluster\/recover$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(path) ||
-  /^\/v1\/import-(uploads|previews)/.test(path) ||
+  /^\/v1\/(auth\/(?!settings)|admin\/|witness$|selftest$|cluster\/recover$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(
+    path,
+  ) ||
+  /^\/v1\/(import-(uploads|previews)|images\/download$)/.test(path) ||
   /^\/v1\/(backup-keys\/show|backup-destinations\/[^/]+\/test|backups\/(restore|[^/]+\/download))$/.test(path) ||
   /^\/v1\/(vms\/[^/]+\/console|(alert-channels|identity-providers)\/[^/]+\/test|update\/bundles)$/.test(path);
 
@@ -178,30 +162,13 @@ export async function sendAs(token, path, body) {
   return (await request(path, { method: "POST", extraHeaders, body: JSON.stringify(body) })).json();
 }
 
-/** Begin the session with which the daemon has answered a sign-in. */
-export const beginSession = ({ email, token, role }) => saveSession({ name: email, token, role });
+/** Begin a session in all tabs, with the daemon's answer to a sign-in or to a change of the password. */
+export const beginSession = ({ email, token, role }) => shareSession({ name: email, token, role });
 
 /** Request the current role of this session; returns whether it has changed. */
 export async function refreshRole() {
   const { role } = await get("/v1/auth/whoami");
-  if (!session || session.role === role) return false;
-  saveSession({ ...session, role });
+  if (!currentUser() || currentUser().role === role) return false;
+  keepSession({ ...currentUser(), role });
   return true;
-}
-
-/** Continue the session with another token, after the password was changed. */
-export const replaceToken = (token) => saveSession({ ...session, token });
-
-/** End the session here, and on the server if it is reachable. */
-export function signOut() {
-  const endedSession = session;
-  saveSession(null);
-  if (endedSession)
-    fetch("/v1/auth/logout", {
-      method: "POST",
-      headers: { Authorization: `Bearer ${endedSession.token}`, "Content-Type": "application/json" },
-      body: "{}",
-      credentials: "omit",
-    }).catch(() => {});
-  dispatchEvent(new Event("signed-out"));
 }

@@ -152,13 +152,14 @@ def test_required_second_factor_is_set_up_at_the_sign_in_and_reset_by_an_adminis
     enter(page, **{"new-password": NEW_PASSWORD, "repeat-password": NEW_PASSWORD})
     page.wait_for_selector(".app")
 
-    admin.keyboard.press("Escape")
+    admin.get_by_role("link", name="Users").click()
     admin.set_viewport_size({"width": 390, "height": 900})
-    admin.get_by_role("button", name="Reset the second factor").scroll_into_view_if_needed()
+    line = admin.locator(".entry-line", has_text="new@example.org")
+    expect(line).to_contain_text("Second factor")
     assert check(admin, "users-390") == []
-    press(admin, "Reset the second factor of new@example.org")
+    choose(line, "Reset")
     submit(admin)
-    expect(admin.get_by_role("button", name="Reset the second factor")).to_have_count(0)
+    expect(line).not_to_contain_text("Second factor")
     assert scan(sign_in(page, "new@example.org", NEW_PASSWORD)) != secret
     node.call("POST", "/v1/auth/settings", {"require_totp": ["none"]})
 

@@ -1,67 +1,99 @@
 // Finds actions on VMs and nodes for the command palette: "shut down web" finds the action and its VM.
 import { icon } from "../components/dom.js";
+import { hasAllWords } from "../components/frame/search_words.js";
 import { t } from "../i18n.js";
 import { isAllowed } from "../permissions.js";
 import { go, to } from "../router.js";
 import { rowsOf } from "../store.js";
 import { nodeActions } from "./node/node_actions.js";
-import { adopt, canStart, powerOff, reboot, shutDown, start } from "./vm/vm_actions.js";
+import { adopt, canStart, migrate, powerOff, reboot, shutDown, start } from "./vm/vm_actions.js";
+import { changeSettings, cloneVm } from "./vm/vm_settings.js";
+import { createSnapshot } from "./vm/vm_snapshots.js";
+
+export { furtherPages } from "./palette_pages.js";
 
 const MIN_ACTION_LENGTH = 3;
 
+// The actions on a VM: text, icon, permission, English words that find it in each language, and when it is possible.
+const VM_ACTIONS = [
+  ["stop", "power", "vm.power", "shut down stop", shutDown, (vm) => vm.state === "running"],
+  ["off", "power", "vm.power", "power off", powerOff, (vm) => vm.state === "running"],
+  ["reboot", "reboot", "vm.power", "reboot", reboot, (vm) => vm.state === "running"],
+  ["start", "start", "vm.power", "start", start, canStart],
+  ["migrate", "right", "vm.migrate", "migrate move", migrate, (vm) => isSettled(vm) && rowsOf("nodes").size > 1],
+  ["snapshot-create", "plus", "vm.snapshot", "snapshot", createSnapshot, (vm) => isSettled(vm)],
+  ["clone", "copy", "vm.create", "clone", cloneVm, (vm) => isSettled(vm)],
+  ["vm-set", "settings", "vm.change", "edit resize rename", changeSettings, (vm) => isSettled(vm)],
+];
+// The tabs of a VM, with their icons and permissions.
+const VM_TABS = [
+  ["console", "console", "vm.console"],
+  ["serial", "console", "vm.console"],
+  ["graphs", "overview"],
+  ["disks", "storage"],
+  ["network", "network"],
+  ["firewall", "network"],
+  ["snapshots", "copy"],
+  ["backups", "backups"],
+  ["schedules", "operations"],
+  ["history", "events"],
+];
+
+const isSettled = (vm) => ["running", "stopped"].includes(vm.state);
 const withoutEllipsis = (text) => text.replace("…", "");
 
-// Actions that are possible on a VM now: {icon, text, action, isWrite}. Those with `isWrite` need a quorum.
-function vmActions(vm) {
-  const writeAction = (icon, key, action) => ({
-    icon,
-    text: withoutEllipsis(t(key)),
-    action: () => action(vm),
-    isWrite: true,
-  });
-  if (vm.ours === false) return isAllowed("vm.create") ? [writeAction("check", "adopt", adopt)] : [];
-  const power =
-    vm.state === "running"
-      ? [
-          writeAction("power", "stop", shutDown),
-          writeAction("power", "off", powerOff),
-          writeAction("reboot", "reboot", reboot),
-        ]
-      : canStart(vm)
-        ? [writeAction("start", "start", start)]
-        : [];
-  return [
-    ...(isAllowed("vm.power") ? power : []),
-    ...(isAllowed("vm.console")
-      ? [{ icon: "console", text: t("tab.serial"), action: () => go(to("machines", vm.id, "serial")) }]
-      : []),
-    { icon: "events", text: t("tab.history"), action: () => go(to("machines", vm.id, "history")) },
-  ];
+// All that this user may do with VMs: {icon, text, words, run(vm), isPossible(vm), isWrite, needsName}.
+function vmActions() {
+  const writeAction = ([key, icon, permission, words, run, isPossible]) =>
+    isAllowed(permission) && { icon, text: withoutEllipsis(t(key)), words, run, isPossible, isWrite: true };
+  const tab = ([name, icon, permission]) =>
+    isAllowed(permission) && {
+      icon,
+      text: t(`tab.${name}`),
+      words: name,
+      run: (vm) => go(to("machines", vm.id, name)),
+      isPossible: () => true,
+      needsName: permission === undefined, // "backups" alone means the page of all backups
+    };
+  const ofManaged = [...VM_ACTIONS.map(writeAction), ...VM_TABS.map(tab)]
+    .filter(Boolean)
+    .map((action) => ({ ...action, isPossible: (vm) => vm.ours !== false && action.isPossible(vm) }));
+  const adoption = writeAction(["adopt", "check", "vm.create", "adopt", adopt, (vm) => vm.ours === false]);
+  return adoption ? [...ofManaged, adoption] : ofManaged;
 }
 
-// Everything that has a name and actions. Nodes are few and come first.
-function* actionTargets() {
-  for (const node of rowsOf("nodes").values())
-    yield [
-      node.name,
-      "",
-      () => nodeActions(node).map((action) => ({ ...action, text: withoutEllipsis(action.text), isWrite: true })),
-    ];
-  for (const vm of rowsOf("vms").values()) yield [vm.name, vm.node, () => vmActions(vm)];
+// Everything that has a name and actions: [name, location, actions()]. Nodes are few and come first.
+function actionTargets() {
+  const ofVms = vmActions();
+  const ofNode = (node) =>
+    nodeActions(node).map((action) => ({ ...action, text: withoutEllipsis(action.text), isWrite: true }));
+  const ofVm = (vm) =>
+    ofVms.filter((action) => action.isPossible(vm)).map((action) => ({ ...action, action: () => action.run(vm) }));
+  return {
+    nodes: [...rowsOf("nodes").values()].map((node) => [node.name, "", () => ofNode(node)]),
+    vms: [...rowsOf("vms").values()].map((vm) => [vm.name, vm.node, () => ofVm(vm)]),
+    isVmAction: (query) =>
+      ofVms.some(({ text, words, needsName }) => !needsName && hasAllWords(`${text} ${words}`, query)),
+  };
 }
 
 /** At most `limit` lines of the palette for `query`, which is in lower case. */
 export function findActions(query, limit) {
+  if (query.length < MIN_ACTION_LENGTH) return [];
   const terms = query.split(/\s+/);
-  // One word is a name or an action: "reboot" finds the VMs that can be rebooted.
-  const isAction = terms.length === 1 && query.length >= MIN_ACTION_LENGTH;
+  const { nodes, vms, isVmAction } = actionTargets();
+  // Without a name, "power off" finds the VMs that can be powered off. Of "web1" and "web10", the typed one is first.
+  const isTyped = ([name]) => terms.includes(name.toLowerCase());
+  const isNamed = ([name]) => terms.length > 1 && terms.some((term) => name.toLowerCase().includes(term));
+  const targets = [...nodes, ...(isVmAction(query) ? vms : vms.filter(isNamed))];
   const lines = [];
-  for (const [name, location, actionsOf] of isAction || terms.length > 1 ? actionTargets() : []) {
-    if (!isAction && !terms.some((term) => name.toLowerCase().includes(term))) continue;
-    for (const { icon: iconName, text, action, isWrite } of actionsOf()) {
-      const searched = (isAction ? text : `${text} ${name}`).toLowerCase();
-      if (terms.every((term) => searched.includes(term)))
-        lines.push({ mark: icon(iconName), text, target: name, detail: "", end: location, action, isWrite });
+  for (const target of [...targets.filter(isTyped), ...targets.filter((other) => !isTyped(other))]) {
+    const [name, location, actionsOf] = target;
+    for (const { icon: iconName, text, words = "", action, isWrite, needsName } of actionsOf()) {
+      const isFound = isNamed(target)
+        ? hasAllWords(`${text} ${words} ${name}`, query)
+        : !needsName && hasAllWords(`${text} ${words}`, query);
+      if (isFound) lines.push({ mark: icon(iconName), text, target: name, detail: "", end: location, action, isWrite });
     }
     if (lines.length >= limit) break;
   }

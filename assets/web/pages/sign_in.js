@@ -13,8 +13,8 @@ const input = (name, autocomplete, attributes) => h("input", { class: "input", n
 const field = (label, control) => h("label", { class: "sign-in-field" }, h("span", {}, label), control);
 const laterStep = (text, ...fields) => h("div", { hidden: true }, h("p", { class: "description" }, text), fields);
 
-/** `done()` is called when the session has begun. */
-export function signInPage(corner, done) {
+/** The page. It ends with the event `signed-in`. */
+export function signInPage(corner) {
   const error = errorBox();
   const name = input("username", "username", { required: true, oninput: startAgain, ...NO_CORRECTION });
   const password = input("password", "current-password", { type: "password", required: true, oninput: startAgain });
@@ -69,11 +69,6 @@ export function signInPage(corner, done) {
     step.querySelector("input").focus();
   }
 
-  function begin(session) {
-    beginSession(session);
-    done();
-  }
-
   function refuse(control, problem) {
     error.show(problem);
     control.focus();
@@ -95,9 +90,9 @@ export function signInPage(corner, done) {
       password.value = newPassword.value;
       newPasswordStep.hidden = true;
     }
-    if (!opened.must_enable_second_factor) return begin(opened);
+    if (!opened.must_enable_second_factor) return beginSession(opened);
     const { enrol } = await import("./access/enrolment.js");
-    await enrol(form, opened.token, password.value, () => begin(opened));
+    await enrol(form, opened.token, password.value, () => beginSession(opened));
     preferences.remove(); // another language would draw the page again, and lose the recovery codes
   }
 
@@ -132,6 +127,6 @@ export function signInPage(corner, done) {
   }
 
   get("/v1/auth/providers").then(offer, () => {}); // local users sign in without it
-  sessionFromProvider().then((session) => session && begin(session), error.show);
+  sessionFromProvider().then((session) => session && beginSession(session), error.show);
   return h("main", { class: "sign-in" }, preferences, form, h("footer", {}, h("p", {}, t("sign-in.foot"))));
 }

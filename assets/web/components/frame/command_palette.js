@@ -9,6 +9,7 @@ import { h, icon } from "../dom.js";
 import { dialog } from "../forms/dialog.js";
 import { loadFailure } from "../module_placeholder.js";
 import { nodeState, stateMark, vmMark } from "../status.js";
+import { hasAllWords } from "./search_words.js";
 
 const MAX_RESULTS = 8;
 const actions = lazyModule("pages/palette_actions.js");
@@ -45,6 +46,21 @@ function findVms(query) {
   return [...vms.filter(isExact), ...vms.filter((vm) => !isExact(vm) && valuesOf(vm).join(" ").includes(query))];
 }
 
+/** A page is {icon, name} with `address` or `action`. Its English `id` and `words` are found in each language. */
+const findPages = (query, pages) =>
+  pages
+    .filter((page) => !page.address || mayOpenForm(page.address))
+    .filter((page) => hasAllWords(`${page.name} ${page.id ?? ""} ${page.words ?? ""}`, query))
+    .map(({ icon: iconName, name, parent = "", address, action, isWrite }) => ({
+      mark: icon(iconName),
+      text: name,
+      detail: "",
+      end: parent,
+      address,
+      action,
+      isWrite,
+    }));
+
 function findEntries(text, pages) {
   const query = text.trim().toLowerCase();
   const vms = findVms(query);
@@ -71,35 +87,9 @@ function findEntries(text, pages) {
         address: to("machines", vm.id),
       })),
     ...findResources(query),
+    ...findPages(query, [...pages, ...(actions.exports?.furtherPages(query) ?? [])]),
     ...(actions.exports?.findActions(query, MAX_RESULTS) ?? []),
   );
-  const forms = [
-    ["vm.create", "machines", "new"],
-    ["image.pull", "images", "new"],
-    ["image.upload", "images", "upload"],
-    ["network.create", "network", "new"],
-    ["vpc.create", "network", "vpc", "new"],
-    ["sg.create", "network", "groups", "new"],
-    ["pool.create", "storage", "new"],
-    ["vm-plan.create", "settings", "plans", "new"],
-    ["user.create", "settings", "users", "new"],
-    ["token.create", "settings", "tokens", "new"],
-    ["install.title", "cluster", "install"],
-  ];
-  for (const page of [
-    ...pages,
-    ...forms.map(([key, ...parts]) => ({ icon: "plus", name: t(key), address: to(...parts), isWrite: true })),
-  ]) {
-    if (mayOpenForm(page.address) && (!query || page.name.toLowerCase().includes(query)))
-      lines.push({
-        mark: icon(page.icon),
-        text: page.name,
-        detail: "",
-        end: "",
-        address: page.address,
-        isWrite: page.isWrite,
-      });
-  }
   return lines;
 }
 
@@ -156,6 +146,7 @@ export function openPalette(pages) {
         ),
       ),
     );
+    list.children[active]?.scrollIntoView({ block: "nearest" });
     noResults.hidden = lines.length > 0;
     lines.length
       ? input.setAttribute("aria-activedescendant", `palette-${active}`)

@@ -1,5 +1,5 @@
 // Signing in by OpenID Connect: the way to the provider, and back. This tab keeps the secret that connects the two.
-import { send } from "../../http.js";
+import { currentUser, send } from "../../http.js";
 import { t } from "../../i18n.js";
 
 const STORAGE_KEY = "girginosvm.provider-sign-in";
@@ -12,6 +12,7 @@ function takeArrival() {
   const answer = new URLSearchParams(location.search);
   const begun = takeBegunSignIn();
   history.replaceState(null, "", `/${begun?.address ?? ""}`);
+  if (currentUser()) return null; // another tab has signed in meanwhile
   return { provider, answer, verifier: begun?.provider === provider ? begun.verifier : "" };
 }
 

@@ -8,7 +8,7 @@ import { liveAnswer } from "../../components/live_answer.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { loadTexts, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
-import { go, to } from "../../router.js";
+import { settingsTab } from "../settings_frame.js";
 import { providerList } from "./providers.js";
 
 await loadTexts("access");
@@ -61,21 +61,7 @@ function settingsSection() {
 
 /** The page. */
 export function signInSettingsPage() {
-  const title = t("settings.sign-in");
   const parts = [settingsSection(), ...(isAllowed("provider.read") ? [providerList()] : [])];
-  return {
-    element: h(
-      "div",
-      { class: "page" },
-      h("div", { class: "head" }, h("h1", { class: "same" }, title)),
-      h("h2", { class: "screen-reader-only" }, title),
-      h("div", { class: "sections" }, ...parts.map((part) => part.element)),
-    ),
-    crumbs: () => [
-      [t("place.settings"), to("settings")],
-      [title, ""],
-    ],
-    close: () => go(to("settings")),
-    end: () => parts.forEach((part) => part.end()),
-  };
+  const element = h("div", { class: "sections" }, ...parts.map((part) => part.element));
+  return settingsTab("sign-in", () => [{ element, end: () => parts.forEach((part) => part.end()) }]);
 }

@@ -13,6 +13,7 @@ import { to } from "../../router.js";
 import { removeNetwork } from "../delete_dialogs.js";
 import { arpGuardSection } from "./arp_guard.js";
 import { addressSections } from "./network_addresses.js";
+import { importNetworks } from "./network_import.js";
 import { networkTabs } from "./network_tabs.js";
 import { networkForwardsSection } from "./port_forwards.js";
 
@@ -59,7 +60,15 @@ function changeNetwork(net) {
     fixed: { network: net.id },
     shown: { network: net.name },
     row: net,
-    fields: [...(hasRange ? ["range_start", "range_end"] : []), "dns", ...(subnetText(net) ? ["dhcp"] : [])],
+    fields: [
+      ...(hasRange ? ["range_start", "range_end"] : []),
+      ...(net.addresses?.length ? ["add_addresses"] : []),
+      "dns",
+      ...(subnetText(net) ? ["dhcp"] : []),
+      "firewall",
+      ...(net.node ? ["all_nodes"] : []),
+    ],
+    hints: { firewall: "network-firewall" },
     text: t("net.change.say"),
     lists: ["networks"],
   });
@@ -82,6 +91,7 @@ export const networksPage = (rest) =>
       create: { text: t("network.create"), short: t("create"), address: to("network", "new") },
       secondary: { text: t("vpc.create"), short: t("vpc.create"), address: to("network", "vpc", "new") },
       links: networkTabs("networks"),
+      tools: [writeButton(smallButton(t("net-import"), importNetworks), "network.create")],
       columns: [
         nameColumn(),
         column("kind", "col.kind", kindText, { class: "k-state" }),

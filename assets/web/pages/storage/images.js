@@ -10,7 +10,7 @@ import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { get } from "../../http.js";
 import { bytes, errorText, number, t } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, mayOpenForm } from "../../permissions.js";
 import { to } from "../../router.js";
 import { reloadSoon, rowsOf } from "../../store.js";
 import { removeImage } from "../delete_dialogs.js";
@@ -103,6 +103,9 @@ export const imagesPage = (rest) =>
         ),
       create: { text: t("image.pull"), short: t("pull"), address: to("images", "new") },
       secondary: { text: t("image.upload"), short: t("upload"), address: to("images", "upload") },
+      tools: [
+        mayOpenForm(to("images", "url")) && h("a", { class: "btn compact", href: to("images", "url") }, t("image.url")),
+      ],
       columns: [
         column("state", "col.state", (image) => stateMark(stateOf(image)), { class: "k-state", value: stateOf }),
         nameColumn(),

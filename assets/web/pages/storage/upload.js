@@ -12,7 +12,7 @@ import { reloadSoon } from "../../store.js";
 import { upload } from "../../uploads.js";
 
 /** A name for the image in a file: "Rocky 10.qcow2" becomes "Rocky-10". */
-const imageName = (fileName) =>
+export const imageName = (fileName) =>
   fileName
     .replace(/(\.(qcow2|img|raw|vmdk|vhdx?|vdi|ova|iso))?(\.(gz|xz|bz2))?$/i, "")
     .replace(/[^A-Za-z0-9._-]+/g, "-")

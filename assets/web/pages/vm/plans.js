@@ -1,9 +1,12 @@
-// Plans, the named sizes of VMs: their texts, and their lines in the settings.
+// Plans, the named sizes of VMs: their texts, and their page.
 import { h } from "../../components/dom.js";
 import { actionDialog } from "../../components/forms/action_dialog.js";
 import { editDialog } from "../../components/forms/edit_dialog.js";
+import { storedList } from "../../components/lists/stored_list.js";
 import { toast } from "../../components/toast.js";
 import { mebibytes, number, t } from "../../i18n.js";
+import { mayOpenForm } from "../../permissions.js";
+import { to } from "../../router.js";
 import { reloadSoon } from "../../store.js";
 import { changeButton, showFailure } from "./vm_dialog.js";
 import { changePlanTraffic } from "./vm_traffic.js";
@@ -54,7 +57,7 @@ function deletePlan({ name }) {
   }).catch(showFailure);
 }
 
-export function planLine(plan) {
+function planLine(plan) {
   const disk = plan.disk_gb > 0 && t("vm-plan.disk", { gib: number(plan.disk_gb) });
   return h(
     "li",
@@ -69,4 +72,28 @@ export function planLine(plan) {
     changeButton(t("tab.traffic"), "plan.change", () => changePlanTraffic(plan), plan.name),
     changeButton(t("delete"), "plan.change", () => deletePlan(plan), plan.name),
   );
+}
+
+/** The page. */
+export function plansPage() {
+  const title = t("place.plans");
+  const create = { text: t("vm-plan.create"), address: to("plans", "new") };
+  const list = storedList({
+    kind: "plans",
+    title: t("plans.all"),
+    lineOf: planLine,
+    emptyText: t("vm-plan.none"),
+    create,
+  });
+  return {
+    element: h(
+      "div",
+      { class: "page" },
+      h("div", { class: "head" }, h("h1", { class: "same" }, title)),
+      h("div", { class: "stack" }, list.element, h("p", { class: "muted small" }, t("plans.say"))),
+    ),
+    crumbs: () => [[title, ""]],
+    create: mayOpenForm(create.address) ? create.address : undefined,
+    end: list.end,
+  };
 }

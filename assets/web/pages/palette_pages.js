@@ -1,0 +1,92 @@
+// What the command palette finds besides the pages of the navigation: their tabs, forms, and tasks of the cluster.
+import { loadTexts, t } from "../i18n.js";
+import { navigation } from "../navigation.js";
+import { isAllowed } from "../permissions.js";
+import { to } from "../router.js";
+import { downloadCa } from "./access/cluster_ca.js";
+import { downloadBundle } from "./cluster/support_bundle.js";
+import { verifyEvents } from "./event_verification.js";
+import { showApiAccess } from "./firewall/api_access_list.js";
+import { importNetworks } from "./network/network_import.js";
+
+await Promise.all(["admin", "customers", "racks", "upkeep"].map(loadTexts));
+
+// Address, text, English words that find the page in each language, and its permission.
+const TABS = [
+  ["settings/users", "settings.people", "roles accounts unlock", "user.read"],
+  ["settings/tokens", "settings.tokens", "api", "token.read"],
+  ["settings/sign-in", "settings.sign-in", "login ldap openid oidc sso second factor"],
+  ["settings/modules", "settings.modules", "licences licenses"],
+  ["settings", "settings.you", "password sessions second factor totp"],
+  ["alerts/silences", "alerts.tab.silences", ""],
+  ["alerts/rules", "alerts.tab.rules", ""],
+  ["alerts/channels", "alerts.tab.channels", "e-mail webhook", "channel.read"],
+  ["machines/imports", "palette.imports", "vmware proxmox ova"],
+  ["network/groups", "sg.all", "security firewall"],
+  ["network/history", "history.title", "addresses"],
+  ["storage/health", "palette.disk-health", "disks smart raid"],
+  ["backups/status", "backups.tab.status", "overdue"],
+  ["backups/policies", "backups.tab.policies", ""],
+  ["backups/destinations", "backups.tab.destinations", "s3 sftp"],
+  ["backups/center", "backups.tab.center", ""],
+  ["backups/key", "backups.tab.key", "recovery", "recoverykey.read"],
+  ["customers/projects", "customers.tab.projects", "quotas"],
+  ["customers/offers", "customers.tab.offers", ""],
+  ["customers/rdns", "customers.tab.rdns", "reverse dns ptr"],
+  ["customers/portal", "customers.tab.portal", "tenant"],
+  ["racks/devices", "dcim.tab.devices", ""],
+  ["racks/cables", "dcim.tab.cables", ""],
+];
+const FORMS = [
+  ["machines/new", "vm.create", "create vm"],
+  ["images/new", "image.pull", "download image"],
+  ["images/upload", "image.upload", "upload image iso"],
+  ["images/url", "image.url", "download image iso url"],
+  ["network/new", "network.create", "create network"],
+  ["network/vpc/new", "vpc.create", "create vpc"],
+  ["network/groups/new", "sg.create", "create security group"],
+  ["storage/new", "pool.create", "add storage pool"],
+  ["plans/new", "vm-plan.create", "create plan"],
+  ["settings/users/new", "user.create", "create user"],
+  ["settings/tokens/new", "token.create", "create token"],
+  ["cluster/install", "install.title", "add node install"],
+];
+// Text, icon, English words, permission, and what it does.
+const TASKS = [
+  ["event-verify", "events", "verify event log audit", "event.read", verifyEvents],
+  ["net-import", "network", "import networks file", "network.create", importNetworks],
+  ["api-list", "network", "guests access api", "firewall.read", showApiAccess],
+  ["ca.download.long", "key", "download ca certificate", "", downloadCa],
+  ["bundle.download", "down", "download support bundle doctor", "diagnostics.collect", downloadBundle],
+];
+
+/** The entries for `findPages`. Before anything is typed, only the forms are offered. */
+export function furtherPages(query) {
+  const forms = FORMS.map(([path, key, words]) => ({
+    icon: "plus",
+    name: t(key),
+    words,
+    address: to(...path.split("/")),
+    isWrite: true,
+  }));
+  if (!query) return forms;
+  const tabs = TABS.filter(([, , , permission]) => isAllowed(permission)).map(([path, key, words]) => {
+    const parts = path.split("/");
+    const parent = navigation().find(({ id }) => id === parts[0]);
+    return {
+      icon: parent.icon,
+      name: t(key),
+      words: `${parts.join(" ")} ${words}`,
+      parent: parent.name,
+      address: to(...parts),
+    };
+  });
+  const tasks = TASKS.filter(([, , , permission]) => isAllowed(permission)).map(([key, icon, words, , action]) => ({
+    icon,
+    name: t(key).replace("…", ""),
+    words,
+    action,
+    isWrite: action === importNetworks,
+  }));
+  return [...tabs, ...forms, ...tasks];
+}

@@ -13,6 +13,7 @@ const ENTRIES = {
   network: { icon: "network", key: "w", gap: true },
   storage: { icon: "storage", key: "s" },
   images: { icon: "images", key: "i" },
+  plans: { icon: "plans", key: "p" },
   replicas: { icon: "replicas", key: "h" },
   backups: { icon: "backups", key: "b" },
   customers: { icon: "customers", key: "k", gap: true },

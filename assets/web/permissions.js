@@ -57,16 +57,20 @@ const ADMIN_ACTIONS = [
   "update.configure",
   "script.announce",
   "uefi.reset",
+  "image.download",
+  "diagnostics.collect",
 ];
 // Forms, and the permission to send each.
 const FORM_PERMISSIONS = {
   "machines/new": "vm.create",
   "images/new": "image.create",
   "images/upload": "image.create",
+  "images/url": "image.download",
   "network/new": "network.create",
   "network/vpc/new": "network.create",
   "network/groups/new": "firewall.change",
   "storage/new": "pool.create",
+  "plans/new": "plan.change",
   "settings/plans/new": "plan.change",
   "settings/users/new": "user.create",
   "settings/tokens/new": "token.create",

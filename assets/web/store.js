@@ -338,13 +338,19 @@ export function disconnect() {
 async function keepConnected(signal) {
   let wait = 500;
   while (!signal.aborted) {
+    const wasHidden = document.hidden;
+    // Browsers open only six connections to a node, for all tabs together. So a hidden tab has no stream.
+    while (document.hidden)
+      await new Promise((done) => document.addEventListener("visibilitychange", done, { once: true }));
+    if (signal.aborted) return;
     const startedAt = Date.now();
     try {
-      await readStream(signal);
+      await readStream(signal, wasHidden);
     } catch {
       /* the status banner shows it, and the next attempt follows below */
     }
     if (signal.aborted) return;
+    if (document.hidden) continue;
     if (stream.live || !stream.disconnectedAt) stream.disconnectedAt = Date.now();
     stream.live = false;
     notify("connection");
@@ -353,15 +359,16 @@ async function keepConnected(signal) {
   }
 }
 
-async function readStream(signal) {
+async function readStream(signal, wasHidden) {
   const control = new AbortController();
   const abort = () => control.abort();
   signal.addEventListener("abort", abort);
+  document.addEventListener("visibilitychange", abort);
   let silence = setTimeout(abort, MAX_SILENCE_MS);
   try {
     const extraHeaders = { Accept: "text/event-stream", ...(stream.id ? { "Last-Event-ID": stream.id } : {}) };
     const answer = await request("/v1/events/stream", { extraHeaders, signal: control.signal });
-    const isReconnect = stream.disconnectedAt > 0;
+    const isReconnect = stream.disconnectedAt > 0 || wasHidden;
     Object.assign(stream, { live: true, disconnectedAt: 0 });
     notify("connection");
     loadNodeInfo();
@@ -380,6 +387,7 @@ async function readStream(signal) {
   } finally {
     clearTimeout(silence);
     signal.removeEventListener("abort", abort);
+    document.removeEventListener("visibilitychange", abort);
   }
 }
 

@@ -47,6 +47,7 @@ def handlers(hub: EventHub, consoles: ConsoleServer) -> dict[str, StreamingHandl
         "ExportMetrics": send_metrics,
         "DownloadBackupFile": send_attachment,
         "RelayBackupFiles": send_attachment,
+        "DownloadSupportBundle": send_attachment,
         "DownloadExport": send_attachment,
         "RelayExport": send_attachment,
     }

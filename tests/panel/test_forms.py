@@ -58,7 +58,10 @@ def test_fields_take_sizes_with_units_and_are_checked_when_left(open_page: Any) 
 
 def test_images_of_mirror_are_offered(open_page: Any) -> None:
     page = open_page("#/images/new")
-    expect(page.locator("datalist option")).to_have_attribute("value", "debian-13")
+    page.get_by_role("radio", name="debian-13").check()
+    expect(page.locator("#f-name")).to_have_value("debian-13")
+    page.fill("#f-source", "/mnt/usb")
+    expect(page.locator(".catalogue")).to_be_hidden()
 
 
 def test_taken_name_is_reported_at_name_field(open_page: Any) -> None:

@@ -194,7 +194,7 @@ def test_page_that_cannot_be_loaded_offers_to_try_again(open_cold: Any, width: i
     expect(page.locator(f"{FAILURE} button")).to_be_focused()
     page.unroute(files)
     page.keyboard.press("Enter")
-    expect(page.locator("main a[href='#/settings/users/new']")).to_be_visible()
+    expect(page.locator("main a[href='#/settings/users']")).to_be_visible()
 
 
 def test_details_charts_and_palette_say_that_their_module_is_missing(open_cold: Any) -> None:

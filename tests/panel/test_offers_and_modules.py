@@ -39,7 +39,7 @@ def send_file(page, text):
 
 def test_administrator_licenses_and_disables_modules(open_panel, node):
     page = open_panel("#/settings")
-    page.get_by_role("link", name="Modules and licences").click()
+    page.get_by_role("link", name="Modules").click()
     choose(page.locator(".section-head"), "Set the vendor's key")
     send_file(page, PUBLIC_KEY)
     expect(line_of(page, "ha-vm")).to_contain_text("it has no licence")

@@ -88,7 +88,7 @@ def test_usage_is_shown_by_month(open_panel: OpenPanel) -> None:
 
 
 def test_volume_of_a_plan_appears_at_its_vm(open_panel: OpenPanel, node: Node) -> None:
-    traffic, settings = open_traffic(open_panel, node), open_panel("#/settings")
+    traffic, settings = open_traffic(open_panel, node), open_panel("#/plans")
     press(settings, "Traffic small")
     submit(settings, volume_gb="2 TiB", throttled_mbit_s="10")
     expect(traffic.locator(".traffic .capacity")).to_contain_text("2 TiB")

@@ -12,6 +12,7 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from tests.support.node_processes import Node, create_qcow2
+from tests.support.panel_sessions import choose
 
 pytestmark = pytest.mark.web
 MARKUP = "<img src=x onerror=alert(1)>"
@@ -337,9 +338,9 @@ def test_settings_ask_for_shutdown_before_dedicated_cores_and_tpm(page: Page, no
 
 
 def test_only_administrator_creates_and_deletes_plans(chromium: Browser, page: Page, node: Node) -> None:
-    visit(page, "settings")
+    visit(page, "plans")
     with sign_in(chromium, node, "boss@local", "tr-TR") as admin:
-        visit(admin, "settings")
+        visit(admin, "plans")
         admin.get_by_role("link", name="Plan oluştur").click()
         for name, text in {"name": "small", "vcpu": "2", "memory_mb": "1,5", "network_mbit_s": "200"}.items():
             admin.fill(f"#f-{name}", text)
@@ -398,16 +399,17 @@ def test_administrator_changes_user_plan_and_network(chromium: Browser, node: No
     node.call("POST", "/v1/plans", {"name": "edited", "vcpu": 1, "memory_mb": 512, "disk_iops": 100})
     network = node.call("POST", "/v1/networks", {"name": "office", "bridge": "br-office", "cidr": "10.91.0.0/24"})
     with sign_in(chromium, node, "boss@local") as page:
-        visit(page, "settings")
-        button(page, "Role… ada@local").click()
+        visit(page, "settings/users")
+        choose(page.locator(".entry-line", has_text="ada@local"), "Role…")
         page.select_option("#f-role", "viewer")
         submit(page, "ada@local were saved")
         assert node.call("GET", "/v1/users/ada@local")["role"] == "viewer"
-        button(page, "Delete… ada@local").click()
+        choose(page.locator(".entry-line", has_text="ada@local"), "Delete…")
         page.get_by_label("Keep the tokens").check()
         submit(page, "ada@local was deleted")
-        expect(button(page, "Role… ada@local")).to_have_count(0)
+        expect(page.locator(".entry-line", has_text="ada@local")).to_have_count(0)
 
+        visit(page, "plans")
         button(page, "Edit… edited").click()
         page.fill("#f-vcpu", "3")
         page.fill("#f-disk_iops", "")

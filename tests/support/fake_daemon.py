@@ -310,7 +310,7 @@ async def _no_disks(_: web.Request) -> web.Response:
 
 
 async def _mirror(_: web.Request) -> web.Response:
-    return web.json_response({"items": [{"name": "debian-13", "version": "13.1"}]})
+    return web.json_response({"items": [{"name": "debian-13", "version": "13.1", "size_bytes": 400 << 20}]})
 
 
 async def _cpu_models(_: web.Request) -> web.Response:

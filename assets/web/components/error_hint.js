@@ -20,7 +20,8 @@ const PAGES = [
   [/^vm backup list$/, "backups"],
   [/^operation list$/, "operations"],
   [/^event list$/, "events"],
-  [/^(plan|user|token) list$/, "settings"],
+  [/^plan list$/, "plans"],
+  [/^(user|token) list$/, "settings"],
 ];
 // Commands about one VM, and its tab that does the same.
 const VM_TABS = [

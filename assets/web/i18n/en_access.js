@@ -32,7 +32,6 @@ export default {
   "factor-reset.say": "The user's sessions end, and the password alone then signs in. Make sure first that the request comes from this person.",
   "factor-reset.do": "Reset the second factor of {email}",
   "factor-reset.said": "The second factor of {email} was reset.",
-  "settings.sign-in": "Sign-in settings",
   "access.rules": "Sessions and second factor",
   "access.required": "Required for: {roles}",
   "access.optional": "Each user decides",

@@ -32,7 +32,6 @@ export default {
   "factor-reset.say": "Kullanıcının oturumları kapanır ve oturum açmak için yalnızca parola yeterli olur. Önce isteğin gerçekten bu kişiden geldiğinden emin olun.",
   "factor-reset.do": "{email} ikinci faktörünü sıfırla",
   "factor-reset.said": "{email} kullanıcısının ikinci faktörü sıfırlandı.",
-  "settings.sign-in": "Oturum açma ayarları",
   "access.rules": "Oturumlar ve ikinci faktör",
   "access.required": "Zorunlu olduğu roller: {roles}",
   "access.optional": "Her kullanıcı kendisi karar verir",

@@ -14,6 +14,7 @@ import { mayOpenForm } from "../permissions.js";
 import { currentPlace, go, to } from "../router.js";
 import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
 import { offerModels } from "./node/processors.js";
+import { offerMirrorImages } from "./storage/mirror_catalogue.js";
 import { LIMITS, planNote, sizeText } from "./vm/plans.js";
 
 const findByName = (kind, name) => [...rowsOf(kind).values()].find((row) => row.name === name);
@@ -123,17 +124,6 @@ function fillDiskFromPlan(fields) {
   });
 }
 
-/** Offer the images of the node's mirror, until the user names another one. */
-async function offerMirrorImages(fields) {
-  try {
-    const { items } = await get("/v1/mirror");
-    fields.suggest("name", items.map((image) => [image.name, image.version]));
-    fields.element.querySelector("#f-source").addEventListener("input", () => fields.suggest("name", []));
-  } catch {
-    /* the name can be typed, and the answer to the form has the reason */
-  }
-}
-
 const inGroup = (group, ...names) => Object.fromEntries(names.map((name) => [name, { "x-form": { group } }]));
 
 const NAME_ERRORS = ["name-taken", "plan-exists", "pool-exists", "network-exists", "image-exists", "token-exists"];
@@ -241,7 +231,7 @@ const FORMS = {
     needs: ["plans"],
     list: "plans",
     button: "create.name",
-    done: () => to("settings"),
+    done: () => to("plans"),
   },
   users: {
     action: "CreateUser",
@@ -252,7 +242,7 @@ const FORMS = {
     needs: ["users"],
     list: "users",
     button: "create.name",
-    done: () => to("settings"),
+    done: () => to("settings", "users"),
   },
   tokens: {
     action: "CreateToken",
@@ -266,11 +256,11 @@ const FORMS = {
     button: "create.name",
     done(answer) {
       showToken(answer);
-      return to("settings");
+      return to("settings", "tokens");
     },
   },
 };
-const PAGE_OF_FORM = { plans: "settings", users: "settings", tokens: "settings", vpc: "network" };
+const PAGE_OF_FORM = { users: "settings", tokens: "settings", vpc: "network" };
 
 const PLACEMENT_FIELDS = [
   "image",

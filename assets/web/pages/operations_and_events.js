@@ -15,6 +15,8 @@ import { fetchAll } from "../http.js";
 import { dateTime, duration, errorText, number, t, timeOfDay } from "../i18n.js";
 import { to } from "../router.js";
 import { rowsOf } from "../store.js";
+import { verifyButton } from "./event_verification.js";
+import { failButton } from "./operation_failure.js";
 
 const MAX_STEPS = 100;
 const operationState = (operation) => (operation.state === "running" ? "working" : operation.state);
@@ -127,7 +129,8 @@ function operationDetails(operation) {
           operation.state === "running" && [operationProgress(operation), operationTransfer(operation)],
         ),
       ),
-    isCancellable(operation) && h("div", { class: "btns" }, cancelButton(operation)),
+    isRunning(operation) &&
+      h("div", { class: "btns" }, isCancellable(operation) && cancelButton(operation), failButton(operation)),
     h(
       "dl",
       { class: "facts" },
@@ -217,6 +220,7 @@ export const eventsPage = (rest) =>
     list: {
       ...listOptions("events"),
       sort: "at.down",
+      tools: [verifyButton()],
       log: logSearch("at"),
       text: (event) => `${eventText(event)} ${event.kind} ${actorText(event)} ${event.node} ${event.why}`,
       columns: [

@@ -27,6 +27,7 @@ const storage = lazyPage("storage/storage.js", "storagePage");
 const diskHealth = lazyPage("storage/disk_health.js", "diskHealthPage");
 const images = lazyPage("storage/images.js", "imagesPage");
 const upload = lazyPage("storage/upload.js", "uploadPage");
+const imageFromUrl = lazyPage("storage/image_from_url.js", "imageFromUrlPage");
 const vmBackups = lazyPage("backup/vm_backups.js", "vmBackupsPage");
 const backupStatus = lazyPage("backup/backup_status.js", "backupStatusPage");
 const policies = lazyPage("backup/policies.js", "policiesPage");
@@ -51,6 +52,9 @@ const rules = lazyPage("alert/rules.js", "rulesPage");
 const channels = lazyPage("alert/channels.js", "channelsPage");
 const updates = lazyPage("update/updates.js", "updatesPage");
 const settings = lazyPage("settings.js", "settingsPage");
+const plans = lazyPage("vm/plans.js", "plansPage");
+const users = lazyPage("access/users.js", "usersPage");
+const tokens = lazyPage("access/tokens.js", "tokensPage");
 const signInSettings = lazyPage("access/sign_in_settings.js", "signInSettingsPage");
 const create = lazyPage("create.js", "createPage");
 const imports = lazyPage("import/imports.js", "importsPage");
@@ -68,7 +72,7 @@ const BACKUP_PAGES = {
 };
 
 const ALERT_PAGES = { silences, rules, channels };
-const SETTINGS_PAGES = { modules, "sign-in": signInSettings };
+const SETTINGS_PAGES = { users, tokens, modules, "sign-in": signInSettings };
 
 const RACK_PAGES = { site, devices, cables };
 
@@ -89,8 +93,9 @@ const ROUTES = {
     return rest[0] === "history" ? addressHistory() : networks(rest);
   },
   storage: (rest) => (rest[0] === "health" ? diskHealth(rest[1]) : storage(rest)),
+  plans,
   replicas,
-  images: (rest) => (rest[0] === "upload" ? upload() : images(rest)),
+  images: (rest) => (rest[0] === "upload" ? upload() : rest[0] === "url" ? imageFromUrl() : images(rest)),
   backups: (rest) => (Object.hasOwn(BACKUP_PAGES, rest[0]) ? BACKUP_PAGES[rest[0]]() : vmBackups(rest)),
   customers: ([id]) => (Object.hasOwn(CUSTOMER_PAGES, id) ? CUSTOMER_PAGES[id]() : id ? customer(id) : customers()),
   operations,

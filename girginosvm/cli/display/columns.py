@@ -36,6 +36,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "cpu-model list": ("name", "level", "on_all_nodes", "missing_on", "default"),
     "operation results": ("name", "node", "state", "problem"),
     "image list": ("name", "version", "state", "size_bytes", "virtual_gb", "format", "signed", "id"),
+    "image mirror list": ("name", "version", "size_bytes"),
     "vm import list": ("name", "state", "node", "source", "size_bytes", "created_at"),
     "export list": ("file", "vm_name", "node", "size_bytes", "consistency", "expires_at", "id"),
     "net list": ("name", "kind", "bridge", "cidr", "gateway", "leased", "free", "id"),

@@ -24,6 +24,7 @@ from girginosvm.daemon.api import authentication
 from girginosvm.daemon.api.center_promotion import check_center_opened
 from girginosvm.daemon.api.consoles import Consoles
 from girginosvm.daemon.api.executor import Executor
+from girginosvm.daemon.api.image_downloads import download_image
 from girginosvm.daemon.api.operation_progress import OperationProgress
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator
 from girginosvm.daemon.api.serial import open_serial_output
@@ -43,6 +44,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.converter import local_files as import_files
 from girginosvm.features.converter.requests import UploadImportFile
 from girginosvm.features.image import service as images
+from girginosvm.features.image.downloads import DownloadImage
 from girginosvm.features.image.queries import ListMirrorImages
 from girginosvm.features.image.responses import MirrorImage, MirrorImages
 from girginosvm.features.membership.service import check_token_still_valid, membership_of
@@ -89,7 +91,8 @@ def request_handlers(services: Services, context: NodeContext) -> dict[type[Agen
         access.authorize(caller.actor, request.action.permission)
         mirror, trusted = context.settings.image_mirror, context.settings.allowed_image_sources()
         found = await list_images(mirror, trusted=trusted) if mirror else ()
-        return Result(value=MirrorImages([MirrorImage(name=image.name, version=image.version) for image in found]))
+        items = [MirrorImage(name=image.name, version=image.version, size_bytes=image.size) for image in found]
+        return Result(value=MirrorImages(items))
 
     return {
         **dict.fromkeys(authentication.REQUESTS, services.auth.handle),
@@ -141,6 +144,7 @@ class ApiBackend:
             self._handlers[kind] = partial(self._run_feature_handler, handler)
         self._consoles = Consoles(context, executor.execute)
         self._handlers[CreateConsoleTicket] = _without_key(self._create_ticket)
+        self._handlers[DownloadImage] = self._download_image
         self._uploads = uploads
         self._cluster = cluster
         self._deduplicator: RequestDeduplicator[Result] = RequestDeduplicator()
@@ -276,6 +280,12 @@ class ApiBackend:
             )
         request = await self._executor.authorize_and_resolve(request, caller.actor)
         return Result(value=await self._consoles.create_ticket(request, caller))
+
+    async def _download_image(self, request: Any, caller: Caller, *, idempotency_key: str, reason: str) -> Result:
+        assert caller.actor is not None
+        access.authorize(caller.actor, request.action.permission)
+        await self._executor.read_barrier()  # without a quorum, the image could not be recorded
+        return await download_image(self._context, self._uploads, request, caller.actor, reason=reason)
 
     async def _run_feature_handler(
         self, handler: Any, request: AgentRequest, caller: Caller, *, idempotency_key: str, reason: str

@@ -1,17 +1,26 @@
 """Diagnostics: the quorum of the cluster, and the checks of `doctor`."""
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.messages import register_messages
-from girginosvm.features.diagnostics import messages, requests, responses
+from girginosvm.features.diagnostics import messages, requests, responses, support_bundle
 
 # A result can be a part of another message, such as an alert.
 register_messages("check", messages.MESSAGES)
 register_messages("advice", messages.ADVICE)
 
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.diagnostics import handlers  # only the agent needs them
+
+    return handlers.HANDLERS
+
+
 MANIFEST: Final = Feature(
     name="diagnostics",
-    actions=(requests.ShowQuorum, requests.ShowDoctor),
+    actions=(requests.ShowQuorum, requests.ShowDoctor, support_bundle.DownloadSupportBundle),
+    admin_permissions=("diagnostics.collect",),
+    handlers=_handlers,
     schema_names={responses.ManualStep: "ByHand"},
 )

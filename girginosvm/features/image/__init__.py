@@ -5,7 +5,7 @@ from typing import Any, Final
 from girginosvm.core.holdings import Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.image import commands, iso_files, ownership, queries, responses, schema, service
+from girginosvm.features.image import commands, downloads, iso_files, ownership, queries, responses, schema, service
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -26,11 +26,13 @@ MANIFEST: Final = Feature(
         commands.PullImage,
         commands.RecordImage,
         commands.UploadImage,
+        downloads.DownloadImage,
         commands.RemoveImage,
         commands.ReportImage,
         ownership.ChangeImage,
         iso_files.ReportIsoFile,
     ),
+    admin_permissions=("image.download",),
     schema=schema.CHANGES,
     holdings=(
         Holding(

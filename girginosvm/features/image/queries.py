@@ -114,6 +114,7 @@ class ShowImage(Query, frozen=True, kw_only=True):
 
 @action(
     "GET /v1/mirror",
+    cli="image mirror list",
     permission="image.create",
     summary="List the images that the node's mirror offers",
     response=MirrorImages,

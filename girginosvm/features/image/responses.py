@@ -49,6 +49,7 @@ class MirrorImage(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     version: str
+    size_bytes: int
 
 
 class MirrorImages(msgspec.Struct, frozen=True):

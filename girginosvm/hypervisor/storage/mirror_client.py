@@ -105,7 +105,8 @@ def resolve_safely(host: str, port: int, *, trusted: bool, resolve: Resolve) -> 
     return results
 
 
-def _resolve_with_system(host: str, port: int) -> Sequence[Any]:
+def resolve_with_system(host: str, port: int) -> Sequence[Any]:
+    """Return the addresses of a host, as the resolver of this node knows them."""
     return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
 
 
@@ -186,7 +187,7 @@ class Response:
         return "the connection is too slow" if self._timeout.expired else ""
 
 
-class _PinnedConnection(http.client.HTTPConnection):
+class PinnedConnection(http.client.HTTPConnection):
     """Connects to one of the checked addresses only."""
 
     def __init__(self, host: str, port: int, addresses: list[Any], context: ssl.SSLContext | None) -> None:
@@ -215,7 +216,7 @@ def http_response(
     headers: dict[str, str],
     *,
     trusted: Sequence[str] = (),
-    resolve: Resolve = _resolve_with_system,
+    resolve: Resolve = resolve_with_system,
     window_s: float = _WINDOW_S,
 ) -> Response:
     """GET ``source``. The status is 200, 206, or 416 for a range after the end of the file. Closing the response closes
@@ -229,7 +230,7 @@ def http_response(
         port = url.port or (443 if secure else 80)
         addresses = resolve_safely(host, port, trusted=is_trusted(source, trusted), resolve=resolve)
         context = ssl.create_default_context() if secure else None
-        connection = _PinnedConnection(host, port, addresses, context)
+        connection = PinnedConnection(host, port, addresses, context)
         connection.connect()
         timeout = StallTimeout(connection.sock, window_s=window_s)
         connection.request("GET", url.path or "/", headers={**headers, "Connection": "close"})

@@ -29,6 +29,7 @@ export function listPage({
   views = [],
   chips = [],
   links = [],
+  tools = [],
   layouts = [],
   subscribeTo = [],
   fingerprint,
@@ -124,7 +125,7 @@ export function listPage({
   const element = h(
     "section",
     { class: "list", "aria-label": title },
-    header?.element ?? h("div", { class: "title" }, h("h1", {}, title), h("div", { class: "btns" }, button)),
+    header?.element ?? h("div", { class: "title" }, h("h1", {}, title), h("div", { class: "btns" }, tools, button)),
     errorBanner,
     views.length > 0 && tabs,
     links.length > 0 && linkTabs,

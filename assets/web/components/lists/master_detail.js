@@ -3,7 +3,7 @@ import { currentPlace, go, to } from "../../router.js";
 import { h } from "../dom.js";
 
 // Parts of an address that are not the id of a row.
-const OTHER_PAGES = ["imports", "new", "upload", "kept", "health", "groups", "history", "vpc"];
+const OTHER_PAGES = ["imports", "new", "upload", "url", "kept", "health", "groups", "history", "vpc"];
 
 /**
  * `pageName`: first part of the address; `rest`: its other parts. `list`: a `listPage`. `detailOf(id, visit)`:

@@ -8,6 +8,7 @@ import { dateTime, t, translateMessage } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { withDestinations } from "./backup_dialog.js";
 import { browseFiles } from "./backup_files.js";
+import { showTestScreen } from "./restore_test_screen.js";
 
 const path = (backup, verb) => `/v1/vm-backups/${encodeURIComponent(backup.id)}/${verb}`;
 const wordsOf = (backup) => ({ name: backup.vm_name, time: dateTime(backup.taken_at), place: backup.destination });
@@ -108,6 +109,7 @@ export function backupButtons(backup) {
       isIntact && ["backup-files", "vmbackup.files", () => browseFiles(backup)],
       ["backup-verify", "vmbackup.verify", () => verify(backup)],
       isIntact && ["backup-test", "vmbackup.verify", () => testRestore(backup)],
+      backup.restore_tested_at && ["test-screen", "vm.console", () => showTestScreen(backup)],
       [backup.protected ? "backup-unprotect" : "backup-protect", "vmbackup.protect", () => protect(backup)],
       isIntact && backup.vm_exists && ["backup-replace", "vm.restore", () => restoreInPlace(backup), true],
       !backup.protected && ["delete", "vmbackup.delete", () => remove(backup), true],

@@ -1,6 +1,7 @@
 // The certificate that the centers show to browsers: its source, until when it is valid, and the ways to get one.
 import { fact } from "../../components/detail_panel.js";
 import { h, icon } from "../../components/dom.js";
+import { withoutSecrets } from "../../components/forms/cli_and_rest.js";
 import { confirm } from "../../components/forms/dialog.js";
 import { menu } from "../../components/menu.js";
 import { operationToast } from "../../components/operation_toast.js";
@@ -127,13 +128,16 @@ function orderCertificate({ email, directory }) {
     email: form.get("email"),
     ...(form.get("directory") ? { directory: form.get("directory") } : {}),
     agree_tos: form.has("agree"),
+    ...(form.get("eab_kid") ? { eab_kid: form.get("eab_kid"), eab_hmac_key: form.get("eab_hmac_key") } : {}),
   });
-  const line = ({ email: address, directory: url, agree_tos: agrees }) =>
+  const shownBody = (form) => withoutSecrets(requestBody(form), { eab_hmac_key: { isSecret: true } });
+  const line = ({ email: address, directory: url, agree_tos: agrees, eab_kid: kid }) =>
     [
       "girginosvm center certificate acme",
       address && `--email ${address}`,
       url && `--directory ${url}`,
       agrees && "--agree-tos",
+      kid && `--eab-kid ${kid} --eab-hmac-key-file FILE`,
     ]
       .filter(Boolean)
       .join(" ");
@@ -147,11 +151,13 @@ function orderCertificate({ email, directory }) {
   confirm({
     title: t("certificate.acme.title"),
     button: t("certificate.acme.do"),
-    equivalent: (form) => ({ line: line(requestBody(form)), method: "POST", path, body: requestBody(form) }),
+    equivalent: (form) => ({ line: line(requestBody(form)), method: "POST", path, body: shownBody(form) }),
     body: [
       h("p", {}, t("certificate.acme.say")),
       field("field.email", "email", email, "email"),
       field("certificate.acme.directory", "directory", directory, "url"),
+      field("certificate.eab-kid", "eab_kid", "", "text"),
+      field("certificate.eab-key", "eab_hmac_key", "", "password"),
       h(
         "label",
         { class: "checkbox" },

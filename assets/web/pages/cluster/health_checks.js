@@ -5,6 +5,7 @@ import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { get } from "../../http.js";
 import { findText, number, t, translate } from "../../i18n.js";
+import { bundleButton } from "./support_bundle.js";
 
 const STATES = { ok: "healthy", warn: "attention", fail: "faulty" };
 /** The result in the user's language, or in English if this page does not know its code. */
@@ -43,6 +44,7 @@ export function healthChecks() {
     { class: "section health-checks" },
     h("div", { class: "section-head" }, h("h2", {}, t("doctor.title")), source, repeatButton),
     body,
+    h("p", { class: "pad btns" }, bundleButton()),
   );
   async function runChecks() {
     repeatButton.disabled = true;

@@ -1,4 +1,5 @@
 // Reverse DNS names: their list, and the dialogs that set and delete one.
+import { h } from "../../components/dom.js";
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
@@ -6,6 +7,7 @@ import { loadTexts, t } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { customersTab } from "./customer_frame.js";
+import { zoneButton } from "./reverse_zone.js";
 
 await loadTexts("offers");
 
@@ -43,7 +45,7 @@ export const reverseNamesPage = () =>
       title: t("customers.tab.rdns"),
       lines: (rows, hasMore) => [...rows.map(nameLine), ...(hasMore ? [line(t("customers.more"), [], [])] : [])],
       emptyText: t("rdns.none"),
-      button: () => changeButton(t("rdns-set"), "rdns.change", add),
+      button: () => h("span", { class: "btns" }, zoneButton(), changeButton(t("rdns-set"), "rdns.change", add)),
       note: t("rdns.note"),
     }),
   ]);

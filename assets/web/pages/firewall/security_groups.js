@@ -4,6 +4,7 @@ import { column, fullWidthList, nameColumn } from "../../components/lists/resour
 import { number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
 import { networkTabs } from "../network/network_tabs.js";
+import { apiAccessButton } from "./api_access_list.js";
 
 // Ends in "rules", as a group may have the name "new".
 const addressOf = (group) => to("network", "groups", group.name, "rules");
@@ -18,6 +19,7 @@ export function securityGroupsPage() {
       sort: "name",
       links: networkTabs("groups"),
       create,
+      tools: [apiAccessButton()],
       text: (group) => [group.name, ...group.vms].join(" "),
       footer: (rows) => [t("rows", { n: number(rows.length) })],
       empty: () => emptyState(t("sg.none"), t("sg.say"), create.text, create.address),

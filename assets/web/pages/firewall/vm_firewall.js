@@ -8,6 +8,7 @@ import { t } from "../../i18n.js";
 import { watch, watchStream } from "../../store.js";
 import { apiAccess } from "./api_access.js";
 import { confirmationNote, undoOption } from "./firewall_confirmation.js";
+import { applyButton } from "./firewall_reapply.js";
 import { observedRules } from "./firewall_observed.js";
 import { packetTest } from "./firewall_packet.js";
 import { policyEditor } from "./firewall_policy.js";
@@ -37,7 +38,8 @@ export function firewallTab(id) {
   });
   const observed = h("div", { class: "rule-form observed" });
   const access = h("div", { class: "rule-form" });
-  const heading = h("div", { class: "section-head" }, h("h3", {}, t("fw.observed")));
+  const apply = applyButton(id, () => firewall.vm);
+  const heading = h("div", { class: "section-head with-button" }, h("h3", {}, t("fw.observed")), apply);
   const columns = h(
     "div",
     { class: "firewall-columns", hidden: true },

@@ -8,7 +8,8 @@ import { stateMark } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
 import { send } from "../../http.js";
 import { dateTime, loadErrorTexts, loadTexts, number, t, translateMessage } from "../../i18n.js";
-import { go, to } from "../../router.js";
+import { settingsTab } from "../settings_frame.js";
+import { moduleChanges } from "./module_changes.js";
 
 await Promise.all([loadTexts("offers"), loadErrorTexts()]);
 
@@ -77,14 +78,5 @@ export function modulesPage() {
       ]),
     note: t("module.note"),
   });
-  const head = h("div", { class: "head" }, h("h1", { class: "same" }, t("settings.modules")));
-  return {
-    element: h("div", { class: "page" }, head, h("h2", { class: "screen-reader-only" }, t("module.all")), list.element),
-    crumbs: () => [
-      [t("place.settings"), to("settings")],
-      [t("settings.modules"), ""],
-    ],
-    close: () => go(to("settings")),
-    end: list.end,
-  };
+  return settingsTab("modules", () => [list, moduleChanges()]);
 }

@@ -5,6 +5,7 @@ import { selectInput } from "../../components/forms/fields.js";
 import { get } from "../../http.js";
 import { bytes, loadTexts, number, t } from "../../i18n.js";
 import { figures, periodName } from "./figures.js";
+import { exportButtons } from "./usage_export.js";
 
 await loadTexts("usage");
 
@@ -56,6 +57,7 @@ export function usageSection(owner, name) {
     body.append(
       figures(t("usage"), titles, answer.items.map(cells)),
       h("p", { class: "muted small pad" }, note, " ", h("span", { class: "mono" }, `${line} --format csv`)),
+      exportButtons(name, { ...owner, ...period }),
     );
   }
 

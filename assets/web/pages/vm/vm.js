@@ -20,6 +20,7 @@ import { failoverFingerprint } from "../ha/vm_failover.js";
 import { probeOf } from "../ha/vm_guest_probe.js";
 import { replicaFingerprint } from "../ha/vm_replicas.js";
 import { serialOutput } from "./serial.js";
+import { resetUefi } from "./uefi_reset.js";
 import * as power from "./vm_actions.js";
 import { consoleTab } from "./vm_console.js";
 import { createImage, exportsTab } from "./vm_exports.js";
@@ -361,6 +362,7 @@ function menuItems(vm, isOn, visit) {
       item("user-data", "console", "vm.secrets", editUserData),
     ],
     [
+      vm.firmware === "uefi" && !hasPower && item("uefi-reset", "reboot", "uefi.reset", resetUefi),
       !vm.adopted && item("rebuild", "images", "vm.rebuild", rebuildVm, true),
       !vm.delete_protection && item("destroy", "x", "vm.delete", () => power.deleteVm(vm, visit), true),
     ],

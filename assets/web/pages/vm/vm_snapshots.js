@@ -7,7 +7,7 @@ import { path } from "./vm_actions.js";
 import { changeButton, described, vmDialog } from "./vm_dialog.js";
 import { cloneVm } from "./vm_settings.js";
 
-function create(vm) {
+export function createSnapshot(vm) {
   const without = ["running", "paused"].includes(vm.state) ? [] : ["memory"];
   const overrides = { name: described("snapshot-name") };
   vmDialog(vm, "CreateSnapshot", "snapshot-create", { formOptions: { without, overrides } });
@@ -63,6 +63,6 @@ export const snapshotsTab = (id, currentVm) =>
     title: t("tab.snapshots"),
     lines: (snapshots) => snapshots.toReversed().map((snapshot) => snapshotLine(currentVm, snapshot)),
     emptyText: t("snapshot.none"),
-    button: () => changeButton(t("snapshot-create"), "vm.snapshot", () => create(currentVm())),
+    button: () => changeButton(t("snapshot-create"), "vm.snapshot", () => createSnapshot(currentVm())),
     note: t("snapshot.limits"),
   });

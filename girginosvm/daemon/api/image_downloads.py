@@ -37,24 +37,23 @@ async def download_image(
             "an image named {name} already exists (state: {state})", name=request.name, state=existing.state
         )
         raise Conflict("image-exists", detail)
-    upload = await _fetch(uploads, request.url, context.settings.allowed_image_sources())
+    upload, sha256 = await _fetch(uploads, request.url, context.settings.allowed_image_sources())
     try:
-        if request.sha256 and request.sha256.lower() != upload.sha256:
-            raise download_failed(
-                request.url, phrase("the file has another SHA-256 checksum: {sum}", sum=upload.sha256)
-            )
+        if request.sha256 and request.sha256.lower() != sha256:
+            raise download_failed(request.url, phrase("the file has another SHA-256 checksum: {sum}", sum=sha256))
         options = UploadImage(name=request.name, firmware=request.firmware, disk=request.disk)
         return await uploads.store(options, actor, upload, idempotency_key="", reason=reason)
     finally:
         upload.path.unlink(missing_ok=True)
 
 
-async def _fetch(uploads: ImageUploads, url: str, trusted: Sequence[str]) -> Upload:
+async def _fetch(uploads: ImageUploads, url: str, trusted: Sequence[str]) -> tuple[Upload, str]:
+    """Return the saved file and its SHA-256 checksum."""
     response, announced_bytes = await asyncio.to_thread(open_url, url, trusted=trusted)
     with response:
         path, check_size = uploads.prepare(announced_bytes)
         try:
-            upload = await _save(response, path, check_size)
+            upload, sha256 = await _save(response, path, check_size)
             if not upload.size_bytes or announced_bytes not in (None, upload.size_bytes):
                 raise download_failed(url, phrase("the file is empty, or has not arrived completely"))
         except BaseException as error:
@@ -62,10 +61,10 @@ async def _fetch(uploads: ImageUploads, url: str, trusted: Sequence[str]) -> Upl
             if isinstance(error, OSError):
                 raise disk_error("upload-failed", phrase("cannot save the upload"), error) from error
             raise
-    return upload
+    return upload, sha256
 
 
-async def _save(response: Response, path: Path, check_size: Callable[[int], None]) -> Upload:
+async def _save(response: Response, path: Path, check_size: Callable[[int], None]) -> tuple[Upload, str]:
     digest, size = hashlib.sha256(), 0
     handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
     failpoint("upload.write:before")
@@ -87,4 +86,4 @@ async def _save(response: Response, path: Path, check_size: Callable[[int], None
     finally:
         os.close(handle)
     failpoint("upload.write:after")
-    return Upload(path=path, size_bytes=size, sha256=digest.hexdigest())
+    return Upload(path=path, size_bytes=size), digest.hexdigest()

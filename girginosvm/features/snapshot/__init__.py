@@ -23,6 +23,7 @@ MANIFEST: Final = Feature(
     name="snapshot",
     actions=(
         queries.ListSnapshots,
+        queries.ListAllSnapshots,
         queries.ShowSnapshot,
         commands.CreateSnapshot,
         commands.RevertSnapshot,

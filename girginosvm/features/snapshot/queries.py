@@ -1,10 +1,10 @@
-"""Lists the snapshots of a VM."""
+"""Lists the snapshots of one VM, and those of all VMs."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 
-from girginosvm.core.action import Query, action
+from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.vm_types import Consistency
 from girginosvm.features.node.service import node_name
@@ -13,9 +13,21 @@ from girginosvm.features.snapshot.records import StoredSnapshot
 from girginosvm.features.snapshot.volumes import usable_nodes, volumes_of
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm.service import get_vm
+from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import to_record
 
 SnapshotRef = Annotated[str, field("Name or ID of the snapshot.", flag="name", min_length=1, max_length=63)]
+# CROSS JOIN lets SQLite walk the VMs in the order of their names, so that a page reads only its own rows.
+_OF_ALL_VMS: Final = """SELECT s.*, vm.name AS vm_name, vm.project, s.schedule <> '' AS scheduled, s.booked_bytes +
+  ifnull((SELECT sum(reserved_bytes) FROM snapshot_volume v WHERE v.vm = s.vm AND v.snapshot = s.id), 0) AS reserved
+  FROM vm CROSS JOIN snapshot s ON s.vm = vm.id"""
+_COLUMNS: Final = {name: name for name in ("id", "name", "project", "consistency", "note", "scheduled")} | {
+    "vm": "vm_name",
+    "vm_id": "vm",
+    "reserved_bytes": "reserved",
+    "created_at": "at_ms",
+}
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,6 +49,27 @@ class Snapshots(msgspec.Struct, frozen=True):
     """The oldest first."""
 
     items: list[Snapshot]
+
+
+class SnapshotOfVm(Snapshot, frozen=True, kw_only=True):
+    """A snapshot with the name, the ID and the project of its VM."""
+
+    vm: str
+    vm_id: str
+    project: str
+
+
+class SnapshotsOfVms(msgspec.Struct, frozen=True):
+    """A page of the snapshots of all VMs."""
+
+    items: list[SnapshotOfVm]
+    next: str
+    applied_index: int
+
+
+class _ListedSnapshot(StoredSnapshot, frozen=True, kw_only=True):
+    vm_name: str
+    project: str
 
 
 def _to_response(reader: Reader, row: StoredSnapshot) -> Snapshot:
@@ -61,7 +94,8 @@ def _to_response(reader: Reader, row: StoredSnapshot) -> Snapshot:
     response=Snapshots,
 )
 class ListSnapshots(Query, frozen=True, kw_only=True):
-    """Each with its time, its consistency and the space that is reserved for it."""
+    """Each with its time, its consistency and the space that is reserved for it. `vm snapshot list --all` lists the
+    snapshots of all VMs."""
 
     etag_rows = (("snapshot", "vm"),)
     vm: VmRef
@@ -80,3 +114,26 @@ class ShowSnapshot(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Snapshot:
         return _to_response(reader, service.get_snapshot(reader, self.vm, self.snapshot))
+
+
+@action(
+    "GET /v1/snapshots",
+    cli="vm snapshot list --all",
+    permission="vm.read",
+    summary="List the snapshots of all VMs",
+    response=SnapshotsOfVms,
+    examples=("girginosvm vm snapshot list --all --filter scheduled=false --sort created_at",),
+)
+class ListAllSnapshots(ListQuery, frozen=True, kw_only=True):
+    """They are sorted by the name of their VM, unless you choose another order."""
+
+    def fetch(self, reader: Reader) -> SnapshotsOfVms:
+        request = msgspec.structs.replace(self, sort=self.sort or "vm")
+        rows, cursor = fetch_page(reader, _OF_ALL_VMS, _COLUMNS, request, indexed_fields=frozenset({"vm"}))
+        items = [
+            SnapshotOfVm(
+                **msgspec.structs.asdict(_to_response(reader, row)), vm=row.vm_name, vm_id=row.vm, project=row.project
+            )
+            for row in (to_record(_ListedSnapshot, row) for row in rows)
+        ]
+        return SnapshotsOfVms(items, cursor, reader.applied_index)

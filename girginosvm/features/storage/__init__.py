@@ -23,6 +23,7 @@ MANIFEST: Final = Feature(
     object_names={"pool": "SELECT id, name FROM pool", "disk": "SELECT id, path AS name FROM disk_kept"},
     actions=(
         queries.ListPools,
+        queries.ShowPool,
         queries.ListDisks,
         commands.ForgetDisk,
         commands.DeleteDisk,

@@ -1,15 +1,16 @@
 """These queries list storage pools and retained disks, and find them by name."""
 
-from typing import Final
+from typing import Annotated, Final
 
-from girginosvm.core.action import ListQuery, action
+from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import Conflict
+from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node.service import node_names
 from girginosvm.features.storage import records
 from girginosvm.features.storage.responses import Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
-from girginosvm.features.storage.service import holds_snapshots, pool_capacity
+from girginosvm.features.storage.service import get_pool, holds_snapshots, pool_capacity
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -147,6 +148,25 @@ class ListPools(ListQuery, frozen=True, kw_only=True):
             cursor,
             reader.applied_index,
         )
+
+
+@action(
+    "GET /v1/pools/{pool}",
+    cli="storage pool show",
+    permission="pool.read",
+    summary="Show a storage pool",
+    response=Pool,
+)
+class ShowPool(Query, frozen=True, kw_only=True):
+    """Its space on each node. `vm disk list --all --filter pool=NAME` shows what is in it."""
+
+    etag_rows = (("pool", "id"),)
+    pool: Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool")]
+
+    def fetch(self, reader: Reader) -> Pool:
+        pool = get_pool(reader, self.pool).id
+        (row,) = reader.load(_ListedPool, f"{_SQL} WHERE id = ? ORDER BY id", (pool,))
+        return to_response(row, pools_by_node(reader, pool)[pool], available_bytes_by_node(reader, pool))
 
 
 @action(

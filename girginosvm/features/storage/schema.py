@@ -124,4 +124,6 @@ CREATE INDEX vm_deletion_time ON vm_deletion (at_ms);
 """,
         level=3,
     ),
+    # For the list of all disks, whose pages are in the order of the names of their VMs.
+    SchemaChange(11, "CREATE INDEX disk_kept_vm_name ON disk_kept (vm_name, id);\n", level=3),
 )

@@ -103,6 +103,7 @@ COLUMNS: Final = {
     "disk_gb": f"disk_bytes / {GIB}",
     "created_at": "created_at_ms",
     "state_reason": "reason",
+    "delete_protection": "EXISTS (SELECT 1 FROM vm_delete_protection p WHERE p.vm = id)",
 }
 
 INDEXED: Final = frozenset({"name"})
@@ -224,6 +225,7 @@ def _vm_fields(reader: Reader, row: _ListedVm, overlay: _Overlay) -> dict[str, A
         "addresses": row.addresses.split(),
         "macs": row.macs.split(),
         "network": row.network.partition(" ")[0],
+        "networks": row.network.split(),
         "tags": row.tags.split(),
         "external_id": row.external_id,
         "image": row.image,

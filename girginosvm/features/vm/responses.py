@@ -78,6 +78,7 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     addresses: list[str]
     macs: list[str]
     network: str
+    networks: list[str] = []
     tags: list[str]
     external_id: str
     image: str

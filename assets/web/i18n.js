@@ -140,10 +140,22 @@ export function errorText({ code, detail, detail_said: message }) {
   return title ? `${title}: ${text}` : text;
 }
 
+const formats = new Map();
+
+/** A format of `Intl` for the language. It is kept, because making one takes longer than drawing a row. */
+function formatOf(kind, options) {
+  const key = `${kind} ${current} ${JSON.stringify(options)}`;
+  if (!formats.has(key)) formats.set(key, new Intl[kind](current, options));
+  return formats.get(key);
+}
+
 /** A number with the separators of the language. */
 export function number(value, digits = 0) {
-  return new Intl.NumberFormat(current, { maximumFractionDigits: digits }).format(value);
+  return formatOf("NumberFormat", { maximumFractionDigits: digits }).format(value);
 }
+
+/** A share (0 to 1) in whole percent, as the language writes it. */
+export const percent = (share) => formatOf("NumberFormat", { style: "percent" }).format(share);
 
 /** Bytes as KiB, MiB, GiB or TiB. */
 export function bytes(value) {
@@ -168,28 +180,25 @@ export function ago(moment) {
   const seconds = Math.round((Date.parse(moment) - Date.now()) / 1000);
   const [unit, size] = UNITS.find(([, length]) => Math.abs(seconds) >= length) ?? UNITS[3];
   const style = { numeric: "auto", style: "short" };
-  return new Intl.RelativeTimeFormat(current, style).format(Math.trunc(seconds / size), unit);
+  return formatOf("RelativeTimeFormat", style).format(Math.trunc(seconds / size), unit);
 }
 
-/** A time in the local time zone, to the second. */
-export function dateTime(text) {
-  return new Intl.DateTimeFormat(current, { dateStyle: "medium", timeStyle: "medium" }).format(new Date(text));
+/** The panel's one format for a date with a time: in the local time zone, to the second, with 24 hours. */
+export function dateTime(time) {
+  const parts = { dateStyle: "medium", timeStyle: "medium", hourCycle: "h23" };
+  return formatOf("DateTimeFormat", parts).format(new Date(time));
 }
 
-/** A time (ms) as time of day in the local time zone; with the date if it is not today. */
+/** The same for a time in ms, without the date if it is today. */
 export function timeOfDay(time) {
-  const today = new Date(time).toDateString() === new Date().toDateString();
-  return new Intl.DateTimeFormat(current, {
-    dateStyle: today ? undefined : "medium",
-    timeStyle: "medium",
-    hourCycle: "h23",
-  }).format(new Date(time));
+  if (new Date(time).toDateString() !== new Date().toDateString()) return dateTime(time);
+  return formatOf("DateTimeFormat", { timeStyle: "medium", hourCycle: "h23" }).format(new Date(time));
 }
 
 /** A time (ms) as time of day in the local time zone, to the millisecond. */
 export function exactTime(time) {
   const parts = { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23" };
-  return new Intl.DateTimeFormat(current, parts).format(new Date(time));
+  return formatOf("DateTimeFormat", parts).format(new Date(time));
 }
 
 /** Seconds as "4 min 12 s". */

@@ -161,6 +161,7 @@ const isRunning = (operation) => operation.state === "running";
 const hasFailed = (operation) => operation.state === "failed";
 
 const listOptions = (name) => ({
+  wraps: true,
   empty: () => emptyState(t(`empty.${name}`), t(`empty.${name}.say`)),
 });
 
@@ -187,7 +188,7 @@ export const operationsPage = (rest) =>
           value: (operation) => statusText(operationState(operation)),
         }),
         column("what", "col.what", operationTitle, { class: "name k-name", head: true, value: operationTitle }),
-        column("say", "col.say", detailElement, { class: "k-a wide", value: detailText }),
+        column("say", "col.say", detailElement, { class: "k-a wide prose", value: detailText }),
         column("node", "col.node", nodeCell, { class: "p3" }),
         column("actor", "col.actor", (operation) => operation.actor, { class: "p2" }),
         column("took", "col.took", (operation) => duration(durationSeconds(operation)), {
@@ -221,15 +222,15 @@ export const eventsPage = (rest) =>
       text: (event) => `${eventText(event)} ${event.kind} ${actorText(event)} ${event.node} ${event.why}`,
       columns: [
         column("at", "col.at", (event) => time(event.at), { class: "k-state", value: (event) => event.index }),
-        column("text", "col.what", eventElement, { class: "name k-name", head: true, value: eventText }),
-        column("kind", "col.kind", (event) => h("code", {}, event.kind), { class: "k-b p2" }),
+        column("text", "col.what", eventElement, { class: "name k-name wide prose", head: true, value: eventText }),
+        column("kind", "col.kind", (event) => h("code", {}, event.kind), { class: "p4" }),
         column("actor", "col.actor", (event) => h("span", { title: event.actor_address }, actorText(event)), {
           class: "k-a",
           value: actorText,
         }),
-        column("node", "col.node", (event) => event.node, { class: "p3" }),
-        column("why", "col.why", (event) => event.why, { class: "p3" }),
-        column("index", "col.index", (event) => number(event.index), { class: "num p2" }),
+        column("node", "col.node", (event) => event.node, { class: "k-b p3" }),
+        column("why", "col.why", (event) => event.why && h("span", { class: "reason" }, event.why), { class: "p3" }),
+        column("index", "col.index", (event) => number(event.index), { class: "num p5" }),
       ],
     },
     detail: { alsoWatch: ["vms", "images", "networks"], name: eventText, body: eventDetails },

@@ -127,7 +127,7 @@ export function gridView({ label, columns, open, empty, address }) {
       },
       h("a", { class: "strong clip", href: address(vm), tabindex: "-1", title: vm.name }, vm.name),
       vmMark(vm),
-      h("span", { class: "size" }, memoryCell(vm)),
+      !isStale(vm) && h("span", { class: "size" }, memoryCell(vm)), // "Last known" needs the whole line
     );
   }
 

@@ -4,17 +4,22 @@ import { mayOpenForm } from "../../permissions.js";
 import { currentPlace, preference, setQuery } from "../../router.js";
 import { loadState, rowsOf, watch } from "../../store.js";
 import { h, icon, shape } from "../dom.js";
-import { menu } from "../menu.js";
+import { columnChoice } from "./column_choice.js";
+import { filterChips } from "./filter_chips.js";
+import { rowMenuColumn } from "./row_menu.js";
 import { rowSelection } from "./row_selection.js";
+import { sortMenu } from "./sort_menu.js";
 import { table } from "./table.js";
 
 /**
- * `kind`: the list in the store. `columns`, `open`, `address`, `empty`, `fingerprint`: as in `table`. `text(row)`:
- * what the filter searches. `views`: [{id, label, matches(row)}]. `chips`: [{id, label, value(row),
- * valueText(value)}]. `footer(rows)`: texts. `create`, `secondary`: buttons {text, short, address}. `links`: [{text,
+ * `kind`: the list in the store. `columns`, `open`, `address`, `empty`, `fingerprint`, `wraps`: as in `table`.
+ * `text(row)`: what the filter searches. `views`: [{id, label, matches(row)}]. `chips`: as in `filterChips`.
+ * `footer(rows)`: texts. `create`, `secondary`: buttons {text, short, address}. `links`: [{text,
  * address, count, isCurrent}] to related lists. `subscribeTo`: [(listener) => stop], what else changes the rows.
  * `layouts`: [{id, label, icon, make}], if rows can be shown in other ways than as a table; the table is the first.
  * `header`: {element, end()}, in place of the title. `selection`: as in `rowSelection`; only the table has it.
+ * `rowMenu`: as in `rowMenuColumn`. `watchLive`: (listener) => stop, what changes the live columns. `related`:
+ * [{text, address}], links after the views. If a column `isOptional`, the user can choose the columns.
  * `log`: as made by `logSearch`, for a list of which the store has only the newest rows; it replaces `footer`.
  */
 export function listPage({
@@ -29,8 +34,12 @@ export function listPage({
   views = [],
   chips = [],
   links = [],
+  related = [],
   layouts = [],
   subscribeTo = [],
+  watchLive,
+  rowMenu,
+  wraps,
   fingerprint,
   footer,
   create: createButton,
@@ -40,11 +49,17 @@ export function listPage({
   log: makeLog,
 }) {
   const log = makeLog?.(kind, () => draw(new Set()));
-  const selection = selectionOptions && rowSelection(selectionOptions);
+  const selection = selectionOptions && rowSelection(selectionOptions, () => body.rows());
   const [create, secondary] = [createButton, secondButton].map((button) =>
     button && mayOpenForm(button.address) ? button : null,
   );
-  const chipValues = {};
+  const chipFilter = filterChips(chips, () => [...rowsOf(kind).values()], (values) => {
+    saveQuery(values);
+    draw();
+  });
+  const chipValues = chipFilter.values;
+  const choice =
+    columns.some((column) => column.isOptional) && columnChoice(kind, columns, (key) => body.shows(key), rebuildTable);
   let view = "";
   let searchText = "";
   let appliedQuery = null;
@@ -63,7 +78,8 @@ export function listPage({
     empty: () => (isFiltered() ? noMatches() : empty()),
     onSort: sortBy,
   };
-  const tableOptions = selection && { columns: [selection.column, ...columns], toggle: selection.toggle };
+  const menuColumn = rowMenu && rowMenuColumn(rowMenu);
+  const tableColumns = () => [selection?.column, ...(choice ? choice.shown() : columns), menuColumn].filter(Boolean);
   const viewContainer = h("div", { class: "rows" });
   const switcher =
     layouts.length > 0 &&
@@ -112,7 +128,13 @@ export function listPage({
     },
   });
   const tabs = h("nav", { class: "views tabs", "aria-label": t("views") });
-  const filters = h("div", { class: "filters" });
+  const sorter = layouts.length > 0 && sortMenu(columns, (newOrder) => {
+    sortBy(newOrder);
+    body.order(order);
+    draw();
+  });
+  const drawSortMenu = () => sorter && sorter.show(order, !layout?.make);
+  const filters = h("div", { class: "filters" }, chipFilter.element, sorter?.element);
   const footerElement = h("p", { class: "foot" });
   const errorBanner = h("div", { class: "banner fault", role: "alert", hidden: true });
   const liveCount = h("span", { class: "screen-reader-only", "aria-live": "polite" });
@@ -134,6 +156,7 @@ export function listPage({
       h("label", { class: "filter-field" }, icon("search"), field),
       filters,
       log?.tools,
+      choice?.elements,
       switcher,
       secondary && h("a", { class: "btn compact only-narrow", href: secondary.address }, secondary.short),
       create && h("a", { class: "btn compact primary only-narrow", href: create.address }, create.short),
@@ -166,7 +189,10 @@ export function listPage({
     if (nextLayout === layout && body) return;
     layout = nextLayout;
     body?.end?.();
-    body = nextLayout?.make ? nextLayout.make(options) : table({ ...options, ...tableOptions });
+    body = nextLayout?.make
+      ? nextLayout.make(options)
+      : table({ ...options, columns: tableColumns(), toggle: selection?.toggle, wraps, fits: Boolean(choice) });
+    if (choice) choice.elements[0].hidden = Boolean(nextLayout?.make);
     body.order(order);
     if (selected !== null) body.select(selected);
     viewContainer.replaceChildren(body.element);
@@ -174,10 +200,19 @@ export function listPage({
       button.setAttribute("aria-pressed", String(button.dataset.layout === nextLayout.id));
   }
 
+  function rebuildTable() {
+    const { scrollTop } = body.element;
+    body = null;
+    showLayout(layout);
+    draw();
+    body.element.scrollTop = scrollTop;
+  }
+
   function sortBy(newOrder) {
     order = newOrder;
     const text = `${newOrder.key}${newOrder.down ? ".down" : ""}`;
     saveQuery({ sort: text === sort ? "" : text });
+    drawSortMenu();
   }
 
   /** Take layout, view, filter, chips and order from the address, and draw if one of them has changed. */
@@ -196,7 +231,7 @@ export function listPage({
       null;
     searchText = query.get("q") ?? "";
     if (field.value !== searchText) field.value = searchText;
-    for (const { id } of chips) chipValues[id] = query.get(id) ?? "";
+    chipFilter.set((id) => query.get(id));
     const [key, down] = (query.get("sort") ?? sort ?? "").split(".");
     order = key ? { key, down: down === "down" } : null;
     showLayout(nextLayout);
@@ -219,7 +254,7 @@ export function listPage({
   function clear() {
     searchText = field.value = "";
     view = views[0]?.id;
-    for (const id of Object.keys(chipValues)) chipValues[id] = "";
+    chipFilter.set(() => "");
     log?.clear();
     saveQuery({ q: "", show: "", ...chipValues });
     draw();
@@ -234,7 +269,7 @@ export function listPage({
     if (!loaded) return;
     const [allRows, rows] = findRows();
     drawTabs(allRows);
-    drawChips(allRows);
+    drawSortMenu();
     selection?.show(layout?.make ? [] : rows);
     body.show(rows, changed, isFiltered());
     drawLinks();
@@ -248,13 +283,18 @@ export function listPage({
     if (searchText) liveCount.textContent = t("filter.found", { n: number(rows.length) });
   }
 
+  function refresh() {
+    if (body.refresh) body.refresh();
+    else if (columns.some((column) => column.isLive && column.key === order?.key)) draw(new Set());
+  }
+
   /** Returns [all rows, those that match the view, the chips and the filter]. */
   function findRows() {
     const search = searchText.trim().toLowerCase();
     const currentView = views.find((candidate) => candidate.id === view);
     const isMatch = (row) =>
       (currentView?.matches(row) ?? true) &&
-      chips.every((chip) => !chipValues[chip.id] || String(chip.value(row)) === chipValues[chip.id]) &&
+      chipFilter.matches(row) &&
       (!search || text(row).toLowerCase().includes(search));
     if (log) return log.find(hasConditions() ? isMatch : null, search, currentView);
     const allRows = [...rowsOf(kind).values()];
@@ -287,6 +327,7 @@ export function listPage({
           h("span", { class: "count" }, counts[n]),
         ),
       ),
+      ...related.map((link) => h("a", { class: "tab related", href: link.address }, link.text, icon("right"))),
     );
   }
 
@@ -306,73 +347,10 @@ export function listPage({
     );
   }
 
-  function drawChips(rows) {
-    const values = chips.map((chip) =>
-      [...new Set(rows.map((row) => String(chip.value(row) ?? "")).filter(Boolean))].sort(),
-    );
-    const fingerprint = JSON.stringify([values, chipValues, layout?.id, order]);
-    if (filters.dataset.fingerprint === fingerprint) return;
-    filters.dataset.fingerprint = fingerprint;
-    filters.replaceChildren(
-      ...chips.flatMap((chip, n) => chipMenu(chip, values[n])),
-      ...(layout?.make ? sortMenu() : []),
-    );
-  }
-
-  /** Other layouts have no column headers, so a menu sets the order. The same column again reverses it. */
-  function sortMenu() {
-    const sortColumn = columns.find((column) => column.key === order?.key) ?? columns[0];
-    const button = h(
-      "button",
-      { type: "button", class: "chip" },
-      icon("down"),
-      t("sort.by", { name: sortColumn.label }),
-      order?.down && h("span", { class: "screen-reader-only" }, t("sort.down")),
-    );
-    button.classList.toggle("rising", !order?.down);
-    return menu(
-      button,
-      t("sort"),
-      columns
-        .filter((column) => column.value)
-        .map((column) => ({
-          text: column.label,
-          isChecked: column === sortColumn,
-          action: () => {
-            sortBy({ key: column.key, down: column === sortColumn && !order?.down });
-            body.order(order);
-            draw();
-          },
-        })),
-    );
-  }
-
-  function chipMenu(chip, values) {
-    const selectedValue = chipValues[chip.id];
-    const setValue = (value) => {
-      chipValues[chip.id] = value;
-      saveQuery({ [chip.id]: value });
-      draw();
-    };
-    const button = h(
-      "button",
-      { type: "button", class: selectedValue ? "chip on" : "chip" },
-      icon(selectedValue ? "filter" : "plus"),
-      selectedValue ? `${chip.label}: ${chip.valueText(selectedValue)}` : chip.label,
-    );
-    return menu(button, chip.label, [
-      ...values.map((value) => ({
-        text: chip.valueText(value),
-        isChecked: value === selectedValue,
-        action: () => setValue(value === selectedValue ? "" : value),
-      })),
-      ...(selectedValue ? [null, { text: t("filter.any"), icon: "x", action: () => setValue("") }] : []),
-    ]);
-  }
-
   applyQuery();
   const subscriptions = [
     watch(kind, draw),
+    ...(watchLive ? [watchLive(refresh)] : []),
     ...subscribeTo.map((subscribe) => subscribe(() => draw(new Set()))),
     ...links.filter(({ count }) => count && count !== kind).map(({ count }) => watch(count, drawLinks)),
   ];

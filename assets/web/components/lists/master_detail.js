@@ -3,7 +3,19 @@ import { currentPlace, go, to } from "../../router.js";
 import { h } from "../dom.js";
 
 // Parts of an address that are not the id of a row.
-const OTHER_PAGES = ["imports", "new", "upload", "kept", "health", "groups", "history", "vpc"];
+const OTHER_PAGES = [
+  "imports",
+  "new",
+  "upload",
+  "kept",
+  "disks",
+  "health",
+  "groups",
+  "history",
+  "vpc",
+  "snapshots",
+  "schedules",
+];
 
 /**
  * `pageName`: first part of the address; `rest`: its other parts. `list`: a `listPage`. `detailOf(id, visit)`:

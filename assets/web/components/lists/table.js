@@ -2,6 +2,8 @@
 // move. No row moves while the pointer is over the table: new rows are added at the end, removed ones stay, faded.
 import { t } from "../../i18n.js";
 import { h, icon } from "../dom.js";
+import { fitColumns } from "./column_fit.js";
+import { equalHeights, measuredHeights } from "./row_heights.js";
 
 const EXTRA_ROWS = 12;
 const COLLATOR = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
@@ -9,8 +11,10 @@ const COLLATOR = new Intl.Collator(undefined, { numeric: true, sensitivity: "bas
 /**
  * `columns`: {key, label, class, value(row), cell(row)}; the one with `head` is the row's header. `fingerprint(row)`:
  * what a row shows besides its own fields. `open(row)`: called when a row is chosen. `sort`: {key, down};
- * `onSort(sort)`: called when the user chooses another order. `toggle(row)`: called for the space key. A column with
- * `header` has this element in place of its label.
+ * `onSort(sort)`: called when the user chooses another order. `toggle(row, isRange)`: called for the space key, and
+ * for a click with Shift. `wraps`: rows differ in height. `fits`: as in `fitColumns`. A column with `header` has this
+ * element in place of its label. One that `startsDown` is first sorted descending. The cells of one that `isLive`
+ * change with `refresh()`.
  */
 export function table({
   label,
@@ -19,6 +23,8 @@ export function table({
   sort = null,
   onSort = () => {},
   toggle = null,
+  wraps = false,
+  fits = false,
   empty = null,
   address = null,
   fingerprint: versionOf = null,
@@ -28,9 +34,10 @@ export function table({
   let orderedRows = [];
   let active = -1;
   let selected = null;
-  let height = 36;
   let loading = true;
   let frame = 0;
+  let width = 0;
+  const heights = wraps ? measuredHeights() : equalHeights();
   const changedIds = new Set();
   const drawnRows = new Map();
   const topSpacer = spacer();
@@ -40,7 +47,7 @@ export function table({
   const grid = h(
     "table",
     {
-      class: "table cards",
+      class: `table cards${wraps ? " wraps" : ""}${fits ? " fits" : ""}`,
       role: "grid",
       tabindex: "0",
       "aria-label": label,
@@ -58,13 +65,26 @@ export function table({
   body.addEventListener("pointerleave", () => {
     if (isPointerInside) {
       isPointerInside = false;
-      arrange();
+      arrange(isHeld());
     }
   });
+  // A click with Shift selects rows, and not their text.
+  body.addEventListener("mousedown", (event) => toggle && event.shiftKey && event.preventDefault());
   new ResizeObserver(() => {
-    measure();
+    if (fits && width !== scroll.clientWidth) fitColumns(grid, scroll, true);
+    width = scroll.clientWidth;
+    if (!wraps) measure();
     drawSoon();
   }).observe(scroll);
+
+  /** Whether the rows have to keep their places: the pointer is over them, or the menu of one is open. */
+  function isHeld() {
+    return isPointerInside || Boolean(body.querySelector("[aria-expanded]"));
+  }
+
+  function sortColumn() {
+    return sort && columns.find((candidate) => candidate.key === sort.key);
+  }
 
   function spacer() {
     return h("tr", { class: "spacer", "aria-hidden": "true" }, h("td", { colspan: columns.length }));
@@ -81,9 +101,9 @@ export function table({
   }
 
   function sortBy(column) {
-    sort = { key: column.key, down: sort?.key === column.key && !sort.down };
+    sort = { key: column.key, down: sort?.key === column.key ? !sort.down : Boolean(column.startsDown) };
     onSort(sort);
-    arrange();
+    arrange(false, true);
   }
 
   /** The current rows in the order of the displayed ones. */
@@ -94,30 +114,28 @@ export function table({
     return [...previousRows, ...rows.filter((row) => !orderedIds.has(row.id))];
   }
 
-  function arrange(keepsOrder = false) {
-    const column = sort && columns.find((candidate) => candidate.key === sort.key);
-    orderedRows = keepsOrder ? keepOrder() : [...rows];
-    if (column?.value && !keepsOrder) {
-      const direction = sort.down ? -1 : 1;
-      orderedRows.sort((a, b) => direction * compare(column.value(a), column.value(b)));
-    }
+  /** `isAsked`: the user has chosen other rows or another order. */
+  function arrange(keepsOrder = false, isAsked = false) {
+    const column = sortColumn();
+    const activeId = orderedRows[active]?.id ?? selected;
+    orderedRows = keepsOrder ? keepOrder() : column?.value ? sorted(rows, column.value, sort.down) : [...rows];
+    heights.reset(orderedRows);
     columns.forEach((candidate, n) => {
       const isSorted = candidate === column;
       if (isSorted) headers[n].setAttribute("aria-sort", sort.down ? "descending" : "ascending");
       else headers[n].removeAttribute("aria-sort");
     });
-    active =
-      selected === null
-        ? Math.min(active, orderedRows.length - 1)
-        : orderedRows.findIndex((row) => row.id === selected);
+    // The keys stay with their row when it moves, so that they do not act on another one.
+    const found = activeId === null ? -1 : orderedRows.findIndex((row) => row.id === activeId);
+    active = selected === null && (found < 0 || isAsked) ? Math.min(active, orderedRows.length - 1) : found;
     grid.setAttribute("aria-rowcount", String(orderedRows.length + 1));
     placeholder.replaceChildren(...(orderedRows.length || loading || !empty ? [] : [empty()]));
     draw();
   }
 
+  /** Returns whether the positions of the rows have changed. */
   function measure() {
-    const row = body.querySelector("tr[data-id]");
-    if (row) height = row.getBoundingClientRect().height || height;
+    return heights.measure([...body.querySelectorAll("tr[data-id]")]);
   }
 
   function drawSoon() {
@@ -127,13 +145,22 @@ export function table({
 
   function draw() {
     if (loading) return body.replaceChildren(...placeholderRows());
-    const from = Math.max(0, Math.floor(scroll.scrollTop / height) - EXTRA_ROWS);
-    const until = Math.min(
-      orderedRows.length,
-      Math.ceil((scroll.scrollTop + (scroll.clientHeight || 800)) / height) + EXTRA_ROWS,
-    );
-    topSpacer.firstChild.style.setProperty("height", `${from * height}px`);
-    bottomSpacer.firstChild.style.setProperty("height", `${(orderedRows.length - until) * height}px`);
+    drawRows();
+    if (!wraps) return;
+    // New rows above the visible ones may be higher than estimated, which must not shift those.
+    const first = heights.indexAt(scroll.scrollTop);
+    const offset = scroll.scrollTop - heights.top(first);
+    if (!measure()) return;
+    if (Math.abs(heights.top(first) + offset - scroll.scrollTop) >= 1) scroll.scrollTop = heights.top(first) + offset;
+    drawRows();
+  }
+
+  function drawRows() {
+    const count = orderedRows.length;
+    const until = Math.min(count, heights.indexAt(scroll.scrollTop + (scroll.clientHeight || 800)) + 1 + EXTRA_ROWS);
+    const from = Math.max(0, Math.min(until, heights.indexAt(scroll.scrollTop)) - EXTRA_ROWS);
+    topSpacer.firstChild.style.setProperty("height", `${heights.top(from)}px`);
+    bottomSpacer.firstChild.style.setProperty("height", `${heights.top(count) - heights.top(until)}px`);
     const visibleRows = orderedRows.slice(from, until).map((row, n) => element(row, from + n));
     const visibleIds = new Set(visibleRows.map((tr) => tr.dataset.id));
     for (const id of [...drawnRows.keys()]) if (!visibleIds.has(id)) drawnRows.delete(id);
@@ -194,8 +221,9 @@ export function table({
   }
 
   function handleClick(event, row) {
-    if (event.target.closest("button, .k-select") || !open || row.isRemoved) return;
+    if (event.target.closest("button, .k-select, .k-menu") || !open || row.isRemoved) return;
     if (event.target.closest("a") && (event.ctrlKey || event.metaKey || event.shiftKey)) return;
+    if (toggle && event.shiftKey) return toggle(row, true);
     if (getSelection()?.toString()) return;
     event.preventDefault();
     active = orderedRows.indexOf(row);
@@ -206,10 +234,15 @@ export function table({
   function step(distance) {
     if (!orderedRows.length) return;
     active = Math.max(0, Math.min(orderedRows.length - 1, active + distance));
-    const top = active * height;
-    const visibleHeight = scroll.clientHeight - 32;
+    revealActive();
+    if (wraps) revealActive(); // its height is known only now
+  }
+
+  function revealActive() {
+    const [top, end] = [heights.top(active), heights.top(active + 1)];
+    const visibleHeight = scroll.clientHeight - grid.tHead.offsetHeight;
     if (top < scroll.scrollTop) scroll.scrollTop = top;
-    else if (top + height > scroll.scrollTop + visibleHeight) scroll.scrollTop = top + height - visibleHeight;
+    else if (end > scroll.scrollTop + visibleHeight) scroll.scrollTop = end - visibleHeight;
     draw();
   }
 
@@ -228,7 +261,13 @@ export function table({
     }
     if (event.key === " " && toggle && event.target === grid && orderedRows[active]) {
       event.preventDefault();
-      toggle(orderedRows[active]);
+      toggle(orderedRows[active], event.shiftKey);
+    }
+    if ([".", "ContextMenu"].includes(event.key) && orderedRows[active]) {
+      step(0);
+      const button = drawnRows.get(orderedRows[active].id)?.tr.querySelector(".k-menu button");
+      if (button) event.preventDefault();
+      button?.click();
     }
     if (event.key === "Enter" && event.target === grid && orderedRows[active]) open?.(orderedRows[active]);
   }
@@ -272,12 +311,22 @@ export function table({
       loading = false;
       rows = newRows;
       for (const id of changed ?? []) changedIds.add(id);
-      arrange(isPointerInside && changed !== null && !isFirst);
-      const previousHeight = height;
-      measure();
-      if (previousHeight !== height) draw();
+      arrange(isHeld() && changed !== null && !isFirst, changed === null);
+      if (fits && (isFirst || !isHeld())) fitColumns(grid, scroll, isFirst);
+      if (measure()) draw();
       changedIds.clear();
     },
+    /** Draw the live cells again. The rest of a row stays, with a click or a selection of text in it. */
+    refresh() {
+      if (loading) return;
+      for (const { row, tr } of drawnRows.values())
+        columns.forEach((column, n) => column.isLive && tr.children[n].replaceChildren(column.cell(row)));
+      if (sortColumn()?.isLive && !isHeld()) arrange();
+    },
+    /** Whether the column with this key can be seen: it is in the table, and has not given way. */
+    shows: (key) => headers[columns.findIndex((column) => column.key === key)]?.offsetWidth > 0,
+    /** The rows in the order in which they are shown. */
+    rows: () => orderedRows,
     /** Mark the row whose details are open. */
     select(id) {
       selected = id;
@@ -285,6 +334,13 @@ export function table({
       draw();
     },
   };
+}
+
+/** A sorted copy of the rows. The value of each row is computed once. */
+function sorted(rows, valueOf, isDescending) {
+  const direction = isDescending ? -1 : 1;
+  const pairs = rows.map((row) => [valueOf(row), row]);
+  return pairs.sort(([a], [b]) => (a === b ? 0 : direction * compare(a, b))).map(([, row]) => row);
 }
 
 /** Compares numbers by size, and texts in natural order. */

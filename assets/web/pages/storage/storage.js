@@ -1,4 +1,4 @@
-// Storage: pools, and retained disks of deleted VMs.
+// Storage: pools, the disks in them, and retained disks of deleted VMs.
 import { isUsedInPart } from "../../attention.js";
 import { capacityBar } from "../../components/capacity.js";
 import { fact, section } from "../../components/detail_panel.js";
@@ -15,14 +15,12 @@ import { rowsOf } from "../../store.js";
 import { acceptPool, deleteDisk, forgetDisk, removePool } from "../delete_dialogs.js";
 import { overcommitPool, overcommitText } from "../node/overcommit.js";
 import { poolCapacity } from "../overview.js";
+import { diskUsagePage } from "./disk_usage.js";
+import { storageLinks } from "./storage_links.js";
 
 const poolState = (pool) => (isUsedInPart(pool) ? "attention" : pool.problem ? "failed" : "ready");
+const disksOf = (pool) => `${to("storage", "disks")}?pool=${encodeURIComponent(pool.name)}`;
 const kindOf = (pool) => t(`kind.${pool.kind}`);
-const tabLinks = (retained) => [
-  { text: t("storage.pools"), address: to("storage"), count: "pools", isCurrent: !retained },
-  { text: t("storage.kept"), address: to("storage", "kept"), count: "disks", isCurrent: retained },
-  { text: t("storage.health"), address: to("storage", "health") },
-];
 const diskButton = (disk, key, run) =>
   writeButton(
     h(
@@ -94,6 +92,7 @@ function poolDetails(pool) {
   return [
     pool.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, pool.problem))),
     poolCapacity(pool, t("col.use")),
+    h("p", { class: "small" }, h("a", { class: "link", href: disksOf(pool) }, t("across.disks.of-pool"))),
     h(
       "dl",
       { class: "facts" },
@@ -133,7 +132,7 @@ function poolsPage(rest) {
           t("pool.create"),
           to("storage", "new"),
         ),
-      links: tabLinks(false),
+      links: storageLinks(""),
       create: { text: t("pool.create"), short: t("create"), address: to("storage", "new") },
       columns: [
         {
@@ -189,7 +188,7 @@ const retainedDisksPage = () =>
     {
       kind: "disks",
       sort: "since.down",
-      links: tabLinks(true),
+      links: storageLinks("kept"),
       text: (disk) => [disk.vm, disk.path, disk.pool, disk.image].join(" "),
       footer: (rows) => [
         t("rows", { n: number(rows.length) }),
@@ -213,4 +212,7 @@ const retainedDisksPage = () =>
   );
 
 /** The page. */
-export const storagePage = (rest) => (rest[0] === "kept" ? retainedDisksPage() : poolsPage(rest));
+export function storagePage(rest) {
+  if (rest[0] === "disks") return diskUsagePage();
+  return rest[0] === "kept" ? retainedDisksPage() : poolsPage(rest);
+}

@@ -1,126 +1,173 @@
-// One action on several VMs, with a result for each.
-import { resultList } from "../../components/batch_results.js";
-import { h } from "../../components/dom.js";
-import { confirm, dialog } from "../../components/forms/dialog.js";
-import { operationToast } from "../../components/operation_toast.js";
+// The actions on several VMs: what each asks, and which VMs it leaves out.
+import { h, icon } from "../../components/dom.js";
+import { confirm, impactList } from "../../components/forms/dialog.js";
 import { toast } from "../../components/toast.js";
-import { send } from "../../http.js";
-import { errorText, number, t } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
-import { fetchRow, reloadSoon, rowsOf, watch } from "../../store.js";
+import { fetchAll, get, send } from "../../http.js";
+import { number, t } from "../../i18n.js";
+import { rowsOf } from "../../store.js";
+import { withDestinations } from "../backup/backup_dialog.js";
 import { canStart, path } from "./vm_actions.js";
+import { runForEach } from "./vm_bulk_run.js";
 
-const PARALLEL_REQUESTS = 4;
-const MAX_BATCH_VMS = 1000;
 const MAX_NAMES = 30;
-const OLD_OPERATIONS_MS = 3000;
-const UNFINISHED = "[data-state=queued], [data-state=running]";
+const MAX_BATCH_MIGRATIONS = 100;
+const TAG = /^[A-Za-z0-9][A-Za-z0-9_.:-]{0,39}$/;
 const isOn = (vm) => ["running", "paused", "stopping"].includes(vm.state);
-// `concerns(vm)`: whether there is something to do. `batch`: the end of the path for several VMs, if it is not `verb`.
-const ACTIONS = [
-  { verb: "start", permission: "vm.power", body: {}, concerns: canStart },
-  { verb: "stop", permission: "vm.power", body: { graceful: true }, concerns: (vm) => isOn(vm) || vm.desired === "on" },
-  { verb: "reboot", permission: "vm.power", body: {}, concerns: isOn },
-  { verb: "snapshots", batch: "snapshot", permission: "vm.snapshot", body: {}, concerns: () => true },
-];
+const hasPower = (vm) => isOn(vm) || vm.desired === "on";
+const skipUnless = (concerns) => (vm) => !concerns(vm) && t("outcome.skipped");
 
-/** The `selection` of the list of VMs; null if the user may do none of this. */
-export function vmSelection() {
-  const actions = ACTIONS.filter(({ permission }) => isAllowed(permission)).map((action) => ({
-    text: t(`bulk.${action.verb}`),
-    run: (vms) => ask(action, vms),
-  }));
-  return actions.length ? { actions, isSelectable: (vm) => vm.ours !== false } : null;
-}
-
-function ask(action, vms) {
-  const text = (part) => t(`bulk.${action.verb}.${part}`, { n: number(vms.length) });
+function nameList(vms) {
   const names = vms.slice(0, MAX_NAMES).map((vm) => vm.name);
   if (vms.length > MAX_NAMES) names.push(t("squares.more", { n: number(vms.length - MAX_NAMES) }));
-  confirm({
-    title: text("title"),
-    body: [h("p", {}, text("say")), h("p", { class: "strong pad" }, names.join(", "))],
-    button: text("do"),
-    afterwards: () => run(action, vms, text("title")),
-    action() {},
+  return h("p", { class: "strong pad" }, names.join(", "));
+}
+
+/**
+ * Ask before the action `name`. `workOf(form)`: the work for `runForEach`. `fields`: further content of the dialog.
+ * `count`: the number of VMs on its button. The other options are those of `confirm`.
+ */
+function ask(name, vms, workOf, { fields = null, names = nameList(vms), count = vms.length, ...options } = {}) {
+  const text = (part, n) => t(`bulk.${name}.${part}`, { n: number(n) });
+  const title = text("title", vms.length);
+  let work = null;
+  return confirm({
+    title,
+    body: [h("p", {}, text("say", vms.length)), names, fields],
+    button: text("do", count),
+    action(form) {
+      work = workOf(form);
+    },
+    afterwards: () => runForEach(work, vms, title),
+    ...options,
   });
 }
 
-/** The dialog with the results. Returns {box, show(vm, state, text), follow(batch)}. */
-function resultDialog(title) {
-  const { element, show, follow } = resultList(title);
-  const close = h("button", { type: "button", class: "btn", onclick: () => box.close() }, t("close"));
-  const box = dialog(title, [element, h("p", { class: "muted small pad" }, t("bulk.continues"))], [close]);
-  element.addEventListener("click", (event) => event.target.closest("a") && box.close());
-  return { box, show, follow };
+const field = (label, control) => h("label", { class: "field" }, h("span", {}, label), control);
+
+/** `choices`: [value, text] for each. */
+function selectField(label, name, choices) {
+  const options = choices.map(([value, text]) => h("option", { value }, text));
+  return field(label, h("span", { class: "select" }, h("select", { class: "input", name }, options), icon("down")));
 }
 
-async function run(action, vms, title) {
-  const results = resultDialog(title);
-  const concerned = vms.filter((vm) => action.concerns(rowsOf("vms").get(vm.id) ?? vm));
-  const queued = new Set(concerned);
-  for (const vm of vms) results.show(vm, queued.has(vm) ? "queued" : "skipped");
-  const singles = [];
-  for (let first = 0; first < concerned.length; first += MAX_BATCH_VMS) {
-    const part = concerned.slice(first, first + MAX_BATCH_VMS);
-    if (part.length === 1 || !(await sendBatch(action, part, title, results))) singles.push(...part);
+/** An action that has nothing to choose. */
+const plain = (name, verb, concerns, { body = {}, batch = verb, danger = false } = {}) => (vms) =>
+  ask(name, vms, () => ({ verb, batch, body, skip: skipUnless(concerns) }), { danger });
+
+function migrate(vms) {
+  const nodes = [...rowsOf("nodes").values()].map((node) => node.name).sort();
+  const choices = [["", t("migrate.any")], ...nodes.map((name) => [name, name])];
+  function workOf(form) {
+    const target = form.get("target");
+    return {
+      verb: "migrate",
+      batch: "migrate",
+      batchSize: MAX_BATCH_MIGRATIONS,
+      body: target ? { target } : {},
+      skip: (vm) => vm.node === target && t("bulk.migrate.there", { node: target }),
+    };
   }
-  if (singles.length) await sendSingly(action, singles, results);
+  ask("migrate", vms, workOf, { fields: selectField(t("migrate.target"), "target", choices) });
 }
 
-/** Returns false if nothing was changed and single requests may work: a VM is gone, or a node has an older release. */
-async function sendBatch({ verb, batch = verb, body }, vms, title, { box, show, follow }) {
-  try {
-    const { operation } = await send("POST", `/v1/batches/${batch}`, { ...body, vms: vms.map((vm) => vm.id) });
-    reloadSoon("operations");
-    // A toast takes over if the dialog is closed before the end.
-    const showToast = () => box.querySelector(UNFINISHED) && operationToast(operation, title);
-    if (!box.open) operationToast(operation, title);
-    else {
-      follow(operation);
-      box.addEventListener("close", showToast);
-    }
-  } catch (problem) {
-    if (problem.status === 404 || problem.code === "level-low") return false;
-    for (const vm of vms) show(vm, "failed", problem.message);
-    if (!box.open) toast(t("said.failed", { what: title, why: problem.message }), "fault");
-  }
-  return true;
+const backUp = (vms) =>
+  withDestinations((choices) =>
+    ask("backup", vms, (form) => ({ verb: "backups", body: { destination: form.get("destination") } }), {
+      fields: selectField(t("field.destination"), "destination", choices),
+    }),
+  );
+
+/** A request replaces all tags, so it starts from the VM's present ones and not from those in the list. */
+async function sendTags(vm, added, removed) {
+  const { tags: present } = await get(path(vm));
+  const tags = [...new Set([...present, ...added])].filter((tag) => !removed.includes(tag));
+  return String(tags) === String(present) ? null : send("POST", path(vm, "settings"), { tags });
 }
 
-async function sendSingly({ verb, body }, vms, { box, show }) {
-  const running = new Map(); // VMs by the id of their operation
-  const queue = vms.values();
-
-  function showOperation(operation) {
-    const vm = running.get(operation?.id);
-    if (!vm || operation.state === "running") return;
-    running.delete(operation.id);
-    if (operation.state === "failed") show(vm, "failed", errorText(operation.problem));
-    else show(vm, "done");
+function changeTags(vms) {
+  const counts = Map.groupBy(vms.flatMap((vm) => vm.tags ?? []).sort(), (tag) => tag);
+  const input = h("input", { class: "input", name: "add", autocomplete: "off", spellcheck: "false" });
+  const checkbox = ([tag, { length }]) =>
+    h(
+      "label",
+      { class: "checkbox" },
+      h("input", { type: "checkbox", name: "remove", value: tag }),
+      h("span", {}, tag, h("span", { class: "muted" }, ` (${number(length)})`)),
+    );
+  const legend = h("legend", {}, t("bulk.tags.remove"));
+  const removals = h("fieldset", { class: "tag-choice" }, legend, [...counts].map(checkbox));
+  const added = () => input.value.split(/[\s,]+/).filter(Boolean);
+  function workOf(form) {
+    const [tags, removed] = [added(), form.getAll("remove")];
+    const wrong = tags.find((tag) => !TAG.test(tag));
+    if (wrong) throw new Error(t("bulk.tags.invalid", { tag: wrong }));
+    const both = tags.find((tag) => removed.includes(tag));
+    if (both) throw new Error(t("bulk.tags.both", { tag: both }));
+    return { send: (vm) => sendTags(vm, tags, removed) };
   }
-
-  async function sendNext() {
-    for (const vm of queue) {
-      try {
-        const { operation, waits_for: node } = await send("POST", path(vm, verb), body);
-        show(vm, operation ? "running" : "done", node ? t("said.waits", { name: vm.name, node }) : undefined);
-        if (operation) running.set(operation, vm);
-        showOperation(rowsOf("operations").get(operation));
-        reloadSoon("operations");
-      } catch (problem) {
-        show(vm, "failed", problem.message);
-        if (!box.open) toast(t("said.failed", { what: vm.name, why: problem.message }), "fault");
-      }
-    }
-  }
-
-  if (box.open) box.addEventListener("close", watch("operations", () => rowsOf("operations").forEach(showOperation)));
-  await Promise.all(Array.from({ length: PARALLEL_REQUESTS }, sendNext));
-  // The store has only the latest operations.
-  while (box.open && running.size) {
-    await new Promise((done) => setTimeout(done, OLD_OPERATIONS_MS));
-    for (const id of running.keys())
-      if (box.open && !rowsOf("operations").has(id)) showOperation(await fetchRow("operations", id).catch(() => null));
-  }
+  ask("tags", vms, workOf, {
+    fields: [field(t("bulk.tags.add"), input), counts.size > 0 && removals],
+    isReady: () => added().length > 0 || Boolean(removals.querySelector(":checked")),
+  });
+  input.focus();
 }
+
+/** The line of a VM in the list of what a deletion affects. */
+function deletionLine(vm, isProtected) {
+  if (isProtected) return ["machines", vm.name, t("bulk.delete.protected"), t("destroy.kept"), true];
+  const details = [
+    t(hasPower(vm) ? "destroy.running" : "on-node", { node: vm.node }),
+    t(rowsOf("replicas").has(vm.id) ? "bulk.delete.replicated" : "bulk.delete.disks", { n: number(vm.disk_gb) }),
+    ...(vm.addresses ?? []),
+  ];
+  return ["machines", vm.name, details.join(" · "), t("destroy.destroyed")];
+}
+
+async function deleteVms(vms) {
+  const query = { filter: "delete_protection=1", fields: "id" };
+  const answer = await fetchAll("/v1/vms", query).catch((problem) => problem);
+  if (answer instanceof Error) return toast(answer.message, "fault");
+  const protectedIds = new Set(answer.map(({ id }) => id));
+  const deleted = vms.filter(({ id }) => !protectedIds.has(id));
+  if (!deleted.length) return toast(t("bulk.delete.all-protected"), "attn");
+  const names = impactList(vms.map((vm) => deletionLine(vm, protectedIds.has(vm.id))));
+  names.classList.add("scrolling");
+  names.tabIndex = 0;
+  const size = number(deleted.reduce((sum, vm) => sum + vm.disk_gb, 0));
+  const purge = h("input", { type: "checkbox", name: "purge" });
+  function workOf(form) {
+    const body = { purge: form.has("purge"), force: deleted.some(hasPower) };
+    // A VM that has been started since is not powered off without a warning.
+    const wereOff = new Set(deleted.filter((vm) => !hasPower(vm)).map(({ id }) => id));
+    return {
+      batch: "delete",
+      body,
+      send: (vm) => send("DELETE", path(vm), body),
+      skip(vm) {
+        if (protectedIds.has(vm.id)) return t("bulk.delete.skipped");
+        return wereOff.has(vm.id) && hasPower(vm) && t("bulk.delete.started");
+      },
+    };
+  }
+  ask("delete", vms, workOf, {
+    names,
+    count: deleted.length,
+    fields: h("label", { class: "checkbox" }, purge, h("span", {}, t("bulk.delete.purge", { n: size }))),
+    danger: true,
+    name: String(deleted.length),
+    nameLabel: (name) => t("bulk.delete.type", { name }),
+  });
+}
+
+/** By the names in `vms.js`: functions that open the dialog for the selected VMs. */
+export const BULK_ACTIONS = {
+  start: plain("start", "start", canStart),
+  stop: plain("stop", "stop", hasPower, { body: { graceful: true } }),
+  reboot: plain("reboot", "reboot", isOn),
+  off: plain("off", "stop", hasPower, { body: { force: true }, danger: true }),
+  migrate,
+  snapshots: plain("snapshots", "snapshots", () => true, { batch: "snapshot" }),
+  backup: backUp,
+  tags: changeTags,
+  delete: deleteVms,
+};

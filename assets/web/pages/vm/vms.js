@@ -2,64 +2,67 @@
 import { needsAttention } from "../../attention.js";
 import { watchCluster } from "../../cluster_state.js";
 import { withDocumentation } from "../../components/documentation_link.js";
-import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
 import { gridView } from "../../components/lists/grid_view.js";
 import { lazyDetail } from "../../components/lists/lazy_detail.js";
 import { listPage } from "../../components/lists/list_page.js";
 import { masterDetail } from "../../components/lists/master_detail.js";
 import { treeView } from "../../components/lists/tree_view.js";
-import { isOnUnreachableNode, isRunning, isStale, statusText, vmMark } from "../../components/status.js";
-import { memoryCell, presentMemory, presentVcpu, vcpuCell } from "../../components/vm_size.js";
+import { isOnUnreachableNode, isRunning, isStale } from "../../components/status.js";
+import { toast } from "../../components/toast.js";
+import { presentMemory, presentVcpu } from "../../components/vm_size.js";
 import { mebibytes, number, t } from "../../i18n.js";
+import { lazyModule } from "../../lazy_modules.js";
+import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
-import { rowsOf, watchStream } from "../../store.js";
-import { vmSelection } from "./vm_bulk.js";
+import { rowsOf, watch, watchStream } from "../../store.js";
+import { haState, vmChips, vmColumns } from "./vm_columns.js";
+import { relatedLists } from "./vm_list_links.js";
+import { watchVmLoads } from "./vm_list_load.js";
 
 const vmDetail = lazyDetail("pages/vm/vm.js", "vmDetail", (id) => ({
   back: t("place.machines"),
   title: rowsOf("vms").get(id)?.name ?? t("detail"),
 }));
 
-/** The columns of the list. */
-const vmColumns = () => [
-  { key: "state", label: t("col.state"), class: "k-state", value: (vm) => statusText(vm.state), cell: vmMark },
-  { key: "name", label: t("col.name"), class: "name k-name", head: true, value: (vm) => vm.name, cell: nameCell },
-  {
-    key: "address",
-    label: t("col.address"),
-    class: "k-a",
-    value: (vm) => sortable(vm.addresses?.[0]),
-    cell: (vm) => vm.addresses?.[0] ?? "",
-  },
-  { key: "node", label: t("col.node"), class: "k-b", value: (vm) => vm.node, cell: (vm) => vm.node },
-  { key: "vcpu", label: t("col.vcpu"), class: "num", value: presentVcpu, cell: (vm) => vcpuCell(vm) },
-  { key: "memory", label: t("col.memory"), class: "num", value: presentMemory, cell: memoryCell },
-  {
-    key: "disk",
-    label: t("col.disk"),
-    class: "num p3",
-    value: (vm) => vm.disk_gb,
-    cell: (vm) => (vm.disk_gb ? `${number(vm.disk_gb)} GiB` : "–"),
-  },
-  { key: "image", label: t("col.image"), class: "p2", value: (vm) => vm.image, cell: (vm) => vm.image },
-  { key: "project", label: t("col.project"), class: "p4", value: (vm) => vm.project, cell: (vm) => vm.project },
-];
+// These are loaded when they are first used.
+const bulk = lazyModule("pages/vm/vm_bulk.js");
+const rowMenu = lazyModule("pages/vm/vm_row_menu.js");
 
-function nameCell(vm) {
-  const tag = vm.ours === false ? statusText("foreign") : vm.restart_needed && t("view.restart");
-  const style = vm.restart_needed ? "tag restart" : "tag";
-  return tag
-    ? h("span", { class: "name-and-tags" }, h("span", { class: "clip" }, vm.name), h("span", { class: style }, tag))
-    : vm.name;
+// The actions on several VMs, and the permission for each.
+const BULK_PERMISSIONS = {
+  start: "vm.power",
+  stop: "vm.power",
+  reboot: "vm.power",
+  off: "vm.power",
+  migrate: "vm.migrate",
+  snapshots: "vm.snapshot",
+  backup: "vmbackup.create",
+  tags: "vm.change",
+  delete: "vm.delete",
+};
+
+/** Resolves with the exports of a module, or with null after telling the user that it cannot be loaded. */
+const loadOrTell = (module) =>
+  module.load().catch(() => {
+    toast(t("list.not-loaded"), "fault");
+    return null;
+  });
+
+/** The `selection` of the list; null if the user may do nothing with several VMs. */
+function vmSelection() {
+  const actions = Object.entries(BULK_PERMISSIONS)
+    .filter(([, permission]) => isAllowed(permission))
+    .map(([name]) => ({
+      text: t(`bulk.${name}`),
+      danger: name === "delete",
+      isOffered: () => name !== "migrate" || rowsOf("nodes").size !== 1,
+      run: async (vms) => (await loadOrTell(bulk))?.BULK_ACTIONS[name](vms),
+    }));
+  return actions.length ? { actions, isSelectable: (vm) => vm.ours !== false } : null;
 }
 
-function sortable(address) {
-  return (address ?? "")
-    .split(".")
-    .map((part) => part.padStart(3, "0"))
-    .join(".");
-}
+const menuItems = async (vm) => (await loadOrTell(rowMenu))?.rowMenuItems(vm) ?? [];
 
 function totals(rows) {
   const sum = (valueOf) => rows.reduce((total, vm) => total + (valueOf(vm) || 0), 0);
@@ -77,7 +80,9 @@ export function vmsPage(rest) {
     kind: "vms",
     title: t("place.machines"),
     columns: vmColumns(),
+    watchLive: watchVmLoads,
     selection: vmSelection(),
+    rowMenu: isAllowed("vm.power") ? menuItems : null,
     footer: totals,
     sort: "name",
     text: (vm) =>
@@ -89,17 +94,19 @@ export function vmsPage(rest) {
       { id: "restart", label: t("view.restart"), matches: (vm) => Boolean(vm.restart_needed) },
       { id: "foreign", label: t("view.foreign"), matches: (vm) => vm.ours === false },
     ],
-    chips: [
-      { id: "state", label: t("col.state"), value: (vm) => vm.state, valueText: statusText },
-      { id: "node", label: t("col.node"), value: (vm) => vm.node, valueText: (value) => value },
-    ],
+    chips: vmChips(),
+    related: relatedLists("vms"),
     layouts: [
       { id: "table", label: t("layout.table"), icon: "table" },
       { id: "tree", label: t("layout.tree"), icon: "tree", make: treeView },
       { id: "grid", label: t("layout.grid"), icon: "grid", make: gridView },
     ],
-    subscribeTo: [watchCluster, (draw) => watchStream((type) => type === "connection" && draw())],
-    fingerprint: isStale,
+    subscribeTo: [
+      watchCluster,
+      (draw) => watch("protections", draw),
+      (draw) => watchStream((type) => type === "connection" && draw()),
+    ],
+    fingerprint: (vm) => `${isStale(vm)} ${haState(vm)}`,
     open: (vm) => page.visit(vm.id),
     address: (vm) => to("machines", vm.id),
     empty: () =>

@@ -5,7 +5,10 @@ import { h, icon } from "../dom.js";
 import { fitColumns } from "./column_fit.js";
 import { equalHeights, measuredHeights } from "./row_heights.js";
 
-const EXTRA_ROWS = 12;
+// The drawn rows change in steps of this many, so that most frames of a scroll need no layout.
+const STEP_ROWS = 8;
+// For this long after scrolling, new measurements do not change the order.
+const SCROLL_REST_MS = 1000;
 const COLLATOR = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
 
 /**
@@ -37,6 +40,8 @@ export function table({
   let loading = true;
   let frame = 0;
   let width = 0;
+  let drawnStep = 0;
+  let scrolledAt = -Infinity;
   const heights = wraps ? measuredHeights() : equalHeights();
   const changedIds = new Set();
   const drawnRows = new Map();
@@ -58,7 +63,7 @@ export function table({
     body,
   );
   const placeholder = h("div", { class: "none" });
-  const scroll = h("div", { class: "scroll", onscroll: drawSoon }, grid, placeholder);
+  const scroll = h("div", { class: "scroll", onscroll: handleScroll }, grid, placeholder);
   body.addEventListener("pointerenter", (event) => {
     isPointerInside = event.pointerType === "mouse";
   });
@@ -138,6 +143,11 @@ export function table({
     return heights.measure([...body.querySelectorAll("tr[data-id]")]);
   }
 
+  function handleScroll() {
+    scrolledAt = performance.now();
+    if (wraps || Math.floor(heights.indexAt(scroll.scrollTop) / STEP_ROWS) !== drawnStep) drawSoon();
+  }
+
   function drawSoon() {
     cancelAnimationFrame(frame);
     frame = requestAnimationFrame(draw);
@@ -157,8 +167,11 @@ export function table({
 
   function drawRows() {
     const count = orderedRows.length;
-    const until = Math.min(count, heights.indexAt(scroll.scrollTop + (scroll.clientHeight || 800)) + 1 + EXTRA_ROWS);
-    const from = Math.max(0, Math.min(until, heights.indexAt(scroll.scrollTop)) - EXTRA_ROWS);
+    const first = Math.min(count, heights.indexAt(scroll.scrollTop));
+    const visibleCount = heights.indexAt(heights.top(first) + (scroll.clientHeight || 800)) - first + 1;
+    drawnStep = Math.floor(first / STEP_ROWS);
+    const from = Math.max(0, (drawnStep - 1) * STEP_ROWS);
+    const until = Math.min(count, (drawnStep + 2) * STEP_ROWS + visibleCount);
     topSpacer.firstChild.style.setProperty("height", `${heights.top(from)}px`);
     bottomSpacer.firstChild.style.setProperty("height", `${heights.top(count) - heights.top(until)}px`);
     const visibleRows = orderedRows.slice(from, until).map((row, n) => element(row, from + n));
@@ -321,7 +334,7 @@ export function table({
       if (loading) return;
       for (const { row, tr } of drawnRows.values())
         columns.forEach((column, n) => column.isLive && tr.children[n].replaceChildren(column.cell(row)));
-      if (sortColumn()?.isLive && !isHeld()) arrange();
+      if (sortColumn()?.isLive && !isHeld() && performance.now() - scrolledAt > SCROLL_REST_MS) arrange();
     },
     /** Whether the column with this key can be seen: it is in the table, and has not given way. */
     shows: (key) => headers[columns.findIndex((column) => column.key === key)]?.offsetWidth > 0,

@@ -1,5 +1,5 @@
 // The columns of the list of VMs, and the properties by which it can be filtered.
-import { bar, h } from "../../components/dom.js";
+import { h } from "../../components/dom.js";
 import { stateMark, statusText, vmMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { memoryCell, presentMemory, presentVcpu, vcpuCell } from "../../components/vm_size.js";
@@ -33,11 +33,11 @@ function tagsCell({ tags = [] }) {
   );
 }
 
-/** A figure with a small bar, which says the same and is therefore hidden from screen readers. */
-function gauge(text, share, kind = "used") {
-  const picture = bar(share, kind, text);
-  picture.setAttribute("aria-hidden", "true");
-  return h("span", { class: "gauge" }, h("span", {}, text), picture);
+/** A figure with a small bar. The bar is a background, because an SVG in each row makes scrolling slow. */
+function gauge(text, share, isHigh = false) {
+  const element = h("span", { class: isHigh ? "gauge high" : "gauge" }, text);
+  element.style.setProperty("--share", `${Math.round(Math.min(1, share) * 100)}%`);
+  return element;
 }
 
 function uptimeText(seconds) {
@@ -76,7 +76,7 @@ const textColumn = (key, label, options) => ({
   ...options,
 });
 
-const cpuCell = (value) => gauge(percent(value / 100), value / 100, value >= HIGH_CPU_PERCENT ? "near" : "used");
+const cpuCell = (value) => gauge(percent(value / 100), value / 100, value >= HIGH_CPU_PERCENT);
 const usedMemoryCell = (value, vm) => gauge(bytes(value), value / (presentMemory(vm) * 2 ** 20));
 
 /** All columns, in their order. In a table that is too wide, those of class p6 give way first, then p5 and so on. */

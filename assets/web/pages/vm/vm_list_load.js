@@ -1,6 +1,7 @@
 // The present load of all VMs, for their list. It is measured, so it is in no table and has to be asked for.
 import { isRunning } from "../../components/status.js";
 import { get } from "../../http.js";
+import { loadState, watch } from "../../store.js";
 
 const REFRESH_MS = 10_000; // the nodes measure this often
 let loads = new Map();
@@ -24,8 +25,16 @@ export function watchVmLoads(listener) {
   }
   const clock = setInterval(load, REFRESH_MS);
   document.addEventListener("visibilitychange", load, { signal: control.signal });
-  load();
+  // The rows come first: with many VMs, the load would delay them.
+  const stopWaiting = watch("vms", loadOnce);
+  function loadOnce() {
+    if (!loadState("vms").loaded) return;
+    stopWaiting();
+    load();
+  }
+  loadOnce();
   return () => {
+    stopWaiting();
     clearInterval(clock);
     control.abort();
     loads = new Map();

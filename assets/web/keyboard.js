@@ -19,6 +19,7 @@ export function showKeyboardHelp(page) {
     ["k", "keys.up"],
     ["Enter", "keys.open"],
     [t("keys.space"), "keys.select"],
+    [".", "keys.row-menu"],
     ["Esc", "keys.close"],
     ["Ctrl K", "keys.palette"],
     ...(page?.create ? [["c", "keys.create"]] : []),

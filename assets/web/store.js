@@ -5,6 +5,13 @@ import { fetchAll, get, request } from "./http.js";
 const groupCopies = (items) =>
   [...Map.groupBy(items, (copy) => copy.vm_id)].map(([id, copies]) => ({ id, name: copies[0].vm, copies }));
 
+/** One row for each VM: {id, vm, vm_id, project, schedules}. The item of a VM without schedules has no id. */
+const groupSchedules = (items) =>
+  [...Map.groupBy(items, (item) => item.vm_id)].map(([id, all]) => {
+    const [{ vm, project }] = all;
+    return { id, vm, vm_id: id, project, schedules: all.filter((schedule) => schedule.id) };
+  });
+
 const withIds = (idOf) => (items) => items.map((item) => ({ ...item, id: idOf(item) }));
 
 /** Of a log, the store has only this many rows. */
@@ -22,6 +29,9 @@ const LISTS = {
   pins: ["/v1/arpguard"],
   groups: ["/v1/security-groups"],
   disks: ["/v1/disks"],
+  vmDisks: ["/v1/vm-disks"],
+  snapshots: ["/v1/snapshots"],
+  schedules: ["/v1/schedules", {}, groupSchedules],
   replicas: ["/v1/replicas", { sort: "vm" }, groupCopies],
   failover: ["/v1/ha/summary"],
   protections: ["/v1/ha/vms", { sort: "vm" }],
@@ -142,6 +152,14 @@ const LISTS_BY_TABLE = {
   identity_provider: [],
   token: ["tokens", "restored"],
 };
+// Further tables that the lists across VMs depend on.
+const ACROSS_VMS = {
+  vmDisks: ["vm", "vm_disk", "disk_kept", "replica", "snapshot"],
+  snapshots: ["vm", "snapshot"],
+  schedules: ["vm", "schedule", "operation"],
+};
+for (const [name, tables] of Object.entries(ACROSS_VMS))
+  for (const table of tables) (LISTS_BY_TABLE[table] ??= []).push(name);
 const LARGE_LIST = 1000;
 const MAX_SILENCE_MS = 45_000;
 

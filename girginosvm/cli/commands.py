@@ -297,7 +297,9 @@ def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple
         return by_name["storage disk list --physical"], best[1]
     if best[0] is None and words:
         alias, length = aliases.match_alias(by_name, words)
-        return by_name.get(alias), length
+        best = by_name.get(alias), length
+    if best[0] and "--all" in words:
+        return by_name.get(f"{best[0]['name']} --all", best[0]), best[1]
     return best
 
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from msgspec import inspect
 
-from girginosvm.core.action import AgentRequest, ChunkedQuery, Command, ListQuery, Request
+from girginosvm.core.action import AgentRequest, ChunkedQuery, Command, ListParameters, ListQuery, Request
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.registry import Registry
 
@@ -74,7 +74,7 @@ def _describe_action(request_type: type[Request]) -> dict[str, Any]:
         "examples": list(action.examples),
         "fields": [_describe_field(field, metadata.get(field.name, {})) for field in info.fields],
     }
-    if issubclass(request_type, ListQuery):
+    if issubclass(request_type, ListParameters):
         command["paged"] = True
     if request_type.idempotent:
         command["idempotent"] = True

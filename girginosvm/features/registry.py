@@ -79,6 +79,7 @@ FEATURES: Final = (
     "module",
     "dcim",
     "inventory",
+    "disk_usage",
     "storage_health",
     "alert",
     "alert_channel",

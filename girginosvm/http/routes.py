@@ -19,6 +19,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.action import (
     AgentRequest,
     Command,
+    ListParameters,
     ListQuery,
     Precondition,
     Query,
@@ -139,9 +140,9 @@ class Routes:
             )
         result = await self._backend.handle(decoded, caller, idempotency_key=key, reason=reason)
         age_ms = await self._backend.leader_age_ms() if kind.action.method == "GET" else None
-        return json_response(
-            request, result, msgspec.to_builtins(result.value), kind.action.status, leader_age_ms=age_ms
-        )
+        wanted = decoded.fields if isinstance(decoded, ListParameters) else ""
+        value = msgspec.to_builtins(select_fields(result.value, wanted, kind.action.response))
+        return json_response(request, result, value, kind.action.status, leader_age_ms=age_ms)
 
     async def _streaming_request(self, kind: type[StreamingRequest], request: web.Request) -> web.StreamResponse:
         caller = await self._authenticate(request, kind)

@@ -224,6 +224,7 @@ CREATE INDEX disk_kept_expiring ON disk_kept (node, purge_at_ms) WHERE purge_at_
 CREATE INDEX disk_kept_image ON disk_kept (image);
 CREATE INDEX disk_kept_pool ON disk_kept (pool, node);
 CREATE INDEX disk_kept_project ON disk_kept (project);
+CREATE INDEX disk_kept_vm_name ON disk_kept (vm_name, id);
 CREATE TABLE doctor_finding (
   node TEXT NOT NULL, name TEXT NOT NULL, code TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
   since_ms INTEGER NOT NULL, PRIMARY KEY (node, name, code)

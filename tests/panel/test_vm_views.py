@@ -183,7 +183,7 @@ def test_order_is_chosen_and_reversed_in_menu(open_page: Any) -> None:
 
     for _ in range(2):
         page.get_by_role("button", name="Sort:").click()
-        page.get_by_role("menuitemcheckbox", name="Memory").click()
+        page.get_by_role("menuitemcheckbox", name="Memory", exact=True).click()
     assert "sort=memory.down" in page.url
     numbers = [int(text.split()[0]) for text in sizes()]
     assert numbers == sorted(numbers, reverse=True)

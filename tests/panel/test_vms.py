@@ -106,10 +106,10 @@ def test_changed_query_in_address_is_applied_to_open_list(open_page: Any) -> Non
 
 def test_second_click_on_column_sorts_descending(open_page: Any) -> None:
     page = open_page()
-    page.get_by_role("button", name="Memory").click()
+    page.get_by_role("button", name="Memory", exact=True).click()
     page.wait_for_selector("th[aria-sort=ascending] >> text=Memory")
     assert page.locator("tr[data-id] td.num").nth(1).inner_text() == "1 GiB"
-    page.get_by_role("button", name="Memory").click()
+    page.get_by_role("button", name="Memory", exact=True).click()
     page.wait_for_selector("th[aria-sort=descending] >> text=Memory")
     assert page.locator("tr[data-id] td.num").nth(1).inner_text() == "16 GiB"
 

@@ -227,6 +227,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_get("/v1/auth/providers", _no_providers)
     application.router.add_get("/v1/health", _health)
     application.router.add_get("/v1/mirror", _mirror)
+    application.router.add_get("/v1/load", _no_host_load)
     application.router.add_get("/v1/load/nodes", _no_host_load)
     application.router.add_get("/v1/cpu-models", _cpu_models)
     application.router.add_get("/v1/cpu-models/default", _default_cpu_model)

@@ -53,6 +53,8 @@ const updates = lazyPage("update/updates.js", "updatesPage");
 const settings = lazyPage("settings.js", "settingsPage");
 const signInSettings = lazyPage("access/sign_in_settings.js", "signInSettingsPage");
 const create = lazyPage("create.js", "createPage");
+const allSnapshots = lazyPage("vm/across_vms.js", "snapshotsPage");
+const allSchedules = lazyPage("vm/across_vms.js", "schedulesPage");
 const imports = lazyPage("import/imports.js", "importsPage");
 const importWizard = lazyPage("import/import_wizard.js", "importWizardPage");
 const install = lazyPage("cluster/install.js", "installPage");
@@ -67,6 +69,7 @@ const BACKUP_PAGES = {
   restored,
 };
 
+const ACROSS_VMS = { snapshots: allSnapshots, schedules: allSchedules };
 const ALERT_PAGES = { silences, rules, channels };
 const SETTINGS_PAGES = { modules, "sign-in": signInSettings };
 
@@ -102,6 +105,7 @@ const ROUTES = {
 /** The route of an address: {module, build()}, or null. `build()` makes the page once `module` is loaded. */
 export function findRoute(name, rest) {
   if (!Object.hasOwn(ROUTES, name)) return null;
+  if (name === "machines" && Object.hasOwn(ACROSS_VMS, rest[0])) return ACROSS_VMS[rest[0]]();
   if (rest.at(-1) !== "new") return ROUTES[name](rest);
   const key = rest.length > 1 ? rest[0] : name;
   if (key === "imports") return importWizard();

@@ -47,6 +47,10 @@ def parse(command: CliCommand, words: list[str], prog: str, formatter: type[argp
         if "vm" in values or not text.strip():
             raise usage_error("--filter needs a condition, and cannot be combined with names", f"{parser.prog} --help")
         values["vm"] = "*"  # until the VMs are known
+    if (since := getattr(options, "_since", None)) is not None:
+        from girginosvm.cli.parsing.event_times import with_since  # rarely needed
+
+        values["filter"] = with_since(values.get("filter", ""), since, parser.prog)
     _check_required(command, values, options, parser.prog)
     for field in command["fields"]:
         if field["type"] == "list" and field["name"] in values:

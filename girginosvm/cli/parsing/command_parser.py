@@ -157,6 +157,8 @@ def build_parser(
     if command["name"] == "event list":
         follow_help = "print the newest events, and then new ones as they come"
         option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)
+        since_help = 'only events from this time on, such as "1h ago", yesterday or "2026-01-31 12:00"'
+        option_group.add_argument("--since", dest="_since", action=StoreOnce, metavar="TIME", help=since_help)
     if command["kind"] == "stream" and command["method"] != "GET":
         option_group.add_argument(
             "--file", dest="_file", required=not only_options, metavar="FILE", help="file or URL; - is standard input"

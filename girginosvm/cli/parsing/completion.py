@@ -113,6 +113,7 @@ def _flags(command: CliCommand) -> list[tuple[str, str]]:
         flags.append(("--output", "file to write"))
     if command["name"] == "event list":
         flags.append(("--follow", "print new events as they come"))
+        flags.append(("--since", "only events from this time on"))
     if command["kind"] == "command":
         flags += [
             ("--no-wait", "return immediately"),

@@ -257,4 +257,4 @@ def test_every_list_command_has_default_columns() -> None:
     lists |= {"installation list", "node evacuation", "node numa", "operation results", "schedule list"}
     lists |= {"customer quota", "module list", "quota set", "quota show"}
     lists |= {"alert rule list", "backup list", "vm address list"}
-    assert lists | {"cpu-model list", "ha outages", "vm snapshot list", "vm top"} == set(output.COLUMNS)
+    assert lists | {"cpu-model list", "ha outages", "vm disk list", "vm snapshot list", "vm top"} == set(output.COLUMNS)

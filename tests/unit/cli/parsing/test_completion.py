@@ -83,7 +83,7 @@ def test_completion_skips_names_with_shell_characters(agent: Any) -> None:
 
 def test_completion_offers_next_word_of_command() -> None:
     assert "vm" in offered("")
-    assert offered("storage pool ") == ["accept", "add", "list", "overcommit", "rm"]
+    assert offered("storage pool ") == ["accept", "add", "list", "overcommit", "rm", "show"]
     assert offered("--root /x vm cr") == ["create"]
 
 

@@ -298,6 +298,8 @@ def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple
         return by_name["ha what-if"], 2
     if best[0] and best[0]["name"] == "storage disk list" and "--physical" in words:
         return by_name["storage disk list --physical"], best[1]
+    if best[0] and "--all" in words:
+        return by_name.get(f"{best[0]['name']} --all", best[0]), best[1]
     return best
 
 

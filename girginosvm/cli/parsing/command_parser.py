@@ -177,6 +177,8 @@ def _add_local_options(option_group: argparse._ArgumentGroup, command: CliComman
     if command["name"] == "event list":
         follow_help = "print the newest events, and then new ones as they come"
         option_group.add_argument("--follow", dest="_follow", action="store_true", help=follow_help)
+        since_help = 'only events from this time on, such as "1h ago", yesterday or "2026-01-31 12:00"'
+        option_group.add_argument("--since", dest="_since", action=StoreOnce, metavar="TIME", help=since_help)
     if command["name"] == "vm console":
         escape_help = "key that ends the console, such as ctrl-x; default: ctrl-] (GIRGINOSVM_CONSOLE_ESCAPE)"
         option_group.add_argument("--escape", dest="_escape", metavar="KEY", help=escape_help)

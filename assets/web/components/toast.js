@@ -4,6 +4,10 @@ import { h, icon, shape } from "./dom.js";
 
 const DISPLAY_MS = 6000;
 const container = h("div", { class: "toasts", role: "status", "aria-live": "polite" });
+// The style sheet keeps this much room free, so that no note covers a button.
+new ResizeObserver(() =>
+  document.documentElement.style.setProperty("--toasts-height", `${container.offsetHeight}px`),
+).observe(container);
 
 /** Show a note; `kind`: a shape. Returns `change(text, kind)`, which shows another text in the same note. */
 export function toast(text, kind = "ok", displayMs = DISPLAY_MS) {

@@ -142,6 +142,7 @@ document.body.append(
   ),
 );
 loadIcons();
+window.frameElement?.dispatchEvent(new Event("console-drawn"));
 viewBox.addEventListener("keydown", leaveOnKey, true);
 document.addEventListener("fullscreenchange", () => {
   fullScreenButton.textContent = t(document.fullscreenElement ? "console.full.end" : "console.full");

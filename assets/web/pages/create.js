@@ -15,6 +15,7 @@ import { currentPlace, go, to } from "../router.js";
 import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
 import { offerModels } from "./node/processors.js";
 import { LIMITS, planNote, sizeText } from "./vm/plans.js";
+import { offerUsedKeys, rememberKeys } from "./vm/ssh_keys.js";
 
 const findByName = (kind, name) => [...rowsOf(kind).values()].find((row) => row.name === name);
 const planDisk = (values) => findByName("plans", values.plan)?.disk_gb ?? 0;
@@ -87,6 +88,7 @@ const FIELD_NOTES = {
       ? [boldText(bytes(pool.largest_disk_bytes)), ` ${t("fate.pool")}`]
       : [boldText(bytes(available)), ` ${t("fate.pool.node", { node })}`];
   },
+  ssh_keys: (_, values) => findByName("images", values.image)?.iso && t("fate.keys.iso"),
   firewall(preset, values) {
     const inherited = preset === "auto" && findByName("networks", values.network)?.firewall;
     return inherited && [`${t("fate.firewall")} `, boldText(t(`option.${inherited}`))];
@@ -123,6 +125,24 @@ function fillDiskFromPlan(fields) {
   });
 }
 
+/** Make one field of plan, vCPUs and memory, since the plan sets the other two. */
+function joinSizeFields(form) {
+  const rows = ["plan", "vcpu", "memory_mb"].map((name) => form.querySelector(`#f-${name}`).closest(".row"));
+  const parts = rows.map((row) => [...row.children]);
+  const inputs = parts.map(([label, input]) => h("div", {}, label, input));
+  const notes = parts.map(([, , note]) => note);
+  rows[0].replaceWith(
+    h(
+      "div",
+      { class: "row size-row", role: "group", "aria-labelledby": "size-label" },
+      h("span", { class: "label", id: "size-label" }, t("group.size")),
+      h("div", { class: "size-inputs" }, inputs),
+      h("div", { class: "description" }, notes),
+    ),
+  );
+  rows.forEach((row) => row.remove());
+}
+
 /** Offer the images of the node's mirror, until the user names another one. */
 async function offerMirrorImages(fields) {
   try {
@@ -137,28 +157,39 @@ async function offerMirrorImages(fields) {
 const inGroup = (group, ...names) => Object.fromEntries(names.map((name) => [name, { "x-form": { group } }]));
 
 const NAME_ERRORS = ["name-taken", "plan-exists", "pool-exists", "network-exists", "image-exists", "token-exists"];
-// The forms at `#/<page>/new` and `#/<page>/<key>/new`. `done(answer)`: the address to open afterwards. `start`:
-// initial values that differ from the defaults of the API. `notes`: instead of the usual notes beside the fields.
+// The forms at `#/<page>/new` and `#/<page>/<key>/new`. `done(answer, values)`: the address to open afterwards.
+// `start`: initial values that differ from the defaults of the API.
+// `notes`: instead of the usual notes beside the fields.
 const FORMS = {
   machines: {
     action: "CreateVm",
     method: "POST",
     path: "/v1/vms",
     title: "vm.create.title",
-    groups: ["what", "size", "network", "guest", "devices", "notes"],
+    groups: ["what"],
+    folded: ["network", "guest", "boot", "pool", "devices", "place", "notes"],
     overrides: {
-      plan: { "x-form": { group: "size", empty: "vm-plan.custom" }, describe: sizeText },
+      ...inGroup("what", "vcpu", "memory_mb", "disk_gb", "network", "ssh_keys"),
+      ...inGroup("boot", "firmware", "secure_boot", "tpm", "start"),
+      ...inGroup("pool", "pool", "full_copy"),
+      ...inGroup("devices", "cpu_model"),
+      plan: { "x-form": { empty: "vm-plan.custom" }, describe: sizeText },
       second_iso: { "x-form": { group: "devices", empty: "option.auto" }, default: "", accepts: (image) => image.iso },
     },
     locks: sizeOfPlan,
     prepare(fields) {
       fillDiskFromPlan(fields);
       offerModels(fields);
+      joinSizeFields(fields.element);
+      offerUsedKeys(fields.element.querySelector("#f-ssh_keys"));
     },
     needs: ["images", "networks", "pools", "nodes", "vms", "plans"],
     list: "vms",
     button: "create.name",
-    done: (answer) => to("machines", answer.vm),
+    done(answer, values) {
+      rememberKeys(values.ssh_keys);
+      return to("machines", answer.vm);
+    },
   },
   images: {
     action: "PullImage",
@@ -468,6 +499,9 @@ function drawForm(element, definition, pageName, schema) {
   update();
   fields.focus();
   definition.prepare?.(fields);
+  // A value that the address has chosen must not be hidden.
+  const more = fields.element.querySelector("details");
+  if (more) more.open = [...more.querySelectorAll("[name]")].some(({ name }) => currentPlace().query.has(name));
 
   function update() {
     const values = fields.values();
@@ -489,7 +523,7 @@ function drawForm(element, definition, pageName, schema) {
       reloadSoon(definition.list, 0);
       const name = values.name ?? values.email;
       operationToast(answer?.operation, t(answer?.operation ? "said.create" : "said.created", { name }));
-      go(definition.done(answer ?? {}));
+      go(definition.done(answer ?? {}, values));
     } catch (problem) {
       // The next attempt is another command, as its body will differ.
       key = newKey();

@@ -1,18 +1,13 @@
-// The details of a selected VM: heading, actions and tabs.
-import { cancelButton, isCancellable } from "../../components/cancel_operation.js";
-import { detailHeading } from "../../components/detail_panel.js";
-import { h, icon } from "../../components/dom.js";
+// The page of a VM: a heading with its actions, one row of tabs, and the open tab.
+import { replaceKeepingFocus } from "../../components/detail_panel.js";
+import { h } from "../../components/dom.js";
 import { graphs } from "../../components/graphs.js";
-import { menu } from "../../components/menu.js";
-import { isStale, isWaiting, statusText, vmBadge } from "../../components/status.js";
+import { isStale } from "../../components/status.js";
 import { presentMemory } from "../../components/vm_size.js";
-import { writeButton } from "../../components/write_buttons.js";
 import { watchFailover } from "../../failover_state.js";
 import { get } from "../../http.js";
-import { t } from "../../i18n.js";
+import { loadTexts, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
-import { handoverNode } from "../../replica_state.js";
-import { to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { backupsTab } from "../backup/vm_backups_tab.js";
 import { firewallTab } from "../firewall/vm_firewall.js";
@@ -20,37 +15,35 @@ import { failoverFingerprint } from "../ha/vm_failover.js";
 import { probeOf } from "../ha/vm_guest_probe.js";
 import { replicaFingerprint } from "../ha/vm_replicas.js";
 import { serialOutput } from "./serial.js";
-import * as power from "./vm_actions.js";
+import { migrationOf, path } from "./vm_actions.js";
 import { consoleTab } from "./vm_console.js";
-import { createImage, exportsTab } from "./vm_exports.js";
-import { addSshKeys, editUserData, rebuildVm, setPassword } from "./vm_guest.js";
+import { exportsTab } from "./vm_exports.js";
+import { backLink, heading, headingFingerprint } from "./vm_heading.js";
+import { backToList, listAddress, rememberVm, tabAddress } from "./vm_navigation.js";
 import { schedulesTab } from "./vm_schedules.js";
-import { changeSettings, cloneVm } from "./vm_settings.js";
 import { snapshotsTab } from "./vm_snapshots.js";
-import { adoptedNote, disksTab, eventsTab, networkTab, summaryTab } from "./vm_tabs.js";
+import { summaryTab } from "./vm_summary.js";
+import { adoptedNote, disksTab, eventsTab, networkTab } from "./vm_tabs.js";
 import { trafficTab } from "./vm_traffic.js";
 
-const TABS = [
-  "summary",
-  "console",
-  "serial",
-  "graphs",
-  "disks",
-  "network",
-  "traffic",
-  "firewall",
-  "snapshots",
-  "backups",
-  "exports",
-  "schedules",
-  "history",
-];
-// Tabs that load their own data: (id, currentVm) -> {element, load(), end()}.
-const VIEWS = {
+await loadTexts("vm");
+
+/** A tab that is made from the VM alone. `parts(vm, details)` returns its elements. */
+const drawnTab = (parts) => () => {
+  const element = h("div", { class: "vm-sections" });
+  return { element, update: (vm, details) => replaceKeepingFocus(element, parts(vm, details).filter(Boolean)) };
+};
+
+// In the order of the row. Each is (id, currentVm) -> {element}, and may have {update(vm, details), load(), end()}.
+const TABS = {
+  summary: summaryTab,
   console: consoleTab,
   serial: serialOutput,
-  graphs: (id, currentVm) => graphs(power.path({ id }), "h3", () => currentVm() && presentMemory(currentVm())),
+  graphs: (id, currentVm) => graphs(path({ id }), "h3", () => currentVm() && presentMemory(currentVm())),
+  disks: drawnTab(disksTab),
+  network: drawnTab(networkTab),
   traffic: trafficTab,
+  firewall: firewallTab,
   snapshots: snapshotsTab,
   backups: backupsTab,
   exports: exportsTab,
@@ -59,314 +52,169 @@ const VIEWS = {
 };
 const CONSOLE_TABS = ["console", "serial"];
 const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "exports", "schedules"];
-const FULL_WIDTH_TABS = ["console", "firewall"];
+const NOT_FOR_ADOPTED = ["snapshots", "backups", "exports"];
+const WATCHED_LISTS = ["nodes", "leases", "networks", "forwards", "replicas", "probes", "operations"];
 // These can change without an event about the VM.
 const QUIET_TABLES = ["vm_restart", "snapshot"];
-// False until the nodes are loaded, so that in a cluster an open menu does not change when they arrive.
-const isOnlyNode = () => rowsOf("nodes").size === 1;
-const visibleTabs = () => TABS.filter((tab) => !CONSOLE_TABS.includes(tab) || isAllowed("vm.console"));
 
-/** `visit(id, tab)` opens another tab; `visit()` closes the panel. */
-export function vmDetail(id, visit) {
-  let vm = rowsOf("vms").get(id) ?? null;
-  let details = null;
-  let tab = "summary";
-  const hasLink = (name) => name !== "exports" || name === tab; // the menu opens it
-  let view = null;
-  let firewall = null; // kept while other tabs are open, with its unsaved edits
-  let loadProblem = null;
-  let requestCount = 0;
-  const head = h("div", { class: "detail-head" });
-  const tabs = h("nav", { class: "tabs", "aria-label": t("sections") });
-  const body = h("div", { class: "detail-body" });
-  const element = h(
-    "article",
-    { class: "detail", id: "detail", tabindex: "-1", "aria-label": t("detail") },
-    head,
-    tabs,
-    body,
-  );
-
-  async function load() {
-    const request = (requestCount += 1);
-    if (vm?.ours === false) return draw();
-    try {
-      const answer = await get(`/v1/vms/${encodeURIComponent(id)}`);
-      if (request !== requestCount) return;
-      [details, loadProblem] = [answer, null];
-    } catch (problem) {
-      if (request !== requestCount) return;
-      loadProblem = problem;
+/** The row of tabs. Its links are made once, so that they keep their place and the focus. Returns {element, mark}. */
+function tabRow(id) {
+  const names = Object.keys(TABS).filter((name) => !CONSOLE_TABS.includes(name) || isAllowed("vm.console"));
+  const links = new Map(names.map((name) => [name, h("a", { class: "tab" }, t(`tab.${name}`))]));
+  const element = h("nav", { class: "tabs", "aria-label": t("sections") }, [...links.values()]);
+  function mark(current) {
+    for (const [name, link] of links) {
+      link.href = tabAddress(id, name);
+      link.ariaCurrent = name === current ? "page" : null;
     }
-    draw();
+    // In a narrow window not all tabs fit. The row scrolls only as far as it has to, once it is in the page.
+    queueMicrotask(() => links.get(current).scrollIntoView({ block: "nearest", inline: "nearest" }));
   }
+  return { element, mark, has: (name) => links.has(name) };
+}
 
-  function draw() {
-    vm = rowsOf("vms").get(id) ?? details;
-    if (!vm) return drawMissing();
-    if (details?.adopted) vm = { ...vm, adopted: true }; // the list does not have it
-    if (details?.delete_protection) vm = { ...vm, delete_protection: true };
-    if (details?.snapshots) vm = { ...vm, snapshots: details.snapshots };
-    const fingerprint = JSON.stringify([
-      vm,
-      isStale(vm),
-      details,
-      tab,
-      loadProblem?.message,
-      loadState("leases").loaded,
-      tab === "network" && [rowsOf("networks").size, ...rowsOf("forwards").values()],
-      rowsOf("nodes").size,
-      replicaFingerprint(id),
-      failoverFingerprint(vm),
-      probeOf(vm),
-      power.migrationOf(vm)?.id,
-      power.migrationOf(vm)?.step,
-      longWorkOf(vm)?.id,
-    ]);
-    if (element.dataset.fingerprint === fingerprint) return;
-    element.dataset.fingerprint = fingerprint;
-    // The heading is built again only when its content changes, so that an open menu stays open.
-    const headingFingerprint = JSON.stringify([
-      vm.name,
-      isStale(vm),
-      vm.state,
-      vm.pending,
-      vm.desired,
-      vm.node,
-      vm.project,
-      vm.customer,
-      vm.suspended,
-      vm.addresses,
-      vm.disk_gb,
-      vm.adopted,
-      vm.delete_protection,
-      vm.snapshots > 0,
-      isOnlyNode(),
-      handoverNode(vm),
-      power.migrationOf(vm)?.id,
-      longWorkOf(vm)?.id,
-    ]);
-    if (head.dataset.fingerprint !== headingFingerprint) head.replaceChildren(...heading(vm, visit));
-    head.dataset.fingerprint = headingFingerprint;
-    tabs.replaceChildren(
-      ...visibleTabs().filter(hasLink).map((tabName) =>
-        h(
-          "a",
-          {
-            class: "tab",
-            href: to("machines", id, tabName),
-            onclick: (event) => switchTab(event, tabName),
-            "aria-current": tabName === tab ? "page" : null,
-          },
-          t(`tab.${tabName}`),
-        ),
-      ),
-    );
-    // In a narrow window not all tabs fit.
-    tabs.scrollLeft = tabs.querySelector("[aria-current]").offsetLeft - tabs.clientWidth / 2;
-    const drawTab = { summary: summaryTab, disks: disksTab, network: networkTab }[tab];
-    if (drawTab) body.replaceChildren(...drawTab(vm, details).filter(Boolean));
-    else if (MANAGED_TABS.includes(tab) && vm.ours === false)
-      body.replaceChildren(h("p", { class: "muted" }, t("verdict.foreign", { node: vm.node })));
-    else if (["snapshots", "backups", "exports"].includes(tab) && vm.adopted) body.replaceChildren(adoptedNote());
-    // Before the VM was loaded, the body had other content.
-    else if (view && view.element.parentNode !== body) body.replaceChildren(view.element);
-    dispatchEvent(new Event("crumbs"));
-  }
+/** Before another tab opens in a scrolled page: let it begin at its top, and be high enough that the row stays. */
+function keepTabsInPlace(page, body) {
+  const scrolled = Math.min(page.scrollTop, body.offsetTop - page.querySelector(".tabs").offsetHeight);
+  body.style.setProperty("min-height", scrolled > 0 ? `${page.clientHeight + scrolled - body.offsetTop}px` : "0");
+  page.scrollTop = scrolled;
+}
 
-  /** Open another tab without losing the filter of the list. */
-  function switchTab(event, tabName) {
-    if (event.ctrlKey || event.metaKey || event.shiftKey) return;
-    event.preventDefault();
-    visit(id, tabName);
-  }
-
-  const missingText = () => t(loadProblem ? "vm.gone" : "loading");
-
-  function drawMissing() {
-    head.replaceChildren(...detailHeading(visit, t("place.machines"), h("span", {}, missingText())));
-    dispatchEvent(new Event("crumbs"));
-    tabs.replaceChildren();
-    body.replaceChildren(h("p", { class: "secondary" }, loadProblem?.message ?? ""));
-  }
-
-  function show(name) {
-    if (name === "console" && tab === name) return; // another query in the address must not end the connection
-    tab = visibleTabs().includes(name) ? name : "summary";
-    view?.end?.();
-    view = VIEWS[tab]?.(id, () => vm) ?? null;
-    if (tab === "firewall") {
-      firewall ??= firewallTab(id);
-      firewall.load();
-      view = { element: firewall.element };
-    }
-    element.classList.toggle("full-width", FULL_WIDTH_TABS.includes(tab));
-    element.dataset.fingerprint = "";
-    if (view) body.replaceChildren(view.element);
-    draw();
-  }
-
-  const stops = [
-    watch("vms", (changed) => (changed.has(id) ? load() : draw())),
-    watch("nodes", draw),
-    watch("leases", draw),
-    watch("networks", draw),
-    watch("forwards", draw),
-    watch("replicas", draw),
-    watch("probes", draw),
-    watch("operations", draw),
-    watchFailover(draw), // also the cluster and the connection
-    watchStream((type, data) => {
-      if (type === "change" && data.events.some((event) => event.subject_id === id)) {
-        view?.load?.();
-        load();
-      } else if (type === "change" && data.tables.some((table) => QUIET_TABLES.includes(table))) load();
-    }),
-  ];
-  load();
+/** The VM as the list has it, which is kept current, with what only its details have. */
+function currentVm(id, details) {
+  const row = rowsOf("vms").get(id) ?? details;
+  if (!row || !details) return row;
   return {
-    element,
-    name: () => vm?.name ?? missingText(),
-    show,
-    end() {
-      stops.forEach((stop) => stop());
-      view?.end?.();
-      firewall?.end();
-    },
+    ...row,
+    adopted: details.adopted,
+    delete_protection: details.delete_protection,
+    snapshots: details.snapshots,
   };
 }
 
-function heading(vm, visit) {
-  const [back, title] = detailHeading(visit, t("place.machines"), [h("span", { class: "clip" }, vm.name), vmBadge(vm)]);
-  return [
-    back,
-    title,
-    h(
-      "p",
-      { class: "description" },
-      [
-        vm.ours === false ? statusText("foreign") : vm.project,
-        vm.customer && t("vm.of-customer", { name: vm.customer }),
-        vm.node && t("on-node", { node: vm.node }),
-        vm.suspended && t("vm.is-suspended"),
-      ]
-        .filter(Boolean)
-        .join(" · "),
-    ),
-    h("div", { class: "btns" }, actionButtons(vm, visit)),
+/** All that a tab may show besides the VM and its details. */
+const surroundings = (vm, tab) => [
+  isStale(vm),
+  loadState("leases").loaded,
+  loadState("protections").loaded,
+  tab === "network" && [...rowsOf("networks").values(), ...rowsOf("forwards").values()],
+  rowsOf("nodes").size,
+  replicaFingerprint(vm.id),
+  failoverFingerprint(vm),
+  probeOf(vm),
+  migrationOf(vm)?.id,
+  migrationOf(vm)?.step,
+];
+
+/** What stands in for a tab that this VM does not have, or null. */
+function tabRefusal(vm, tab) {
+  if (MANAGED_TABS.includes(tab) && vm.ours === false)
+    return h("p", { class: "muted" }, t("verdict.foreign", { node: vm.node }));
+  return NOT_FOR_ADOPTED.includes(tab) && vm.adopted ? adoptedNote() : null;
+}
+
+/** Call `show(details, problem)` now and after each change of the VM. Returns {load(), end()}. */
+function followDetails(id, show) {
+  let [details, lastRequest] = [null, 0];
+  async function load() {
+    const request = (lastRequest += 1);
+    if (rowsOf("vms").get(id)?.ours === false) return show(null, null);
+    const answer = await get(path({ id })).catch((problem) => problem);
+    if (request !== lastRequest) return;
+    const problem = answer instanceof Error ? answer : null;
+    // Without a connection the last details stay, but not those of a deleted VM.
+    details = problem ? (problem.status === 404 ? null : details) : answer;
+    show(details, problem);
+  }
+  return { load, end: () => (lastRequest += 1) };
+}
+
+/** The page; `rest` is the address after `machines`: the ID, and the tab. */
+export function vmPage([id, firstTab]) {
+  let [vm, details, problem] = [currentVm(id, null), null, null];
+  let [tab, view, drawn] = ["", null, ""];
+  let firewall = null; // kept while other tabs are open, with its unsaved edits
+  const head = h("div", { class: "detail-head" });
+  const tabs = tabRow(id);
+  const tabTitle = h("h2", { class: "screen-reader-only" });
+  const body = h("div", { class: "detail-body" });
+  const attributes = { class: "detail vm-page", id: "detail", tabindex: "-1", "aria-label": t("detail") };
+  const element = h("article", attributes, head, tabs.element, tabTitle, body);
+  const name = () => vm?.name ?? t(problem?.status === 404 ? "vm.gone" : problem ? "detail" : "loading");
+
+  function draw() {
+    vm = currentVm(id, details);
+    const wasHidden = tabs.element.hidden;
+    tabs.element.hidden = tabTitle.hidden = !vm;
+    if (vm && wasHidden) tabs.mark(tab);
+    const fingerprint = vm ? headingFingerprint(vm) : name();
+    if (head.dataset.fingerprint !== fingerprint) {
+      replaceKeepingFocus(head, vm ? heading(vm) : [backLink(), h("h1", {}, name())]);
+      head.dataset.fingerprint = fingerprint;
+      dispatchEvent(new Event("crumbs"));
+    }
+    drawBody();
+  }
+
+  function drawBody() {
+    const fingerprint = JSON.stringify(vm ? [vm, details, tab, surroundings(vm, tab)] : [problem?.message]);
+    if (drawn === fingerprint) return;
+    drawn = fingerprint;
+    if (!vm) return body.replaceChildren(h("p", { class: "secondary" }, problem?.message ?? ""));
+    tabTitle.textContent = `${vm.name}: ${t(`tab.${tab}`)}`;
+    const content = tabRefusal(vm, tab) ?? view.element;
+    // A console ends if its frame is put into the page again.
+    if (content.parentNode !== body) body.replaceChildren(content);
+    if (content === view.element) view.update?.(vm, details);
+  }
+
+  function show(wanted) {
+    const next = tabs.has(wanted) ? wanted : "summary";
+    tabs.mark(next);
+    if (next !== tab) {
+      keepTabsInPlace(element, body);
+      if (view !== firewall) view?.end?.();
+      tab = next;
+      view = tab === "firewall" ? (firewall ??= TABS.firewall(id)) : TABS[tab](id, () => vm);
+      if (view === firewall) firewall.load();
+    }
+    draw();
+  }
+
+  const follower = followDetails(id, (...answer) => {
+    [details, problem] = answer;
+    draw();
+  });
+  function handleChange(type, data) {
+    if (type !== "change") return;
+    const isAboutVm = data.events.some((event) => event.subject_id === id);
+    if (isAboutVm && view !== firewall) view.load?.();
+    if (isAboutVm || data.tables.some((table) => QUIET_TABLES.includes(table))) follower.load();
+  }
+  const stops = [
+    watch("vms", (changed) => (changed.has(id) ? follower.load() : draw())),
+    ...WATCHED_LISTS.map((kind) => watch(kind, draw)),
+    watchFailover(draw), // also the cluster and the connection
+    watchStream(handleChange),
+    follower.end,
+    () => rememberVm(id),
+    () => new Set([view, firewall]).forEach((open) => open?.end?.()),
   ];
-}
-
-function actionButton(text, tooltip, run, { primary = "", permission = "vm.power", disabled = false } = {}) {
-  return writeButton(
-    h(
-      "button",
-      { type: "button", class: `btn compact ${primary}`, title: tooltip, onclick: run, disabled },
-      primary && icon("start"),
-      text,
-    ),
-    permission,
-  );
-}
-
-// The subject of a task is "VMID/task-INDEX".
-const longWorkOf = (vm) =>
-  [...rowsOf("operations").values()].find(
-    (operation) => isCancellable(operation) && operation.subject_id.split("/")[0] === vm.id,
-  );
-
-function actionButtons(vm, visit) {
-  if (vm.ours === false)
-    return [
-      actionButton(t("adopt"), t("adopt.say", { name: vm.name }), () => power.adopt(vm), { permission: "vm.create" }),
-    ];
-  const isOn = ["running", "paused", "stopping"].includes(vm.state);
-  const menuButton = writeButton(
-    h(
-      "button",
-      {
-        type: "button",
-        class: "btn square compact",
-        "aria-label": t("more.for", { name: vm.name }),
-        title: t("more.for", { name: vm.name }),
-      },
-      icon("more"),
-    ),
-  );
-  if (power.migrationOf(vm))
-    return [
-      actionButton(t("migrate-cancel"), t("migrate-cancel.say", { name: vm.name }), () => power.cancelMigration(vm), {
-        permission: "vm.migrate",
-      }),
-      actionButton(t("off"), t("off.say", { name: vm.name }), () => power.powerOff(vm)),
-    ];
-  const buttons =
-    isWaiting(vm) && ["shutdown", "power-off", "reboot", "reset", "destroy"].includes(vm.pending.request)
-      ? [
-          actionButton(t("withdraw"), t(isOn ? "withdraw.say" : "withdraw.off", { name: vm.name }), () =>
-            power.cancelPendingAction(vm),
-          ),
-        ]
-      : isOn
-        ? [
-            actionButton(t("stop"), t("stop.say", { name: vm.name }), () => power.shutDown(vm)),
-            actionButton(t("reboot"), t("reboot.say", { name: vm.name }), () => power.reboot(vm)),
-          ]
-        : [
-            actionButton(t("start"), t("start.say", { name: vm.name }), () => power.start(vm), {
-              primary: "primary",
-              disabled: !power.canStart(vm),
-            }),
-          ];
-  const items = menuItems(vm, isOn, visit);
-  const longWork = longWorkOf(vm);
-  return [
-    ...(longWork ? [cancelButton(longWork)] : []),
-    ...buttons,
-    actionButton(t("vm-set"), t("vm-set.title", { name: vm.name }), () => changeSettings(vm), {
-      permission: "vm.change",
-    }),
-    ...(items.length ? menu(menuButton, t("more.for", { name: vm.name }), items) : []),
-  ];
-}
-
-function changeSuspension(vm) {
-  lazyModule("pages/customers/suspension_dialogs.js")
-    .load()
-    .then((dialogs) => dialogs.openVmSuspension(vm), showFailure);
-}
-
-/** What the state of the VM and the user's role allow, in groups. */
-function menuItems(vm, isOn, visit) {
-  const item = (key, iconName, permission, run, danger = false) =>
-    isAllowed(permission) && { text: t(key), icon: iconName, action: () => run(vm), danger };
-  const isRunning = vm.state === "running";
-  const canMove = isRunning || vm.state === "stopped" || handoverNode(vm);
-  const hasPower = isOn || vm.desired === "on";
-  const groups = [
-    [
-      canMove && !isOnlyNode() && !vm.adopted && item("migrate", "right", "vm.migrate", power.migrate),
-      !vm.adopted && item("clone", "copy", "vm.create", cloneVm),
-      !vm.adopted && item("vm-image", "images", "image.create", createImage),
-      !vm.adopted && item("tab.exports", "down", "vm.export", () => visit(vm.id, "exports")),
+  show(firstTab);
+  follower.load();
+  queueMicrotask(() => element.focus({ preventScroll: true }));
+  return {
+    element,
+    crumbs: () => [
+      [t("place.machines"), listAddress()],
+      [name(), ""],
     ],
-    [
-      hasPower && item("off", "power", "vm.power", power.powerOff),
-      hasPower && item("reset", "reboot", "vm.power", power.reset),
-      item(vm.suspended ? "unsuspend" : "suspend", "key", "vm.suspend", changeSuspension),
-    ],
-    [
-      isRunning && item("ssh-key", "key", "vm.access", addSshKeys),
-      isRunning && item("guest-password", "key", "vm.access", setPassword),
-      item("user-data", "console", "vm.secrets", editUserData),
-    ],
-    [
-      !vm.adopted && item("rebuild", "images", "vm.rebuild", rebuildVm, true),
-      !vm.delete_protection && item("destroy", "x", "vm.delete", () => power.deleteVm(vm, visit), true),
-    ],
-  ];
-  return groups
-    .map((group) => group.filter(Boolean))
-    .filter((group) => group.length)
-    .flatMap((group, n) => (n ? [null, ...group] : group));
+    stay(pageName, [otherId, nextTab]) {
+      if (pageName !== "machines" || otherId !== id) return false;
+      show(nextTab);
+      return true;
+    },
+    close: backToList,
+    end: () => stops.forEach((stop) => stop()),
+  };
 }

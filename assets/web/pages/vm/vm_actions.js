@@ -4,10 +4,13 @@ import { confirm, impactList } from "../../components/forms/dialog.js";
 import { operationToast } from "../../components/operation_toast.js";
 import { isOnUnreachableNode } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
-import { send } from "../../http.js";
+import { get, send } from "../../http.js";
 import { t } from "../../i18n.js";
+import { lazyModule } from "../../lazy_modules.js";
 import { handoverNode } from "../../replica_state.js";
 import { reloadSoon, rowsOf } from "../../store.js";
+
+const migrationDialog = lazyModule("pages/vm/vm_migration.js");
 
 /** Send a command for a VM, and report it. Throws a Problem. */
 export async function sendAction(vm, verb, body, text, method = "POST") {
@@ -124,21 +127,27 @@ export function targetChoice(vm, { except = "", offersAny = true } = {}) {
   };
 }
 
+/** Show that a migration to `node` has begun, and later its result. */
+export function reportMigration({ name }, answer, node) {
+  reloadSoon("vms");
+  operationToast(answer.operation, t("said.migrate", { name, node }), t("said.migrated", { name, node }));
+}
+
 /** Move a VM to another node, or a replicated one that is off to its standby node. */
 export function migrate(vm) {
   const node = handoverNode(vm);
   if (node) {
     const text = t("migrate.say.off", { name: vm.name, node });
-    confirmAction(vm, "migrate", () => sendAction(vm, "migrate", {}, "said.migrate"), { text, verb: "migrate" });
+    const action = async () => reportMigration(vm, await send("POST", path(vm, "migrate")), node);
+    confirmAction(vm, "migrate", action, { text, verb: "migrate" });
     return;
   }
-  const target = targetChoice(vm);
-  confirmAction(vm, "migrate", (form) => sendAction(vm, "migrate", target.requestBody(form), "said.migrate"), {
-    ...target,
-    ...(vm.state === "stopped" && { text: t("migrate.say.stopped", { name: vm.name }) }),
-    verb: "migrate",
-  });
+  migrationDialog
+    .load()
+    .then(({ chooseTarget }) => chooseTarget(vm))
+    .catch((problem) => toast(problem.message, "fault"));
 }
+
 /** Let a VM stay on its node. */
 export const cancelMigration = async (vm) => {
   try {
@@ -170,8 +179,15 @@ export function adopt(vm) {
   );
 }
 
-/** Delete a VM: lists what is affected and requires its name. */
-export function deleteVm(vm, onDeleted) {
+/** Delete a VM, unless it is protected against that. A row of the list does not say whether it is. */
+export async function deleteVm(vm, onDeleted = () => {}) {
+  const { delete_protection: isProtected } = "delete_protection" in vm ? vm : await get(path(vm)).catch(() => vm);
+  if (isProtected) toast(t("destroy.protected", { name: vm.name }), "attn");
+  else if (!document.querySelector("dialog[open]")) confirmDeletion(vm, onDeleted);
+}
+
+/** The dialog lists what is affected, and requires the name of the VM. */
+function confirmDeletion(vm, onDeleted) {
   const purge = h("input", { type: "checkbox", name: "purge", onchange: draw });
   const impact = h("div");
   const running = vm.desired === "on" || vm.state === "running";

@@ -12,9 +12,9 @@ export const showFailure = (problem) => toast(problem.message, "fault");
 
 /**
  * Open the dialog of `action`. Its texts are `key` with .title, .say, .do and, if there is one, .said; `words` fills
- * them. `options` are those of `actionDialog`.
+ * them. `afterSending(values)` is called when the request was accepted. `options` are those of `actionDialog`.
  */
-export function vmDialog(vm, action, key, { words = {}, fixed = {}, ...options } = {}) {
+export function vmDialog(vm, action, key, { words = {}, fixed = {}, afterSending, ...options } = {}) {
   const text = (part) => t(`${key}.${part}`, { name: vm.name, ...words });
   return actionDialog({
     action,
@@ -23,7 +23,8 @@ export function vmDialog(vm, action, key, { words = {}, fixed = {}, ...options }
     title: text("title"),
     text: text("say"),
     button: text("do"),
-    done(answer) {
+    done(answer, values) {
+      afterSending?.(values);
       reloadSoon("vms");
       operationToast(answer.operation, findText(`${key}.said`) ? text("said") : t("said.change", { name: vm.name }));
     },

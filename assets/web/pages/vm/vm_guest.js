@@ -2,13 +2,18 @@
 import { get } from "../../http.js";
 import { t } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
+import { offerUsedKeys, rememberKeys } from "./ssh_keys.js";
 import { path } from "./vm_actions.js";
 import { described, showFailure, vmDialog } from "./vm_dialog.js";
 
-export const addSshKeys = (vm) =>
-  vmDialog(vm, "AddSshKeys", "ssh-key", {
+export async function addSshKeys(vm) {
+  await vmDialog(vm, "AddSshKeys", "ssh-key", {
     formOptions: { overrides: { keys: described("ssh_keys", "ssh_keys"), user: described("guest-user") } },
+    afterSending: (values) => rememberKeys(values.keys),
   });
+  const field = document.querySelector("dialog #f-keys");
+  if (field) offerUsedKeys(field);
+}
 
 export const setPassword = (vm) =>
   vmDialog(vm, "SetGuestPassword", "guest-password", {

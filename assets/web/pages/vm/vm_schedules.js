@@ -6,32 +6,62 @@ import { toast } from "../../components/toast.js";
 import { dateTime, findText, number, t } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
 import { depthChoices } from "../ha/vm_drills.js";
+import { cronOf, REPEATS, timesText, timeZoneNote, weekdayChoices } from "./schedule_times.js";
 import { path } from "./vm_actions.js";
 import { changeButton, showFailure, vmDialog } from "./vm_dialog.js";
 
 const ACTIONS = ["snapshot", "start", "stop", "reboot"];
 const BAD_RESULTS = ["failed", "refused", "missed"];
 
-function add(vm) {
+const rowOf = (name) => document.querySelector(`dialog #f-${name}`)?.closest(".row");
+
+/** Show only the fields that the chosen action and repetition have. */
+function showFields({ action, repeat }) {
+  const isShown = {
+    weekday: repeat === "weekly",
+    time: ["daily", "weekly"].includes(repeat),
+    cron: repeat === "cron",
+    keep: action === "snapshot",
+    depth: action === "drill",
+  };
+  for (const [name, value] of Object.entries(isShown)) rowOf(name)?.toggleAttribute("hidden", !value);
+}
+
+/** These fields only serve to write the cron expression. */
+const timeFields = () => ({
+  repeat: { choices: REPEATS.map((name) => [name, t(`repeat.${name}`)]), description: "" },
+  weekday: { choices: weekdayChoices() },
+  time: { type: "string", "x-form": { label: "time-of-day" } },
+});
+
+async function add(vm) {
   const isReplicated = rowsOf("replicas").has(vm.id);
   const actions = isReplicated ? [...ACTIONS, "drill"] : ACTIONS;
-  return vmDialog(vm, "AddSchedule", "schedule-add", {
+  const preset = { action: "snapshot", repeat: "daily", weekday: "0", time: "03:00", cron: "0 3 * * *" };
+  await vmDialog(vm, "AddSchedule", "schedule-add", {
+    extraFields: timeFields(),
     formOptions: {
-      preset: { cron: "0 3 * * *" },
-      only: ["action", "cron", "keep", ...(isReplicated ? ["depth"] : [])],
+      preset,
+      only: ["action", "repeat", "weekday", "time", "cron", "keep", ...(isReplicated ? ["depth"] : [])],
       overrides: {
-        action: { choices: actions.map((action) => [action, t(`scheduled.${action}`)]) },
+        action: { choices: actions.map((action) => [action, t(`scheduled.${action}`)]), description: "" },
         keep: { default: 7, minimum: 1 },
         depth: { choices: depthChoices(), default: "check" },
       },
+      consequences: { time: (_, values) => timeZoneNote(values) },
+      onChange: showFields,
     },
-    adjust: ({ keep, depth, ...values }) => ({
-      ...values,
-      ...(keep && values.action === "snapshot" && { keep }),
-      ...(depth && values.action === "drill" && { depth }),
+    adjust: ({ action, keep, depth, ...times }) => ({
+      action,
+      cron: cronOf(times),
+      ...(keep && action === "snapshot" && { keep }),
+      ...(depth && action === "drill" && { depth }),
     }),
+    isReady: ({ cron }) => Boolean(cron),
     done: (answer) => toast(t("schedule-add.next", { time: dateTime(answer.next_at) })),
   });
+  showFields(preset);
+  document.querySelector("dialog #f-time")?.setAttribute("type", "time");
 }
 
 const remove = (schedule, what) =>
@@ -48,7 +78,8 @@ const remove = (schedule, what) =>
 function scheduleLine(schedule) {
   const { cron, keep, last_at: lastAt, last_result: result } = schedule;
   const action = t(`scheduled.${schedule.action}`) + (schedule.depth ? `: ${t(`depth.${schedule.depth}`)}` : "");
-  const what = `${action}, ${cron}`;
+  const times = timesText(schedule);
+  const what = `${action}, ${times || cron}`;
   return h(
     "li",
     {},
@@ -56,9 +87,9 @@ function scheduleLine(schedule) {
       "div",
       { class: "grow" },
       h("b", { class: "strong" }, action),
+      times && ` · ${times}`,
       " · ",
-      h("span", { class: "mono" }, cron),
-      " UTC",
+      h("span", { class: times ? "muted" : "" }, h("span", { class: "mono" }, cron), " UTC"),
       keep > 0 && ` · ${t("schedule.keeps", { n: number(keep) })}`,
       h("p", { class: "muted" }, t("schedule.next", { time: dateTime(schedule.next_at) })),
       lastAt &&

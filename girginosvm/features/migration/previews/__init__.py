@@ -1,0 +1,1 @@
+"""Shows what a migration would find, without starting one."""

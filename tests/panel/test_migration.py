@@ -12,17 +12,18 @@ pytestmark = pytest.mark.web
 
 def test_vm_is_moved_to_chosen_node_and_can_be_cancelled(open_page: Any, daemon: Any) -> None:
     page = open_page("#/machines/vm-00101")
+    targets = [{"id": "node-1", "name": "n1", "code": ""}]
+    page.route("**/migration-targets", lambda route: route.fulfill(json={"items": targets}))
     sent: list[tuple[str, Any]] = []
     page.on(
         "request", lambda request: sent.append((request.url, request.post_data_json)) if request.post_data else None
     )
     page.get_by_role("button", name="More for").click()
-    page.get_by_role("menuitem", name="Move to another node…").click()
+    page.get_by_role("menuitem", name="Migrate…").click()
     dialog = page.get_by_role("alertdialog")
-    dialog.get_by_label("Node").select_option("n1")
     expect(dialog).to_contain_text("--target n1")
-    dialog.get_by_role("button", name="Move ").click()
-    expect(page.get_by_text("is moving to another node")).to_be_visible()
+    dialog.get_by_role("button", name="Migrate ").click()
+    expect(page.get_by_text("is migrating to n1")).to_be_visible()
     assert [(url.rpartition("/")[2], body) for url, body in sent] == [("migrate", {"target": "n1"})]
 
     running = {"kind": "vm.migrate", "state": "running", "subject_id": "vm-00101", "noun": "vm"}
@@ -30,7 +31,7 @@ def test_vm_is_moved_to_chosen_node_and_can_be_cancelled(open_page: Any, daemon:
     daemon.put("operations", "operation", {**operation, **running, "id": "op-migration"})
     daemon.change("vm-00101", state="running")
     status = page.locator("#detail .status-note")
-    expect(status).to_contain_text("Moving to another node")
+    expect(status).to_contain_text("Migrating:")
     daemon.fake.rows["operations"]["op-migration"]["progress"] = 42
     expect(status).to_contain_text("42 %")
     page.get_by_role("button", name="Cancel migration").click()
@@ -48,7 +49,7 @@ def test_stopped_vm_can_be_moved(open_page: Any, daemon: Any) -> None:
     try:
         page = open_page("#/machines/vm-00102")
         page.get_by_role("button", name="More for").click()
-        page.get_by_role("menuitem", name="Move to another node…").click()
+        page.get_by_role("menuitem", name="Migrate…").click()
         expect(page.get_by_role("alertdialog")).to_contain_text("stays off")
     finally:
         daemon.change("vm-00102", **before)

@@ -9,11 +9,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, Page
+from playwright.sync_api import Browser, Page, expect
 
+from girginosvm.hypervisor.cloud_init_iso import build_iso
 from tests.support.lab import guest_image, port_forward
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import NETWORK_OPTIONS, LabNode
+from tests.support.panel_sessions import press, submit
 
 pytestmark = [pytest.mark.lab, pytest.mark.web]
 BOOT_MS = 180_000
@@ -50,7 +52,12 @@ def page(chromium: Browser, page_errors: list[str]) -> Iterator[Page]:
     context.set_default_timeout(30_000)
     new_page = context.new_page()
     new_page.on("pageerror", lambda error: page_errors.append(str(error)))
-    new_page.on("console", lambda message: page_errors.append(message.text) if message.type == "error" else None)
+    new_page.on(
+        "console",
+        lambda message: (
+            page_errors.append(f"{message.text} {message.location['url']}") if message.type == "error" else None
+        ),
+    )
     yield new_page
     context.close()
 
@@ -76,13 +83,37 @@ def create(page: Page, name: str) -> None:
     page.get_by_role("button", name=f"Create {name}").click()
 
 
-def test_vm_lifecycle_on_real_qemu(page: Page, product: LabNode, address: str, page_errors: list[Any]) -> None:
+def use_cd_drive(page: Page, product: LabNode, directory: Path) -> None:
+    """Insert an ISO image at the console of web01, boot with it and eject it. The firmware falls back to the disk."""
+    (iso := directory / "rescue.iso").write_bytes(build_iso({"readme": b"not bootable"}))
+    product("image", "upload", "rescue", "--file", str(iso))
+    page.get_by_role("link", name="Console", exact=True).click()
+    drive = page.locator(".vm-drive")
+    press(drive, "Insert ISO image…")
+    submit(page)
+    expect(drive).to_contain_text("CD drive: rescue")
+    press(drive, "Boot from it…")
+    submit(page)
+    expect(drive).to_contain_text("the VM boots from it", timeout=BOOT_MS)
+    page.get_by_role("link", name="Summary").click()
+    expect(page.locator("dt:text-is('Guest agent') + dd")).to_have_text("responds", timeout=BOOT_MS)
+    assert not product("vm", "show", "web01")["restart_needed"]
+    page.get_by_role("link", name="Open console").click()
+    press(drive, "Eject")
+    expect(drive).to_contain_text("CD drive: empty")
+    assert product("vm", "show", "web01")["boot"] == "disk"
+
+
+def test_vm_lifecycle_on_real_qemu(
+    page: Page, product: LabNode, address: str, page_errors: list[Any], tmp_path: Path
+) -> None:
     page.goto(address)
     sign_in_first_time(page, product)
     create(page, "web01")
     page.wait_for_selector("#detail .badge.run:has-text('Running')", timeout=BOOT_MS)
     page.get_by_role("link", name="Serial log").click()
     page.wait_for_selector(".serial:has-text('TINY READY web01')", timeout=BOOT_MS)
+    use_cd_drive(page, product, tmp_path)
     page.get_by_role("button", name="Shut down…").click()
     page.get_by_role("button", name="Shut down web01").click()
     page.wait_for_selector("#detail .badge.stop:has-text('Stopped')", timeout=BOOT_MS)

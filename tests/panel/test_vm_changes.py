@@ -74,7 +74,7 @@ def run(node: Node, method: str, path: str, body: Any = None) -> Any:
     return answer
 
 
-def create_vm(node: Node, name: str, **settings: Any) -> str:
+def create_vm(node: Node, name: str, /, **settings: Any) -> str:
     """Returns the id."""
     body = {"name": name, "image": "tiny", "memory_mb": 256, "disk_gb": 1, **settings}
     return str(run(node, "POST", "/v1/vms", body)["vm"])
@@ -115,7 +115,7 @@ def test_serial_console_shows_echo_and_connects_again_after_start(page: Page, no
     expect(console.get_by_role("status")).to_have_text("Connected")
 
     with page.expect_popup() as popup:
-        console.get_by_role("button", name="Own window").click()
+        console.get_by_role("button", name="Open in new window").click()
     expect(popup.value.get_by_role("status")).to_have_text("Connected")
     popup.value.close()
     console.get_by_role("button", name="Reconnect").click()
@@ -139,7 +139,7 @@ def test_console_names_missing_library(page: Page, node: Node) -> None:
 def test_settings_form_has_present_values_and_sends_only_changes(page: Page, node: Node) -> None:
     visit(page, f"machines/{create_vm(node, 'edit01', tags=['old'], notes='stays')}")
     button(page, "Edit…").click()
-    expect(page.locator("#f-memory_mb")).to_have_value("0.25")
+    expect(page.locator("#f-memory_mb")).to_have_value("256 MiB")
     expect(button(page, "Save")).to_be_disabled()
     page.fill("#f-vcpu", "5")
     page.get_by_text("More options").click()
@@ -193,6 +193,7 @@ def test_schedule_is_added_and_deleted(page: Page, node: Node) -> None:
     visit(page, f"machines/{create_vm(node, 'plan01')}/schedules")
     button(page, "Add schedule…").click()
     page.select_option("#f-action", "stop")
+    page.select_option("#f-repeat", "cron")
     page.fill("#f-cron", "at night")
     page.keyboard.press("Enter")
     expect(page.locator("#e-cron")).to_contain_text("cannot use the cron expression")
@@ -304,6 +305,7 @@ def test_vm_is_created_with_plan_secure_boot_and_tpm(page: Page, node: Node) -> 
     expect(page.locator("#f-memory_mb")).to_have_value("512M")
     page.select_option("#f-plan", "vds-web")
     expect(page.locator("#s-plan")).to_contain_text("Dedicated cores")
+    page.get_by_text("More options").click()
     with page.expect_request(re.compile("/v1/placement.*secure_boot=true&tpm=true")):
         page.get_by_label("Secure Boot").check()
         page.get_by_label("TPM 2.0").check()
@@ -312,9 +314,9 @@ def test_vm_is_created_with_plan_secure_boot_and_tpm(page: Page, node: Node) -> 
     chosen = {"plan": "vds-web", "disk_gb": 3, "secure_boot": True, "tpm": True}
     assert request.value.post_data_json == {"name": "vds01", "image": "tiny", **chosen}
     facts = page.locator("#detail .facts").first
-    expect(facts).to_contain_text("Planvds-webSize2 vCPU, 1 GiBDedicated CPUs1, 5 · NUMA node 0Huge pagesOff")
+    expect(facts).to_contain_text("Planvds-webSize2 vCPU, 1 GiBDedicated CPUs1, 5 · NUMA node 0")
     expect(facts).to_contain_text("Secure BootOnTPM 2.0On")
-    facts.get_by_role("link").click()
+    page.locator(".detail-head .description").get_by_role("link").click()
     expect(page.locator(".numa")).to_contain_text("CPUs4 of 8 free")
 
 

@@ -43,7 +43,7 @@ function backupState(answer) {
 
 function failoverState(vm) {
   if (!loadState("protections").loaded) return withoutAnswer(loadState("protections").problem ? null : undefined);
-  if (!protectionOf(vm)) return ["stop", t("vm-protection.off"), t("vm-failover.off")];
+  if (!protectionOf(vm)) return ["stop", t("switch.off"), t("vm-failover.off")];
   const [state, { standby }] = [protectionState(vm), protectionOf(vm)];
   return [statusKind(state), statusText(state), standby && t("vm-failover.standby", { node: standby })];
 }

@@ -152,7 +152,7 @@ def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any) ->
     daemon.put("operations", "operation", operation)
     page = open_page(f"#/machines/{vm}")
     page.route("**/backups?*", lambda route: route.fulfill(json={"items": []}))
-    page.locator(".detail").get_by_role("link", name="Backups").click()
+    page.locator(".detail .tabs").get_by_role("link", name="Backups").click()
     work = page.locator(".running-work")
     expect(work).to_contain_text("1 GiB of 4 GiB · 50 MiB/s · 1 min 1 s left")
     assert check(page, "backup-running") == []

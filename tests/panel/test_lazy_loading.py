@@ -139,7 +139,7 @@ def test_late_details_show_the_vm_and_tab_chosen_last(open_cold: Any) -> None:
     page = open_cold("#/machines")
     held = hold(page, "pages/vm/vm.js")
     visit(page, "#/machines/vm-00003")
-    expect(page.locator(".detail")).to_have_text("Loading")
+    expect(page.locator("main")).to_have_text("Loading")
     visit(page, "#/machines/vm-00004")
     visit(page, "#/machines/vm-00004/disks")
     release(page, held)
@@ -203,7 +203,7 @@ def test_details_charts_and_palette_say_that_their_module_is_missing(open_cold: 
     history = {name: [1] for name in LoadHistory.__struct_fields__} | {"step_s": 60}
     page.route("**/metrics?*", lambda route: route.fulfill(json=history))
     visit(page, "#/machines/vm-00003")
-    expect(page.locator(f".detail {FAILURE}")).to_be_visible()
+    expect(page.locator(f".page {FAILURE}")).to_be_visible()
     assert check(page, "load-failure-detail") == []
     visit(page, "#/nodes/n1")
     expect(page.locator(f".graph-section {FAILURE}")).to_be_visible()
@@ -238,7 +238,6 @@ def test_modules_of_two_releases_are_not_mixed(open_cold: Any, daemon: Any) -> N
 
 def test_preloaded_pages_open_without_the_node(open_page: Any) -> None:
     page = open_page("#/overview")
-    # The details of a VM are preloaded after all pages.
     page.evaluate("async () => { window.lazyModule = (await import('/lazy_modules.js')).lazyModule; }")
     wait_until(lambda: page.evaluate("lazyModule('pages/vm/vm.js').exports !== null"), 90, "the preloading")
     page.route("**/*", lambda route: route.abort())

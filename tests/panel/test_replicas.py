@@ -133,12 +133,12 @@ def test_stopped_vm_is_moved_to_its_standby_node(
     try:
         page = open_page(f"#/machines/{ON_N1}", width=width, scheme=scheme, locale=locale)
         page.locator("#detail [aria-haspopup='menu']").first.click()
-        page.get_by_role("menuitem", name=re.compile("another node|Başka düğüme")).click()
+        page.get_by_role("menuitem", name=re.compile("^Migrate…|^Taşı…")).click()
         dialog = page.get_by_role("alertdialog")
         expect(dialog).to_contain_text(re.compile("moves to n2|n2 düğümüne taşınır"))
         assert check(page, f"replicas-handover-dialog-{width}-{scheme}-{locale}") == []
         with page.expect_request(f"**/v1/vms/{ON_N1}/migrate") as request:
-            dialog.get_by_role("button", name=re.compile("^Move |taşı$")).click()
+            dialog.get_by_role("button", name=re.compile("^Migrate |taşı$")).click()
         assert (request.value.method, request.value.post_data_json) == ("POST", {})
         expect(dialog).to_have_count(0)
     finally:

@@ -38,6 +38,8 @@ def test_vms_of_unreachable_node_are_not_shown_as_running(open_page: Any, daemon
     if "machines" in address:
         vm_element.locator("a").click()
         page.wait_for_selector("#detail .status-note:has-text('n3 is unreachable')")
+        page.go_back()
+        expect(vm_element).to_contain_text("Last known: running")
     daemon.fake.unreachable = set()
     expect(vm_element).not_to_contain_text("Last known")
 
@@ -191,9 +193,11 @@ def test_vms_are_unknown_while_connection_is_lost(open_page: Any, daemon: Any) -
     go(page, "#/machines/vm-00000", "#detail .status-note")
     expect(page.locator("#detail .badge")).to_contain_text("Last known: running")
     expect(page.locator("#detail .status-note")).to_contain_text("No connection to n1. The data shown is out of date.")
+    page.keyboard.press("Escape")
     expect(page.locator("tr[data-id='vm-00018']")).to_contain_text("Last known: running")
     daemon.cut(False)
     expect(page.locator("tr[data-id='vm-00018']")).not_to_contain_text("Last known", timeout=20_000)
+    page.go_back()
     expect(page.locator("#detail .badge")).to_have_text("Running")
 
 

@@ -17,7 +17,7 @@ PAGES = {
     "overview": "#/overview",
     "tree": "#/machines?view=tree",
     "grid": "#/machines?view=grid",
-    "tree-found": "#/machines/vm-00077?view=tree&q=crm-0007",
+    "tree-found": "#/machines?view=tree&q=crm-0007",
     "grid-found": "#/machines?view=grid&show=attention&q=vpn-000",
     "machines": "#/machines?view=table",
     "machine": "#/machines/vm-00003",
@@ -118,12 +118,9 @@ def test_shortcuts_move_open_close_and_navigate(open_page: Any) -> None:
     page = open_page()
     for key in ("j", "j", "k", "j", "Enter"):
         page.keyboard.press(key)
-    page.wait_for_selector("#detail h2")
-    selected = page.locator("tr[aria-selected=true]")
-    assert selected.count() == 1
-    assert selected.locator(".k-name").inner_text() in page.locator("#detail h2").inner_text()
+    name = page.locator("#detail h1 > span").first.inner_text()
     page.keyboard.press("Escape")
-    page.wait_for_selector("#detail", state="detached")
+    expect(page.locator("tr[aria-selected=true] .k-name")).to_contain_text([name])
     page.keyboard.press("g")
     page.keyboard.press("n")
     page.wait_for_selector("h1:has-text('Nodes')")

@@ -19,6 +19,7 @@ from girginosvm.http.pages import static
 from tests.support.fake_daemon_failover import FakeFailover
 from tests.support.fake_daemon_members import NOW, FakeCluster, placement_of, problem
 from tests.support.fake_daemon_rows import MARKUP, operation_row, sample_rows, vm_row
+from tests.support.fake_daemon_vm_page import add_vm_page_routes
 from tests.support.fake_installations import FakeInstallations
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -255,6 +256,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_post("/v1/witness", fake.join)
     fake.failover.add_routes(application.router)
     fake.installations.add_routes(application.router)
+    add_vm_page_routes(application.router)
     application.router.add_get("/v1/nodes/{id}/evacuation", fake.show_evacuation)
     application.router.add_post("/v1/nodes/{id}/failback", fake.failover.change_vm)
     application.router.add_post("/v1/nodes/{id}/{verb}", fake.change_node)

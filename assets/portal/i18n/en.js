@@ -326,7 +326,7 @@ export default {
   "rebuild.done": "{name} was rebuilt.",
   // Snapshots and backups
   "snapshots.none": "No snapshots",
-  "snapshots.say": "Take a snapshot before a risky change, and you can return to it. It is stored with the VM, so it is no backup.",
+  "snapshots.say": "Take a snapshot before a risky change, and you can return to it. It is stored with the VM, so it is not a backup.",
   "snapshots.count": "Snapshots: {used} of {limit}",
   "snapshots.full": "Delete a snapshot to take another one.",
   "snapshots.unsupported": "This VM cannot have snapshots",
@@ -473,7 +473,7 @@ export default {
   "console.off": "The VM is off.",
   "console.off.say": "Start it to use its console.",
   "console.moved": "The console is open in its own window.",
-  "console.window": "Own window",
+  "console.window": "Open in new window",
   "console.full": "Full screen",
   "console.full.end": "Exit full screen",
   "console.leave": "Ctrl+F6 moves the keyboard focus out of the console.",

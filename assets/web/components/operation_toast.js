@@ -7,8 +7,8 @@ import { toast } from "./toast.js";
 // After this time the note disappears, and comes back with the result.
 const RUNNING_MS = 60_000;
 
-/** `id`: the operation; `text`: what is shown until it ends. */
-export function operationToast(id, text) {
+/** `id`: the operation; `text`: what is shown until it ends; `doneText`: instead of the usual result. */
+export function operationToast(id, text, doneText = "") {
   if (!id) return toast(text);
   const change = toast(text, "work", RUNNING_MS);
   const stop = watch("operations", showResult);
@@ -23,6 +23,6 @@ export function operationToast(id, text) {
       return change([t("said.failed", { what: title, why: errorText(operation.problem) }), link], "fault");
     if (link) return change([t("batch.done", { what: title }), link], "ok");
     const key = `done.${operation.kind}`;
-    change(findText(key) ? t(key, { name: operation.subject_name }) : title, "ok");
+    change(doneText || (findText(key) ? t(key, { name: operation.subject_name }) : title), "ok");
   }
 }

@@ -14,6 +14,7 @@ const cluster = lazyPage("cluster/cluster.js", "clusterPage");
 const nodes = lazyPage("node/nodes.js", "nodesPage");
 const node = lazyPage("node/node.js", "nodePage");
 const vms = lazyPage("vm/vms.js", "vmsPage");
+const vm = lazyPage("vm/vm.js", "vmPage");
 const replicas = lazyPage("ha/replicas.js", "replicasPage");
 const operations = lazyPage("operations_and_events.js", "operationsPage");
 const events = lazyPage("operations_and_events.js", "eventsPage");
@@ -77,7 +78,7 @@ const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames, portal };
 const ROUTES = {
   overview,
   alerts: ([tab]) => (Object.hasOwn(ALERT_PAGES, tab) ? ALERT_PAGES[tab]() : alerts()),
-  machines: (rest) => (rest[0] === "imports" ? imports() : vms(rest)),
+  machines: (rest) => (rest[0] === "imports" ? imports() : rest.length ? vm(rest) : vms()),
   nodes: ([name, part]) => (part === "evacuation" ? evacuation(name) : name ? node(name) : nodes()),
   cluster([form]) {
     if (form === "install") return install();

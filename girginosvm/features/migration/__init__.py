@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.registry import Feature
 from girginosvm.features.migration import commands, evacuation, evacuation_status, holdings, reports, schema
+from girginosvm.features.migration.previews import targets
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -20,6 +21,7 @@ MANIFEST: Final = Feature(
         commands.MigrateVm,
         commands.MoveDisk,
         commands.CancelMigration,
+        targets.ListMigrationTargets,
         evacuation_status.ShowEvacuation,
         evacuation.MoveVmAway,
         evacuation.BringVmBack,

@@ -166,16 +166,22 @@ def has_target(reader: Reader, row: Vm, *, target: str = "", uses_reserve: bool 
 
 
 def migration_request(
-    reader: Reader, row: Vm, *, target: str = "", uses_reserve: bool = False, moved: Collection[str] = ()
+    reader: Reader,
+    row: Vm,
+    *,
+    target: str = "",
+    pool: str = "",
+    uses_reserve: bool = False,
+    moved: Collection[str] = (),
 ) -> PlacementRequest:
     """Return what a migration of the VM would ask of placement now, after that of the VMs in ``moved``.
 
     Raises the reason if it cannot move at all.
     """
     if replicas.uses_replicas(reader, row.id):
-        target = _other_replica(reader, row, target=target, pool="")
+        target = _other_replica(reader, row, target=target, pool=pool)
     is_off = can_hand_over(reader, row) or moves_offline(reader, row)
-    request = placement_request(reader, row, target=target, live=not is_off)
+    request = placement_request(reader, row, target=target, pool=pool, live=not is_off)
     if not uses_reserve:
         request = _with_free_addresses(reader, row, _with_uplinks(reader, row, request))
     return msgspec.structs.replace(

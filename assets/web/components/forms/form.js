@@ -361,7 +361,11 @@ function checkboxControl(attributes, name, schema) {
 const SIZE = /^(\d+(?:[.,]\d+)?)\s*(?:([mgt])(?:i?b)?)?$/i;
 const GIB_PER_UNIT = { m: 1 / 1024, g: 1, t: 1024 };
 
-const numberText = (value, schema) => (value ? value / (schema["x-unit"] === "MiB" ? 1024 : 1) : "");
+/** A size that is no handy number of GiB keeps its unit: "128 MiB", not 0.125. */
+function numberText(value, schema) {
+  if (!value || schema["x-unit"] !== "MiB") return value || "";
+  return value >= 1024 && value % 512 === 0 ? value / 1024 : `${value} MiB`;
+}
 
 /** Sizes can be typed as on the command line: 2, 2.5, 512M, 1 TiB. Without a unit they are GiB. */
 function numberControl(attributes, schema) {

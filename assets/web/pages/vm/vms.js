@@ -1,25 +1,18 @@
-// VMs: the list, with the selected VM beside it.
+// The list of VMs.
 import { needsAttention } from "../../attention.js";
 import { watchCluster } from "../../cluster_state.js";
 import { withDocumentation } from "../../components/documentation_link.js";
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
 import { gridView } from "../../components/lists/grid_view.js";
-import { lazyDetail } from "../../components/lists/lazy_detail.js";
-import { listPage } from "../../components/lists/list_page.js";
-import { masterDetail } from "../../components/lists/master_detail.js";
 import { treeView } from "../../components/lists/tree_view.js";
 import { isOnUnreachableNode, isRunning, isStale, statusText, vmMark } from "../../components/status.js";
 import { memoryCell, presentMemory, presentVcpu, vcpuCell } from "../../components/vm_size.js";
 import { mebibytes, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
-import { rowsOf, watchStream } from "../../store.js";
+import { watchStream } from "../../store.js";
 import { vmSelection } from "./vm_bulk.js";
-
-const vmDetail = lazyDetail("pages/vm/vm.js", "vmDetail", (id) => ({
-  back: t("place.machines"),
-  title: rowsOf("vms").get(id)?.name ?? t("detail"),
-}));
+import { openVm, vmListPage } from "./vm_navigation.js";
 
 /** The columns of the list. */
 const vmColumns = () => [
@@ -70,10 +63,9 @@ function totals(rows) {
   ];
 }
 
-/** The page; `rest`: the address after `machines`. */
-export function vmsPage(rest) {
-  let page = null;
-  const list = listPage({
+/** The page. */
+export function vmsPage() {
+  return vmListPage({
     kind: "vms",
     title: t("place.machines"),
     columns: vmColumns(),
@@ -100,7 +92,7 @@ export function vmsPage(rest) {
     ],
     subscribeTo: [watchCluster, (draw) => watchStream((type) => type === "connection" && draw())],
     fingerprint: isStale,
-    open: (vm) => page.visit(vm.id),
+    open: openVm,
     address: (vm) => to("machines", vm.id),
     empty: () =>
       emptyState(
@@ -112,12 +104,4 @@ export function vmsPage(rest) {
     secondary: { text: t("imports.title"), short: t("imports.short"), address: to("machines", "imports") },
     create: { text: t("vm.create"), short: t("create"), address: to("machines", "new") },
   });
-  page = masterDetail({
-    pageName: "machines",
-    title: t("place.machines"),
-    list,
-    rest,
-    detailOf: vmDetail,
-  });
-  return page;
 }

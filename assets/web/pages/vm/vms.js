@@ -1,12 +1,9 @@
-// VMs: the list, with the selected VM beside it.
+// The list of VMs.
 import { needsAttention } from "../../attention.js";
 import { watchCluster } from "../../cluster_state.js";
 import { withDocumentation } from "../../components/documentation_link.js";
 import { emptyState } from "../../components/empty_state.js";
 import { gridView } from "../../components/lists/grid_view.js";
-import { lazyDetail } from "../../components/lists/lazy_detail.js";
-import { listPage } from "../../components/lists/list_page.js";
-import { masterDetail } from "../../components/lists/master_detail.js";
 import { treeView } from "../../components/lists/tree_view.js";
 import { isOnUnreachableNode, isRunning, isStale } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
@@ -19,11 +16,7 @@ import { rowsOf, watch, watchStream } from "../../store.js";
 import { haState, vmChips, vmColumns } from "./vm_columns.js";
 import { relatedLists } from "./vm_list_links.js";
 import { watchVmLoads } from "./vm_list_load.js";
-
-const vmDetail = lazyDetail("pages/vm/vm.js", "vmDetail", (id) => ({
-  back: t("place.machines"),
-  title: rowsOf("vms").get(id)?.name ?? t("detail"),
-}));
+import { openVm, vmListPage } from "./vm_navigation.js";
 
 // These are loaded when they are first used.
 const bulk = lazyModule("pages/vm/vm_bulk.js");
@@ -73,10 +66,9 @@ function totals(rows) {
   ];
 }
 
-/** The page; `rest`: the address after `machines`. */
-export function vmsPage(rest) {
-  let page = null;
-  const list = listPage({
+/** The page. */
+export function vmsPage() {
+  return vmListPage({
     kind: "vms",
     title: t("place.machines"),
     columns: vmColumns(),
@@ -107,7 +99,7 @@ export function vmsPage(rest) {
       (draw) => watchStream((type) => type === "connection" && draw()),
     ],
     fingerprint: (vm) => `${isStale(vm)} ${haState(vm)}`,
-    open: (vm) => page.visit(vm.id),
+    open: openVm,
     address: (vm) => to("machines", vm.id),
     empty: () =>
       emptyState(
@@ -119,12 +111,4 @@ export function vmsPage(rest) {
     secondary: { text: t("imports.title"), short: t("imports.short"), address: to("machines", "imports") },
     create: { text: t("vm.create"), short: t("create"), address: to("machines", "new") },
   });
-  page = masterDetail({
-    pageName: "machines",
-    title: t("place.machines"),
-    list,
-    rest,
-    detailOf: vmDetail,
-  });
-  return page;
 }

@@ -26,6 +26,7 @@ def read_host_counters() -> Counters:
         written_bytes=sum(int(row[9]) for row in disks) * _SECTOR_BYTES,
         received_bytes=sum(int(row[1]) for row in cards),
         sent_bytes=sum(int(row[9]) for row in cards),
+        uptime_s=int(float(_lines("uptime")[0][0])),
     )
 
 

@@ -74,4 +74,5 @@ class Counters(msgspec.Struct, frozen=True, kw_only=True):
     written_bytes: int
     received_bytes: int
     sent_bytes: int
+    uptime_s: int | None = None  # of a VM: also the time on other hosts before a live migration
     interfaces: tuple[tuple[str, int, int], ...] = ()  # of a VM: each tap device, with the bytes received and sent

@@ -48,6 +48,11 @@ async def _ask(context: NodeContext, node: str, path: str, actor: Actor, answer:
         raise Unavailable("node-unreachable", detail, hint=hint, retry_after_s=5) from error
 
 
+def _reachable_nodes(reader: Reader) -> list[Row]:
+    stale = stale_nodes(reader)
+    return [row for row in reader.all("SELECT id, name FROM node ORDER BY name, id") if row["id"] not in stale]
+
+
 async def _own_vms(context: NodeContext) -> list[Row]:
     sql = "SELECT id, name, project FROM vm WHERE node = ? ORDER BY name, id"
     rows: list[Row] = await context.read(lambda reader: reader.all(sql, (context.node,)))
@@ -62,8 +67,24 @@ async def _node_history(context: NodeContext, request: requests.ShowNodeHistory,
 
 
 async def _vm_history(context: NodeContext, request: requests.ShowVmHistory, actor: Actor) -> LoadHistory:
-    node = await context.read(lambda reader: node_id_of(reader, request.vm))
-    return await _node_history(context, requests.ShowNodeHistory(node=node, vm=request.vm, range=request.range), actor)
+    """Each node keeps what it has measured, also after the VM has left. Only the VM's present node has to answer."""
+
+    async def part_of(node: str) -> LoadHistory:
+        query = requests.ShowNodeHistory(node=node, vm=request.vm, range=request.range)
+        return await _node_history(context, query, actor)
+
+    async def earlier_part_of(node: str) -> LoadHistory | None:
+        try:
+            async with asyncio.timeout(_HOST_TIMEOUT_S):
+                part = await part_of(node)
+        except (Problem, TimeoutError):
+            return None
+        return part if any(value is not None for value in part.cpu_percent) else None
+
+    present = await context.read(lambda reader: node_id_of(reader, request.vm))
+    own = await part_of(present)
+    others = [node["id"] for node in await context.read(_reachable_nodes) if node["id"] != present]
+    return history_files.merge(own, [part for part in await asyncio.gather(*map(earlier_part_of, others)) if part])
 
 
 async def _node_load(context: NodeContext, request: requests.ListNodeLoad, actor: Actor) -> NodeLoad:
@@ -81,10 +102,6 @@ def _own_loads(context: NodeContext, rows: list[Row]) -> NodeLoad:
 
 
 async def _host_loads(context: NodeContext, request: requests.ListHostLoad, actor: Actor) -> HostLoads:
-    def reachable_nodes(reader: Reader) -> list[Row]:
-        stale = stale_nodes(reader)
-        return [row for row in reader.all("SELECT id, name FROM node ORDER BY name, id") if row["id"] not in stale]
-
     async def load_of(node: Row) -> HostLoad | None:
         try:
             async with asyncio.timeout(_HOST_TIMEOUT_S):
@@ -93,7 +110,7 @@ async def _host_loads(context: NodeContext, request: requests.ListHostLoad, acto
             return None
         return HostLoad(**msgspec.structs.asdict(host), **node) if host else None
 
-    loads = await asyncio.gather(*map(load_of, await context.read(reachable_nodes)))
+    loads = await asyncio.gather(*map(load_of, await context.read(_reachable_nodes)))
     return HostLoads([load for load in loads if load])
 
 

@@ -7,8 +7,8 @@ import msgspec
 from girginosvm.core.action import AgentRequest, StreamingRequest, action
 from girginosvm.core.fields import NameOrId, VmRef, field
 
-Range = Literal["hour", "day", "month"]
-RangeField = Annotated[Range, field("How far back: an hour, a day, or 30 days.")]
+Range = Literal["hour", "day", "month", "year"]
+RangeField = Annotated[Range, field("How far back: an hour, a day, 30 days, or a year.")]
 NodeRef = Annotated[NameOrId, field("Node, by name or ID.", resource="node")]
 
 
@@ -21,6 +21,12 @@ class Load(msgspec.Struct, frozen=True):
     written_bytes_s: int
     received_bytes_s: int
     sent_bytes_s: int
+
+
+class PresentLoad(Load, frozen=True, kw_only=True):
+    """``uptime_s``: since the host has booted, or since the VM was started. Null if that is not known."""
+
+    uptime_s: int | None = None
 
 
 class LoadHistory(msgspec.Struct, frozen=True):
@@ -36,7 +42,7 @@ class LoadHistory(msgspec.Struct, frozen=True):
     sent_bytes_s: list[float | None]
 
 
-class VmLoad(Load, frozen=True):
+class VmLoad(PresentLoad, frozen=True):
     """The load of a running VM."""
 
     id: str
@@ -54,10 +60,10 @@ class VmLoads(msgspec.Struct, frozen=True):
 class NodeLoad(VmLoads, frozen=True):
     """The load of a node's VMs. ``host``: that of the whole host; null if it has not been measured yet."""
 
-    host: Load | None = None
+    host: PresentLoad | None = None
 
 
-class HostLoad(Load, frozen=True):
+class HostLoad(PresentLoad, frozen=True):
     """The load of the host of a node."""
 
     id: str
@@ -72,7 +78,7 @@ class HostLoads(msgspec.Struct, frozen=True):
 
 @action("GET /v1/vms/{vm}/metrics", permission="vm.read", summary="Show the past load of a VM", response=LoadHistory)
 class ShowVmHistory(AgentRequest, frozen=True, kw_only=True):
-    """What its present node has measured."""
+    """What the reachable nodes have measured while it ran there."""
 
     vm: VmRef
     range: RangeField = "hour"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, Final
@@ -70,6 +71,7 @@ class _Record(msgspec.Struct):
     power: PowerState = PowerState.STOPPED
     serial_log: str = ""
     is_hung: bool = False
+    started_s: int | None = None
 
     def observed(self) -> ObservedDomain:
         """Return the running definition with the metadata of the persistent one."""
@@ -159,6 +161,7 @@ class FakeDomains:
                 record.defined = _with_reboots(record.defined, reboots)
                 processor = started_processor(self._state, record.defined.processor)
                 record.boot()
+                record.started_s = int(time.time())
                 record.live = msgspec.structs.replace(record.defined, processor=processor)
             has_booted = record.reason == "booted"
             record.reason = "unpaused" if was_warm else record.reason
@@ -349,17 +352,23 @@ class FakeDomains:
             record = _require_domain(domains, vm)
             record.live = msgspec.structs.replace(record.defined, processor=processor or record.defined.processor)
             record.power, record.reason = PowerState.PAUSED, "user"
+            record.started_s = int(time.time())
             domains[vm] = msgspec.to_builtins(record)
+
+    def uptimes_s(self) -> dict[str, int]:
+        """Return the seconds since each guest was started. As with QEMU, a reboot does not count as a start."""
+        now_s, records = int(time.time()), self._state.section("domains").items()
+        return {vm: now_s - each["started_s"] for vm, each in records if each["live"] and each.get("started_s")}
 
     # For tests: changes from outside.
 
-    def add_domain(self, domain: ObservedDomain) -> None:
+    def add_domain(self, domain: ObservedDomain, uptime_s: int = 0) -> None:
         """Add a domain that girginosvm did not create, running or not."""
         if domain.id in self._state.section("warm_standbys"):
             raise HostError("libvirt-refused", f"domain '{domain.name}' is already active")
         with self._state.edit("domains") as domains:
             live = domain if domain.power in (PowerState.RUNNING, PowerState.PAUSED) else None
-            record = _Record(domain, live, domain.reason, domain.power)
+            record = _Record(domain, live, domain.reason, domain.power, started_s=int(time.time()) - uptime_s)
             domains[domain.id] = msgspec.to_builtins(record)
         self._emit(domain.id, "defined")
 

@@ -25,6 +25,7 @@ from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _SAVED_MEMORY: Final = ("saved_processors", "saved_guests")
+_SentGuest = tuple[ObservedDomain, dict[str, int], Guest, int]  # also the sizes of its disks, and its uptime
 
 
 class _Disk(msgspec.Struct, frozen=True):
@@ -158,6 +159,7 @@ class FakeMigrations:
             msgspec.structs.replace(domain, disks=disks),
             {new: volumes.get(old, 0) for old, new in spec.disks.items()},
             self._domains.guests.save(spec.vm),
+            self._domains.uptimes_s().get(spec.vm, 0),
         )
         try:
             reader, writer = await asyncio.open_unix_connection(self.sockets(spec.vm, is_target=False)["libvirt"])
@@ -173,13 +175,13 @@ class FakeMigrations:
     async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, msgspec.MsgspecError, HostError):
             line = await reader.readline()
-            domain, sizes, guest = msgspec.json.decode(line, type=tuple[ObservedDomain, dict[str, int], Guest])
+            domain, sizes, guest, uptime_s = msgspec.json.decode(line, type=_SentGuest)
             volumes = self._state.section("volumes")
             if any(volumes.get(path, -1) < size for path, size in sizes.items()):
                 raise HostError("libvirt-refused", "a disk is missing or too small")
             require_runnable(self._state, domain.processor)
             self._domains.guests.load(domain.id, guest, defines=True)
-            self._domains.add_domain(msgspec.structs.replace(domain, power=PowerState.PAUSED, reason="user"))
+            self._domains.add_domain(msgspec.structs.replace(domain, power=PowerState.PAUSED, reason="user"), uptime_s)
             writer.write(b"received\n")
             await writer.drain()
         writer.close()

@@ -238,6 +238,7 @@ class FakeUsage:
     async def read(self) -> dict[str, Counters]:
         """See ``Usage``."""
         counters, now_ms = {"": read_host_counters()}, time.monotonic_ns() // 10**6
+        uptimes_s = self._domains.uptimes_s()
         for domain in await self._domains.observe():
             if domain.power is PowerState.RUNNING and not is_hung(domain):
                 percent = 1 + zlib.crc32(domain.id.encode()) % 50
@@ -250,6 +251,7 @@ class FakeUsage:
                     written_bytes=now_ms * percent * 20,
                     received_bytes=now_ms * percent * 5,
                     sent_bytes=now_ms * percent * 10,
+                    uptime_s=uptimes_s.get(domain.id),
                     interfaces=tuple((nic.tap, now_ms * percent * 5, now_ms * percent * 10) for nic in domain.nics),
                 )
         return counters

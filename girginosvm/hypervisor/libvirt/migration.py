@@ -30,6 +30,7 @@ from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_d
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
+from girginosvm.hypervisor.libvirt.uptime import uptime_s, with_uptime
 from girginosvm.hypervisor.migration.stopped_disks import receive_disks, send_disks
 from girginosvm.hypervisor.qemu_monitor import job_socket
 
@@ -166,8 +167,8 @@ def _send(connection: Any, spec: MigrationSpec) -> None:
     target = target_xml(definition, spec)
     parameters: dict[str, Any] = {
         libvirt.VIR_MIGRATE_PARAM_URI: f"unix://{_socket_path(spec.vm, 'memory')}",
-        libvirt.VIR_MIGRATE_PARAM_DEST_XML: target,
-        libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: target,
+        libvirt.VIR_MIGRATE_PARAM_DEST_XML: with_uptime(target, uptime_s(domain)),
+        libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: with_uptime(target, None),
     }
     if spec.bandwidth_mib_s:
         parameters[libvirt.VIR_MIGRATE_PARAM_BANDWIDTH] = spec.bandwidth_mib_s

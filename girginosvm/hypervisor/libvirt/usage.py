@@ -11,6 +11,7 @@ from girginosvm.core.host.vm_types import Counters
 from girginosvm.hypervisor.host_counters import read_host_counters
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
 from girginosvm.hypervisor.libvirt.managed_domains import is_warm_standby
+from girginosvm.hypervisor.libvirt.uptime import uptime_s
 
 _GROUPS: Final = (
     libvirt.VIR_DOMAIN_STATS_CPU_TOTAL
@@ -36,14 +37,14 @@ class LibvirtUsage:
 def _read(connection: Any) -> dict[str, Counters]:
     """A VM that libvirt is busy with has no counters of its disks, and is left out."""
     return {"": read_host_counters()} | {
-        domain.UUIDString(): _counters(values)
+        domain.UUIDString(): _counters(values, uptime_s(domain))
         for domain, values in connection.getAllDomainStats(_GROUPS, _FLAGS)
         if domain.UUIDString() not in TRIAL_VMS and not is_warm_standby(domain)
         if "block.0.rd.bytes" in values or not values.get("block.count")
     }
 
 
-def _counters(values: dict[str, Any]) -> Counters:
+def _counters(values: dict[str, Any], uptime: int | None) -> Counters:
     def total(kind: str, name: str) -> int:
         return sum(values.get(f"{kind}.{number}.{name}", 0) for number in range(values.get(f"{kind}.count", 0)))
 
@@ -59,6 +60,7 @@ def _counters(values: dict[str, Any]) -> Counters:
         written_bytes=total("block", "wr.bytes"),
         received_bytes=total("net", "rx.bytes"),
         sent_bytes=total("net", "tx.bytes"),
+        uptime_s=uptime,
         interfaces=tuple(
             (values[f"net.{number}.name"], values[f"net.{number}.rx.bytes"], values[f"net.{number}.tx.bytes"])
             for number in range(values.get("net.count", 0))

@@ -35,6 +35,7 @@ from girginosvm.hypervisor.libvirt.managed_domains import (
 )
 from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
 from girginosvm.hypervisor.libvirt.processors import record_origin
+from girginosvm.hypervisor.libvirt.uptime import record_start
 from girginosvm.hypervisor.warm_standby.standby_xml import (
     MARK_KEY,
     Mark,
@@ -144,6 +145,7 @@ class LibvirtWarmStandbys:
         write_metadata(domain, metadata_for(spec.domain, reboots), _LIVE)
         domain.setMetadata(_ELEMENT, None, None, WARM_STANDBY_URI, _LIVE)
         domain.resume()
+        record_start(domain)
         return True
 
 

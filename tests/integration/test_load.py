@@ -1,0 +1,41 @@
+"""Uptime and past load of a VM that moves to another node."""
+
+import time
+
+import pytest
+
+from girginosvm.features.metrics import history_files
+from girginosvm.features.metrics.requests import Load
+from tests.support.crash_cases import run_operation
+from tests.support.node_cluster import join, run_nodes
+from tests.support.node_processes import create_qcow2
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory):
+    """The VM web runs on the first one."""
+    folder = tmp_path_factory.mktemp("load")
+    with run_nodes(folder) as start:
+        first, second = start("first").ready(), start("second").ready()
+        first.upload_image("tiny", create_qcow2(folder / "tiny.qcow2"))
+        run_operation(first, "POST", "/v1/vms", {"name": "web", "image": "tiny"})
+        join(second, first, "second")
+        second.wait_for("/v1/nodes", lambda reply: len(reply["items"]) == 2)
+        yield first, second
+
+
+def test_vm_keeps_its_uptime_and_its_graphs_when_it_migrates(nodes):
+    first, second = nodes
+    (before,) = second.wait_for("/v1/load", lambda reply: reply["items"])["items"]
+    asked_s, path = time.monotonic(), first.root / "var/lib/girginosvm/metrics" / before["id"]
+    path.parent.mkdir(exist_ok=True)
+    history_files.append(path, int(time.time()) - 100 * 86_400, Load(77, 0, 0, 0, 0, 0))
+
+    run_operation(first, "POST", "/v1/vms/web/migrate", {"target": "second"})
+    moved_s = time.monotonic()
+    (after,) = first.wait_for("/v1/nodes/second/load", lambda reply: reply["items"])["items"]
+    assert after["uptime_s"] > time.monotonic() - moved_s + 2
+    assert after["uptime_s"] >= before["uptime_s"] + int(moved_s - asked_s)
+    for node in nodes:
+        assert 77 in node.call("GET", "/v1/vms/web/metrics?range=year")["cpu_percent"]
+    assert [host["uptime_s"] > after["uptime_s"] for host in first.call("GET", "/v1/load/nodes")["items"]] == [True] * 2

@@ -11,7 +11,7 @@ from girginosvm.core.system.own_secrets import TOKEN_TABLES, own_secrets
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.redaction import Redactor
 from girginosvm.features.context import NodeContext
-from girginosvm.features.node_log.lines import matching_line
+from girginosvm.features.node_log.log_lines import matching_line
 from girginosvm.features.node_log.requests import LogLine, NodeLog, ShowNodeLog
 from girginosvm.features.other_nodes import ask_node
 from girginosvm.features.timestamps import rfc3339

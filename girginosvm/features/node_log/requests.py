@@ -53,6 +53,5 @@ class ShowNodeLog(AgentRequest, frozen=True, kw_only=True):
             "Continue with older lines: the `next` of an answer.",
             max_length=300,
             pattern=r"^([0-9a-f]{32}(-[0-9a-f]{1,32}){5})?$",
-            pattern_help="the `next` of an earlier answer",
         ),
     ] = ""

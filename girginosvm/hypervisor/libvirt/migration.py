@@ -22,6 +22,7 @@ from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationS
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.hypervisor.disk_switch import require_attached_disks
+from girginosvm.hypervisor.guest_uptime import uptime_s, with_uptime
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
@@ -30,7 +31,6 @@ from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_d
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
-from girginosvm.hypervisor.libvirt.uptime import uptime_s, with_uptime
 from girginosvm.hypervisor.migration.stopped_disks import receive_disks, send_disks
 from girginosvm.hypervisor.qemu_monitor import job_socket
 

@@ -8,10 +8,10 @@ import libvirt
 
 from girginosvm.core.host.selftest_names import TRIAL_VMS
 from girginosvm.core.host.vm_types import Counters
+from girginosvm.hypervisor.guest_uptime import uptime_s
 from girginosvm.hypervisor.host_counters import read_host_counters
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
 from girginosvm.hypervisor.libvirt.managed_domains import is_warm_standby
-from girginosvm.hypervisor.libvirt.uptime import uptime_s
 
 _GROUPS: Final = (
     libvirt.VIR_DOMAIN_STATS_CPU_TOTAL

@@ -24,6 +24,7 @@ from girginosvm.core.host.warm_standbys import (
     file_versions,
 )
 from girginosvm.hypervisor.firmware.firmware_xml import VariableFile, find_variable_file, keep_firmware
+from girginosvm.hypervisor.guest_uptime import record_start
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, metadata_for, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories, end_warm_standby
@@ -35,7 +36,6 @@ from girginosvm.hypervisor.libvirt.managed_domains import (
 )
 from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
 from girginosvm.hypervisor.libvirt.processors import record_origin
-from girginosvm.hypervisor.libvirt.uptime import record_start
 from girginosvm.hypervisor.warm_standby.standby_xml import (
     MARK_KEY,
     Mark,

@@ -12,12 +12,14 @@ import { memoryLimit, usageLevel } from "./components/capacity.js";
 import { isBatch, operationTitle } from "./components/frame/operations_drawer.js";
 import { stateReason } from "./components/server_messages.js";
 import { statusKind, statusText } from "./components/status.js";
-import { bytes, duration, errorText, language, mebibytes, number, t } from "./i18n.js";
+import { failoverPolicy, isUnprotected, protectionText } from "./failover_state.js";
+import { bytes, duration, errorText, language, mebibytes, number, t, timeOfDay } from "./i18n.js";
 import { replicaNeedsAttention, replicasOf, replicaState, replicaText, takeoverText } from "./replica_state.js";
 import { to } from "./router.js";
 import { loadState, rowsOf, stream } from "./store.js";
 
 const RECENT_FAILURE_MS = 3_600_000;
+const RECENT_FAILOVER_MS = 86_400_000;
 const MAX_SEPARATE_VMS = 3;
 const ORDER = { fault: 0, attn: 1, unknown: 2 };
 const QUORUM_TEXTS = { quorum: "quorum.word", leader: "quorum.word.leader", part: "quorum.word.part" };
@@ -108,11 +110,7 @@ function nodeItem(node) {
 function emulationItem() {
   const slow = [...rowsOf("nodes").values()].filter((node) => node.acceleration === "tcg");
   if (!slow.length) return null;
-  const names =
-    slow
-      .slice(0, MAX_SEPARATE_VMS)
-      .map((node) => node.name)
-      .join(", ") + (slow.length > MAX_SEPARATE_VMS ? "…" : "");
+  const names = fewNames(slow.map((node) => node.name));
   return {
     kind: "attn",
     title: t(slow.length === 1 ? "need.slow.one" : "need.slow", { n: number(slow.length), names }),
@@ -217,6 +215,41 @@ function replicaItems() {
   ];
 }
 
+const fewNames = (names) => names.slice(0, MAX_SEPARATE_VMS).join(", ") + (names.length > MAX_SEPARATE_VMS ? "…" : "");
+
+/** VMs with replicated disks that would not survive a failure. While failover is off, a banner says so for all. */
+function unprotectedItem() {
+  const rows = failoverPolicy()?.armed ? [...rowsOf("protections").values()].filter(isUnprotected) : [];
+  if (!rows.length) return null;
+  const [first] = rows;
+  const isOne = rows.length === 1;
+  return {
+    kind: "attn",
+    title: t(isOne ? "need.unprotected.one" : "need.unprotected", { n: number(rows.length), names: fewNames(rows.map((row) => row.vm)) }),
+    why: isOne ? protectionText(first) : t("need.unprotected.say"),
+    text: t("need.show"),
+    address: `${to("replicas")}?show=unprotected`,
+  };
+}
+
+/** The failovers of the last day, by the node that has failed. After an hour they no longer count as a problem. */
+function failoverItems() {
+  const ageMs = (decision) => Date.now() - Date.parse(decision.at);
+  const recent = [...rowsOf("decisions").values()]
+    .filter((decision) => decision.action === "failover" && ageMs(decision) < RECENT_FAILOVER_MS)
+    .sort((a, b) => ageMs(a) - ageMs(b));
+  return [...Map.groupBy(recent, (decision) => decision.node)].map(([node, decisions]) => {
+    const names = [...new Map(decisions.map((decision) => [decision.vm_id, decision.vm])).values()];
+    return {
+      kind: ageMs(decisions[0]) < RECENT_FAILURE_MS ? "attn" : "unknown",
+      title: t(names.length === 1 ? "need.failover.one" : "need.failover", { n: number(names.length), names: fewNames(names), node }),
+      why: t("need.failover.say", { time: timeOfDay(Date.parse(decisions[0].at)) }),
+      text: t("need.failover.show"),
+      address: to("replicas", "decisions", decisions[0].id),
+    };
+  });
+}
+
 /** An operation that failed in the last hour, unless a later one on the same object exists. */
 function operationItem(operation, operations, listedVms) {
   if (
@@ -282,6 +315,8 @@ export function attentionItems(halted = "") {
     emulationItem(),
     ...vmItems(bad),
     ...replicaItems(),
+    ...failoverItems(),
+    unprotectedItem(),
     ...[...rowsOf("nodes").values()].map(nodeItem),
     ...[...rowsOf("pools").values()].map(poolItem),
     ...[...rowsOf("images").values()].map(imageItem),

@@ -55,7 +55,7 @@ STUCK = vm("db", "stays", code="memory-short", reasons=[MEMORY_REASON])
 def test_maintenance_says_first_what_happens_and_then_shows_it(open_page: Any, daemon: Any) -> None:
     show(daemon, vm("web", "waiting"), STUCK, vm("old", "stays", code="vm-off"))
     page = open_page("#/nodes/n2")
-    page.get_by_role("button", name="Start maintenance…").click()
+    page.get_by_role("button", name="Maintenance…").click()
     plan = page.get_by_role("alertdialog").locator(".plan")
     expect(plan).to_contain_text("VMs that move to other nodes, two at a time: 1. web. About 8 min left.")
     expect(plan).to_contain_text("VMs that cannot move and stop with the host: 1.")

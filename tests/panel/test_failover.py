@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from typing import Any
 
 import msgspec
@@ -9,6 +10,7 @@ import pytest
 from playwright.sync_api import expect
 
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.features.timestamps import rfc3339
 from tests.panel.test_replicas import ON_N1, ON_N2, ON_N3, last_command, line, replicate
 from tests.support.fake_daemon_failover import decision_row, protection_row
 from tests.support.fake_daemon_rows import MARKUP, replica_row
@@ -56,7 +58,7 @@ def test_viewer_sees_which_vms_would_restart_until_connection_is_lost(open_page:
     replicate(daemon, ON_N2, "n1")
     protect(daemon, ON_N2, "unprotected", message("ha.memory", standby="n1", size="2 GiB"))
     page = open_page("#/replicas", user="viewer")
-    page.get_by_role("link", name="Not protected: 1").click()
+    page.get_by_role("link", name="With replicated disks, but not protected: 1").click()
     expect(page.locator("tr[data-id]")).to_have_count(1)
     line(page, ON_N2).click()
     expect(page.locator(".failover")).to_contain_text("n1 lacks 2 GiB of memory")
@@ -125,15 +127,15 @@ def test_decisions_are_turkish_sentences_and_timeline_follows_failover(open_page
     page = open_page("#/replicas", locale="tr-TR")
     page.get_by_role("link", name="Kararlar").click()
     expect(page.locator(".decisions p")).to_contain_text([f"{MARKUP}: n3 arızalandı", "diskleri hâlâ bağlı"])
-    expect(page.locator(".took")).to_have_text(["6.200 ms", "13.840 ms"])
+    expect(page.locator(".took")).to_have_text(["6,2 sn", "13,8 sn"])
     finished = decision_row(2, vm, "failover", reason, promoted_at=20_102, running_at=20_509)
     daemon.put("decisions", "ha_decision", finished)
-    expect(page.locator(".took")).to_have_text(["6.200 ms", "13.840 ms", "62 ms", "407 ms"])
-    expect(page.locator(".timeline header")).to_contain_text("20.509 ms")
+    expect(page.locator(".took")).to_have_text(["6,2 sn", "13,8 sn", "62 ms", "407 ms"])
+    expect(page.locator(".timeline header")).to_contain_text("20,5 sn")
     times = {"unreachable_at": 850, "at": 850, "promoted_at": 930, "running_at": 1100, "network_open_at": 6000}
     fast = decision_row(2, vm, "failover", reason, **times) | {"facts": {"rule": "fast"}}
     daemon.put("decisions", "ha_decision", fast)
-    expect(page.locator(".took")).to_have_text(["850 ms", "0 ms", "80 ms", "170 ms", "4.900 ms"])
+    expect(page.locator(".took")).to_have_text(["850 ms", "0 ms", "80 ms", "170 ms", "4,9 sn"])
     expect(page.locator(".timeline li").last).to_contain_text("Ağ açık")
 
 
@@ -182,3 +184,26 @@ def test_time_until_a_host_counts_as_failed_is_shown_with_its_gap_and_changed(op
     dialog.get_by_role("button", name="Set the time").click()
     expect(dialog).to_have_count(0)
     assert last_command(daemon) == ("POST", "/v1/ha/arm", {"dead_after": "5s"})
+
+
+def test_running_vms_without_replicated_disks_count_as_not_protected(open_page: Any, daemon: Any) -> None:
+    others = [vm for vm in daemon.fake.rows["vms"].values() if vm["state"] == "running" and vm["id"] != ON_N3]
+    expect(open_page("#/replicas").locator(".counts b")).to_have_text(
+        ["Protected VMs: 1", f"Not protected: {len(others)}"]
+    )
+
+
+def test_overview_names_recent_failovers_and_unprotected_vms(open_page: Any, daemon: Any) -> None:
+    reason, now_ms = message("ha.failover", node="n3", standby="n1"), int(time.time() * 1000)
+    for number, (name, hours) in enumerate((("long-ago", 25), ("web", 2), (MARKUP, 0))):
+        row = decision_row(number, {"id": name, "name": name}, "failover", reason)
+        daemon.put("decisions", "ha_decision", row | {"at": rfc3339(now_ms - hours * 3_600_000)})
+    protect(daemon, ON_N3, "unprotected", message("ha.memory", standby="n1", size="2 GiB"))
+    page = open_page("#/overview")
+    lines = page.locator(".attention-list li")
+    expect(lines.filter(has_text="is not protected")).to_contain_text("n1 lacks 2 GiB of memory")
+    expect(lines.filter(has_text="failed over").locator("b")).to_have_text(
+        f"2 VMs have failed over from n3: {MARKUP}, web"
+    )
+    page.get_by_role("link", name="Show timeline").click()
+    expect(page.locator(".timeline h2")).to_contain_text(MARKUP)

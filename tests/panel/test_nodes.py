@@ -22,13 +22,19 @@ def choose_action(page: Any, action: str, name: str = "") -> Any:
         page.get_by_role("button", name=f"More for {name}").click()
         page.get_by_role("menuitem", name=action).click()
     else:
-        page.get_by_role("button", name=action).click()
+        page.get_by_role("button", name=action, exact=True).click()
     return page.get_by_role("alertdialog")
+
+
+def choose_maintenance(page: Any, option: str) -> Any:
+    dialog = choose_action(page, "Maintenance…")
+    dialog.get_by_role("radio", name=option).check()
+    return dialog
 
 
 def test_node_is_cordoned_with_reason_and_uncordoned(open_page: Any, daemon: Any) -> None:
     page = open_page("#/nodes/n2")
-    dialog = choose_action(page, "Cordon…")
+    dialog = choose_maintenance(page, "Only cordon")
     expect(dialog).to_contain_text("n2 gets no new VMs. The VMs on it are not affected.")
     expect(dialog).to_contain_text(re.compile(r"VMs on this node: .* and \d+ more"))
     dialog.get_by_label("Reason").fill("disk değişiyor")
@@ -45,12 +51,12 @@ def test_node_is_cordoned_with_reason_and_uncordoned(open_page: Any, daemon: Any
 
 def test_maintenance_and_drain_each_keep_node_cordoned(open_page: Any, daemon: Any) -> None:
     page = open_page("#/nodes/n2")
-    dialog = choose_action(page, "Start maintenance…")
-    expect(dialog).to_contain_text("Its running VMs move to other nodes")
+    dialog = choose_action(page, "Maintenance…")
+    expect(dialog.get_by_role("radio", name="Move the VMs")).to_be_checked()
     dialog.get_by_role("button", name="Start maintenance of n2").click()
     page.wait_for_selector("h1:has-text('Maintenance')")
-    dialog = choose_action(page, "Prepare for shutdown…", "n2")
-    expect(dialog).to_contain_text("Its running VMs move to other nodes")
+    dialog = choose_maintenance(page, "Prepare for shutdown")
+    expect(dialog.get_by_role("radio")).to_have_count(2)  # it is in maintenance already
     dialog.locator("summary").click()
     assert dialog.locator("pre").first.inner_text() == "girginosvm membership drain --node n2"
     dialog.get_by_role("button", name="Prepare n2 for shutdown").click()
@@ -59,7 +65,7 @@ def test_maintenance_and_drain_each_keep_node_cordoned(open_page: Any, daemon: A
     dialog = choose_action(page, "End maintenance…")
     expect(dialog).to_contain_text("n2 still gets no new VMs: it is prepared for shutdown.")
     dialog.get_by_role("button", name="End maintenance of n2").click()
-    choose_action(page, "Return to service…", "n2").get_by_role("button", name="Return n2 to service").click()
+    choose_action(page, "Return to service…").get_by_role("button", name="Return n2 to service").click()
     page.wait_for_selector("h1:has-text('Up')")
     assert [(method, path) for method, path, _ in daemon.fake.commands] == [
         ("POST", "/v1/nodes/node-2/maintenance"),
@@ -86,7 +92,7 @@ def test_leader_preference_is_set_and_kept(open_page: Any, daemon: Any) -> None:
 def test_refused_node_action_shows_error_in_dialog(open_page: Any, daemon: Any, page_errors: list[str]) -> None:
     daemon.fake.drained = {"node-2", "node-3"}
     page = open_page("#/nodes/n1")
-    dialog = choose_action(page, "Prepare for shutdown…", "n1")
+    dialog = choose_maintenance(page, "Prepare for shutdown")
     dialog.get_by_role("button", name="Prepare n1 for shutdown").click()
     dialog.get_by_role("alert").get_by_text("cannot drain node n1").wait_for()
     assert all("409" in error for error in page_errors)
@@ -122,7 +128,7 @@ def test_unmanaged_vm_is_marked_and_shows_its_node(open_page: Any, daemon: Any) 
 def test_open_menu_stays_open_while_vms_change(open_page: Any, daemon: Any) -> None:
     page = open_page("#/nodes/n1")
     page.get_by_role("button", name="More for n1").click()
-    item = page.get_by_role("menuitem", name="Prepare for shutdown…")
+    item = page.get_by_role("menuitem", name="Failure domain…")
     item.wait_for()
     page.wait_for_selector(".status-note, .lines.vm-lines")
     node = daemon.fake.rows["nodes"]["node-1"]
@@ -289,17 +295,17 @@ def test_palette_finds_nodes_and_disables_writes_without_quorum(open_page: Any, 
     page = open_page("#/machines")
     page.keyboard.press("Control+k")
     search = page.get_by_role("combobox", name="Search")
-    search.fill("cordon n2")
-    page.get_by_role("option", name="Cordon n2").wait_for()
+    search.fill("maintenance n2")
+    page.get_by_role("option", name="Maintenance n2").wait_for()
     page.keyboard.press("Enter")
-    page.get_by_role("alertdialog", name="Cordon n2?").wait_for()
+    page.get_by_role("alertdialog", name="Maintenance of n2").wait_for()
     assert daemon.fake.commands == []  # Enter only opened the dialog
     page.keyboard.press("Escape")
     daemon.fake.unreachable = {"n2", "n3"}
     page.wait_for_selector(".no-quorum")
     page.keyboard.press("Control+k")
-    search.fill("cordon n2")
-    option = page.get_by_role("option", name="Cordon n2")
+    search.fill("maintenance n2")
+    option = page.get_by_role("option", name="Maintenance n2")
     expect(option).to_have_attribute("aria-disabled", "true")
     expect(option).to_contain_text("not possible now")
     expect(page.locator(".read-only-note")).to_contain_text("No quorum: 1 of 3 voting nodes are reachable.")

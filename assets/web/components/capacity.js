@@ -61,7 +61,13 @@ export function memoryCapacity(nodes) {
   ];
 }
 
-/** A name with figures, a bar and a note. */
+/** The vCPUs of the VMs on these nodes. Having more of them than CPUs is usual, so they have no limit to be compared with. */
+export function vcpuCapacity(nodes) {
+  const [vcpus, cpus] = ["vcpus", "cpus"].map((field) => nodes.reduce((total, node) => total + (node[field] ?? 0), 0));
+  return capacity(t("col.vcpus"), number(vcpus), "", null, t("node.ratio", { n: number(vcpus / cpus, 1), cpus: number(cpus) }));
+}
+
+/** A name with figures, a bar and a note. `total` may be empty. */
 export function capacity(name, used, total, graphic, note) {
   return h(
     "div",
@@ -70,7 +76,7 @@ export function capacity(name, used, total, graphic, note) {
       "div",
       { class: "capacity-row" },
       h("span", { class: "name" }, name),
-      h("span", { class: "value" }, used, " ", h("span", {}, t("of-all", { all: total }))),
+      h("span", { class: "value" }, used, total !== "" && [" ", h("span", {}, t("of-all", { all: total }))]),
     ),
     graphic,
     h("p", { class: "capacity-note" }, note),

@@ -4,6 +4,7 @@ import { loadLibrary } from "../libraries.js";
 import { h } from "./dom.js";
 
 const HEIGHT = 150;
+const COMPACT_HEIGHT = 120;
 const DAY_S = 86_400;
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 const BYTE_STEPS = Array.from({ length: 50 }, (_, n) => 2 ** n);
@@ -20,8 +21,8 @@ const formatTime = (seconds, parts) =>
 
 // `least`: the lowest top of the axis, so that noise does not look like load. Memory ends at its size.
 const CHARTS = [
-  { title: "graph.cpu", fields: ["cpu_percent"], format: percent, least: 100 },
-  { title: "graph.memory", fields: ["memory_bytes"], format: size, least: 2 ** 26, isMemory: true, steps: BYTE_STEPS },
+  { title: "graph.cpu", fields: ["cpu_percent"], format: percent, least: 100, axisWidth: 52 },
+  { title: "graph.memory", fields: ["memory_bytes"], format: size, least: 2 ** 26, isMemory: true, steps: BYTE_STEPS, axisWidth: 72 },
   { title: "graph.disk", fields: ["read_bytes_s", "written_bytes_s"], format: rate, least: 2 ** 16, steps: BYTE_STEPS },
   { title: "graph.network", fields: ["received_bytes_s", "sent_bytes_s"], format: rate, least: 2 ** 12, steps: BYTE_STEPS },
 ];
@@ -37,11 +38,16 @@ const loneValues = (plot, series) =>
   plot.data[series].flatMap((value, n, all) => (value !== null && all[n - 1] == null && all[n + 1] == null ? n : []));
 
 function timeLabels(plot, times, axis, space, step) {
-  const parts = step >= DAY_S ? { day: "numeric", month: "short" } : { hour: "2-digit", minute: "2-digit" };
-  return times.map((seconds) => formatTime(seconds, parts));
+  const dayParts = step >= 28 * DAY_S ? { month: "short" } : { day: "numeric", month: "short" };
+  return times.map((seconds) => formatTime(seconds, step >= DAY_S ? dayParts : { hour: "2-digit", minute: "2-digit" }));
 }
 
-function plotOptions({ fields, format, least, steps, isMemory }, probe, memoryBytes) {
+/** The step of the legend. The days of a year are those of UTC, and have no time of day. */
+function stepText(at, [first, second]) {
+  return formatTime(at, { dateStyle: "medium", ...(second - first >= DAY_S ? { timeZone: "UTC" } : { timeStyle: "short" }) });
+}
+
+function plotOptions({ fields, format, least, steps, isMemory, axisWidth = 80 }, probe, memoryBytes) {
   const top = (max) => {
     const limit = (isMemory && memoryBytes()) || least;
     return max > limit ? max * 1.1 : limit;
@@ -53,7 +59,7 @@ function plotOptions({ fields, format, least, steps, isMemory }, probe, memoryBy
   const shownAt = (plot, index) => index ?? plot.data[1].findLastIndex((value) => value !== null);
   const legendValue = (text) => (plot, _, series, index) => {
     const value = plot.data?.[1] && plot.data[series][shownAt(plot, index)];
-    return value === null || value === undefined ? "–" : text(value);
+    return value === null || value === undefined ? "–" : text(value, plot.data[0]);
   };
   return {
     width: 300,
@@ -61,11 +67,11 @@ function plotOptions({ fields, format, least, steps, isMemory }, probe, memoryBy
     cursor: { y: false, drag: { x: false, y: false } },
     scales: { y: { range: (plot, min, max) => [0, top(max)] } },
     axes: [
-      { ...axis, size: 28, space: 70, values: timeLabels },
-      { ...axis, size: 80, space: 24, values: (plot, values) => values.map(format), ...(steps && { incrs: steps }) },
+      { ...axis, size: 28, space: 56, values: timeLabels },
+      { ...axis, size: axisWidth, space: 24, values: (plot, values) => values.map(format), ...(steps && { incrs: steps }) },
     ],
     series: [
-      { label: t("graph.time"), value: legendValue((at) => formatTime(at, { dateStyle: "short", timeStyle: "short" })) },
+      { label: t("graph.time"), value: legendValue(stepText) },
       ...fields.map((field, n) => ({
         label: t(`series.${field}`),
         stroke: colour(n ? "--ink-soft" : "--accent"),
@@ -81,14 +87,15 @@ function plotOptions({ fields, format, least, steps, isMemory }, probe, memoryBy
 /** Returns a function that fills an element with the charts, and returns {show(metrics), end()}. */
 export async function loadCharts() {
   const { default: Plot } = await loadLibrary("uPlot", "uplot/uPlot.esm.js", "uplot/uPlot.min.css");
-  return (grid, memoryBytes) => {
+  return (grid, memoryBytes, { isCompact = false } = {}) => {
+    const height = isCompact ? COMPACT_HEIGHT : HEIGHT;
     const probe = grid.appendChild(h("span", { hidden: true }));
     const plots = CHARTS.map((chart) => {
       const figure = grid.appendChild(h("figure", {}, h("figcaption", {}, t(chart.title))));
       return new Plot(plotOptions(chart, probe, memoryBytes), [[], ...chart.fields.map(() => [])], figure);
     });
     const redraw = () => {
-      for (const plot of plots) plot.setSize({ width: plot.root.parentElement.clientWidth || 300, height: HEIGHT });
+      for (const plot of plots) plot.setSize({ width: plot.root.parentElement.clientWidth || 300, height });
     };
     const [resizes, themes] = [new ResizeObserver(redraw), new MutationObserver(redraw)];
     const systemTheme = matchMedia("(prefers-color-scheme: dark)");

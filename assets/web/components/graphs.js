@@ -1,4 +1,4 @@
-// The use of CPU, memory, disks and network over an hour, a day or a month.
+// The use of CPU, memory, disks and network over an hour, a day, a month or a year.
 import { get } from "../http.js";
 import { t } from "../i18n.js";
 import { lazyModule } from "../lazy_modules.js";
@@ -7,7 +7,7 @@ import { h } from "./dom.js";
 import { errorBox } from "./forms/dialog.js";
 import { loadFailure } from "./module_placeholder.js";
 
-const RANGES = ["hour", "day", "month"];
+const RANGES = ["hour", "day", "month", "year"];
 const REFRESH_MS = 30_000;
 const chartsModule = lazyModule("components/charts.js");
 
@@ -15,18 +15,26 @@ const chartsModule = lazyModule("components/charts.js");
  * `path`: that of a VM or a node; `heading`: the tag of the title. `memoryMb()`: the size of its memory, at which
  * that graph ends. Returns {element, end()}.
  */
-export function graphs(path, heading, memoryMb) {
+export const graphs = (path, heading, memoryMb, { isCompact = false } = {}) =>
+  graphsOf((range) => get(`${path}/metrics?range=${range}`), { title: h(heading, {}, t("tab.graphs")), memoryMb, isCompact });
+
+/**
+ * The same for any load. `loadMetrics(range)` resolves with it, and may add a `remark` to show below the graphs.
+ * `title`: an element. `isCompact`: the graphs are small, and in one row if there is room.
+ */
+export function graphsOf(loadMetrics, { title, memoryMb, isCompact }) {
   let range = RANGES.find((name) => name === preference("range")) ?? RANGES[0];
   let [charts, lastRequest] = [null, 0];
   const error = errorBox();
   const failure = h("div");
   const note = h("p", { class: "muted pad" }, t("loading"));
   const grid = h("div", { class: "graphs", hidden: true });
+  const remark = h("p", { class: "muted small" });
   const buttons = RANGES.map((name) =>
     h("button", { type: "button", onclick: () => chooseRange(name) }, t(`range.${name}`)),
   );
   const switcher = h("div", { class: "switch", role: "group", "aria-label": t("graph.range") }, buttons);
-  const head = h("div", { class: "section-head" }, h(heading, {}, t("tab.graphs")), switcher);
+  const head = h("div", { class: "section-head" }, title, switcher);
 
   function chooseRange(name) {
     range = name;
@@ -38,7 +46,7 @@ export function graphs(path, heading, memoryMb) {
     const request = (lastRequest += 1);
     buttons.forEach((button, n) => button.setAttribute("aria-pressed", String(RANGES[n] === range)));
     try {
-      const metrics = await get(`${path}/metrics?range=${range}`);
+      const metrics = await loadMetrics(range);
       const hasData = metrics.memory_bytes.concat(metrics.cpu_percent).some((value) => value !== null);
       const module = hasData && !charts && (await chartsModule.load().catch(() => null));
       const makeCharts = module && (await module.loadCharts());
@@ -46,12 +54,14 @@ export function graphs(path, heading, memoryMb) {
       error.clear();
       failure.replaceChildren(hasData && !charts && !module ? loadFailure() : "");
       note.textContent = t("graph.none");
+      remark.textContent = metrics.remark ?? "";
       [note.hidden, grid.hidden] = [hasData, !hasData];
-      if (makeCharts) charts = makeCharts(grid, () => (memoryMb() ?? 0) * 2 ** 20);
+      if (makeCharts) charts = makeCharts(grid, () => (memoryMb() ?? 0) * 2 ** 20, { isCompact });
       charts?.show(metrics);
     } catch (problem) {
       if (request !== lastRequest) return;
       note.hidden = grid.hidden = true;
+      remark.textContent = "";
       error.show(problem);
     }
   }
@@ -59,7 +69,7 @@ export function graphs(path, heading, memoryMb) {
   const clock = setInterval(() => document.hidden || load(), REFRESH_MS);
   load();
   return {
-    element: h("section", { class: "section graph-section" }, head, error.box, failure, note, grid),
+    element: h("section", { class: `section graph-section ${isCompact ? "compact" : ""}` }, head, error.box, failure, note, grid, remark),
     end() {
       lastRequest += 1;
       clearInterval(clock);

@@ -1,19 +1,22 @@
-// The overview: what needs attention, free capacity, the VMs of each node, and the events of the last hour.
+// The overview: what needs attention, the load of the cluster and of each node, free capacity, and the events of the last hour.
 import { attentionItems } from "../attention.js";
-import { memberOf, watchCluster } from "../cluster_state.js";
-import { capacity, capacityBar, memoryCapacity, memoryUse, vmSquares } from "../components/capacity.js";
+import { watchCluster } from "../cluster_state.js";
+import { capacity, capacityBar, memoryCapacity, vcpuCapacity } from "../components/capacity.js";
+import { replaceKeepingFocus } from "../components/detail_panel.js";
 import { withDocumentation } from "../components/documentation_link.js";
 import { h, shape } from "../components/dom.js";
 import { emptyState } from "../components/empty_state.js";
 import { actorText, eventElement } from "../components/server_messages.js";
-import { isRunning, legend, nodeShape, nodeState, runningText, statusText } from "../components/status.js";
+import { runningText } from "../components/status.js";
 import { time } from "../components/time.js";
-import { watchHostLoad } from "../host_load.js";
+import { watchHostLoad, watchLoad } from "../host_load.js";
 import { bytes, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { loadState, rowsOf, stream, watch, watchStream } from "../store.js";
+import { busiestSection, clusterGraphs, isReachable, nodesSection, sectionHead } from "./overview_load.js";
 
 const RECENT_MS = 3_600_000;
+const BUSIEST_VMS = 5;
 const MAX_EVENTS = 12;
 const MAX_ATTENTION_ITEMS = 20;
 const KINDS = [
@@ -26,17 +29,10 @@ const KINDS = [
   "events",
   "failover",
   "protections",
+  "decisions",
   "alerts",
 ];
 
-const sectionHead = (title, count = "", link = null) =>
-  h(
-    "div",
-    { class: "section-head" },
-    h("h2", {}, title),
-    h("span", {}, count),
-    link && h("span", { class: "end" }, link),
-  );
 const rowsIn = (kind) => [...rowsOf(kind).values()];
 
 function attentionSection() {
@@ -84,46 +80,6 @@ function firstSteps() {
       );
 }
 
-function nodesSection() {
-  const byNode = Object.groupBy(rowsIn("vms"), (vm) => vm.node);
-  return h(
-    "section",
-    { class: "section" },
-    sectionHead(
-      t("over.hosts"),
-      t(rowsOf("nodes").size === 1 ? "nodes.one" : "nodes.n", { n: number(rowsOf("nodes").size) }),
-    ),
-    h(
-      "ul",
-      { class: "node-list" },
-      rowsIn("nodes").map((node) =>
-        nodeLine(
-          node,
-          (byNode[node.name] ?? []).sort((a, b) => a.name.localeCompare(b.name)),
-        ),
-      ),
-    ),
-    h("p", { class: "legend" }, legend(rowsIn("vms")), h("span", { class: "end" }, t("over.bars"))),
-  );
-}
-
-function nodeLine(node, vms) {
-  const running = vms.filter(isRunning).length;
-  return h(
-    "li",
-    {},
-    h(
-      "a",
-      { class: "node-link", href: to("nodes", node.name) },
-      nodeShape(node),
-      h("b", { class: "strong clip" }, node.name),
-      h("span", { class: "screen-reader-only" }, statusText(nodeState(node))),
-    ),
-    vmSquares(vms, t("over.host", { running: number(running), all: number(vms.length) })),
-    h("span", { class: "memory-use", title: t("col.provisioned") }, memoryUse([node])),
-  );
-}
-
 /** A pool without its part on other nodes than these. */
 function poolOn(pool, nodes) {
   const parts = pool.nodes.filter((part) => nodes.some(({ id, name }) => [id, name].includes(part.node)));
@@ -141,11 +97,8 @@ function poolOn(pool, nodes) {
 
 /** The capacity of the nodes that are reachable. */
 function capacitySection() {
-  const isReachable = (node) => (memberOf(node.id) ?? node).heard !== false;
   const nodes = rowsIn("nodes").filter(isReachable);
   const unreachable = rowsIn("nodes").filter((node) => !isReachable(node));
-  const sum = (field) => nodes.reduce((total, node) => total + (node[field] ?? 0), 0);
-  const memory = sum("memory_mb");
   return h(
     "section",
     { class: "section" },
@@ -156,15 +109,7 @@ function capacitySection() {
         { class: "capacity-note pad" },
         t("over.capacity.without", { names: unreachable.map((node) => node.name).join(", ") }),
       ),
-    memory > 0 && memoryCapacity(nodes),
-    memory > 0 &&
-      capacity(
-        t("col.vcpu"),
-        number(sum("vcpus")),
-        t("node.cpus", { n: number(sum("cpus")) }),
-        null,
-        t("node.ratio", { n: number(sum("vcpus") / sum("cpus"), 2) }),
-      ),
+    nodes.some((node) => node.memory_mb > 0) && [memoryCapacity(nodes), vcpuCapacity(nodes)],
     rowsIn("pools").map((pool) => poolCapacity(poolOn(pool, nodes), t("over.pool.name", { name: pool.name }))),
   );
 }
@@ -224,59 +169,76 @@ function eventsSection() {
 function fingerprintOf(box) {
   const copy = box.cloneNode(true);
   copy.querySelectorAll("time").forEach((element) => element.remove());
-  const shapes = [...copy.querySelectorAll(".vm-square, .node-link .shape")];
+  const shapes = [...copy.querySelectorAll(".vm-square, .shape")];
   return [copy.textContent, ...shapes.map((shape) => shape.getAttribute("class"))].join();
+}
+
+/** A part of the page: {element, show(...content)}. It is replaced only if it differs, and keeps the focus. */
+function part(props) {
+  const element = h("div", props);
+  let fingerprint = "";
+  function show(...content) {
+    const box = h("div", {}, content);
+    const newFingerprint = fingerprintOf(box);
+    if (newFingerprint !== fingerprint) replaceKeepingFocus(element, [...box.childNodes]);
+    fingerprint = newFingerprint;
+  }
+  return { element, show };
 }
 
 /** The page. */
 export function overviewPage() {
-  const element = h("div", { class: "page" });
-  let fingerprint = "";
-  let frame = 0;
+  const head = part({ class: "head" });
+  const [attention, steps, nodes, busiest, room, events] = Array.from({ length: 6 }, () => part());
+  const body = h("div", { class: "stack" }, h("p", { class: "secondary" }, t("loading")));
+  let [graphs, frame] = [null, 0];
+  let vmLoads; // undefined until the first answer
+  let isPointing = false;
+
   function draw() {
     const vms = rowsIn("vms");
-    const loaded = loadState("vms").loaded && loadState("nodes").loaded;
-    const parts = [
-      h(
-        "div",
-        { class: "head" },
-        h("h1", { class: "same" }, t("place.overview")),
-        loaded && h("p", { class: "secondary" }, vms.length ? runningText(vms, "node.say.all") : t("empty.vms")),
-      ),
-      loaded
-        ? h(
-            "div",
-            { class: "two-columns" },
-            h("div", { class: "stack" }, attentionSection(), firstSteps(), nodesSection(), eventsSection()),
-            capacitySection(),
-          )
-        : h("p", { class: "secondary" }, t("loading")),
-    ];
-    const box = h("div", {}, parts);
-    // Replaced only if something differs, so that the element under the pointer stays.
-    const newFingerprint = fingerprintOf(box);
-    if (newFingerprint === fingerprint) return;
-    fingerprint = newFingerprint;
-    element.replaceChildren(...box.childNodes);
+    const isLoaded = loadState("vms").loaded && loadState("nodes").loaded;
+    head.show(
+      h("h1", { class: "same" }, t("place.overview")),
+      isLoaded && h("p", { class: "secondary" }, vms.length ? runningText(vms, "node.say.all") : t("empty.vms")),
+    );
+    if (!isLoaded) return;
+    if (!graphs) {
+      graphs = clusterGraphs();
+      const halves = h("div", { class: "halves" }, busiest.element, room.element);
+      body.replaceChildren(attention.element, steps.element, graphs.element, nodes.element, halves, events.element);
+    }
+    attention.show(attentionSection());
+    steps.show(firstSteps());
+    nodes.show(nodesSection());
+    // Their order changes often, and nothing may move under the pointer.
+    if (!isPointing) busiest.show(vms.length > 0 && busiestSection(vmLoads));
+    room.show(capacitySection());
+    events.show(eventsSection());
   }
   const drawSoon = () => {
     cancelAnimationFrame(frame);
     frame = requestAnimationFrame(draw);
   };
+  busiest.element.addEventListener("pointerover", ({ target }) => (isPointing = Boolean(target.closest(".busiest a"))));
+  busiest.element.addEventListener("pointerleave", () => (isPointing = false));
   const stops = [
     watchCluster(drawSoon),
     watchHostLoad(drawSoon),
+    watchLoad(`/v1/load?count=${BUSIEST_VMS}`, (answer) => {
+      vmLoads = answer;
+      drawSoon();
+    }),
     ...KINDS.map((kind) => watch(kind, drawSoon)),
     watchStream((type) => type === "connection" && drawSoon()),
   ];
-  const clock = setInterval(drawSoon, 30_000);
   draw();
   return {
-    element,
+    element: h("div", { class: "page overview" }, head.element, body),
     crumbs: () => [[t("place.overview"), ""]],
     end() {
       stops.forEach((stop) => stop());
-      clearInterval(clock);
+      graphs?.end();
       cancelAnimationFrame(frame);
     },
   };

@@ -5,7 +5,8 @@ import { smallButton } from "../../components/forms/fields.js";
 import { olderRows } from "../../components/lists/older_rows.js";
 import { translatedElement } from "../../components/server_messages.js";
 import { stateMark } from "../../components/status.js";
-import { dateTime, exactTime, number, t, timeOfDay } from "../../i18n.js";
+import { secondsText } from "../../failover_state.js";
+import { dateTime, duration, exactTime, number, t, timeOfDay } from "../../i18n.js";
 import { to } from "../../router.js";
 import { fetchRow } from "../../store.js";
 import { failoverTab } from "./failover_header.js";
@@ -22,7 +23,8 @@ const STEPS = {
   open: "network_open_at",
 };
 
-const milliseconds = (value) => t("unit.ms", { n: number(value) });
+/** Milliseconds as "62 ms", "6.2 s" or "9 min 56 s". */
+const lengthText = (ms) => (ms < 1000 ? t("unit.ms", { n: number(ms) }) : ms < 60_000 ? secondsText(ms) : duration(ms / 1000));
 
 /** A decision as an item of a list with the class `decisions`. */
 export function decisionLine(decision, { showsVm = true } = {}) {
@@ -67,7 +69,7 @@ function stepLine({ name, start, end }, decision, from, until) {
     h("b", { class: "strong" }, t(`timeline.${name}`)),
     h("span", { class: "muted" }, end ? exactTime(end) : t("timeline.missing")),
     start && [
-      h("span", { class: "took" }, milliseconds(end - start)),
+      h("span", { class: "took" }, lengthText(end - start)),
       svg(
         "svg",
         { class: "bar", "aria-hidden": "true" },
@@ -84,7 +86,7 @@ function timeline(decision) {
   const until = steps.findLast((step) => step.end).end;
   const outage = Date.parse(decision.running_at) - Date.parse(decision.contact_at);
   const result = decision.running_at
-    ? t("timeline.total", { time: milliseconds(outage) })
+    ? t("timeline.total", { time: lengthText(outage) })
     : t("timeline.unfinished", decision);
   return h(
     "section",

@@ -9,6 +9,7 @@ import { loadState, rowsOf, watch } from "../../store.js";
 import { detectionLine } from "./detection.js";
 import { outageAddress, outageKind, outages, outageText, reserveWarning } from "./outages.js";
 import { setReplaceAfter, switchFailover } from "./failover_actions.js";
+import { protectVms, unreplicatedVms } from "./protect_vms.js";
 
 const TABS = {
   vms: to("replicas"),
@@ -17,12 +18,6 @@ const TABS = {
   decisions: to("replicas", "decisions"),
 };
 const KINDS = ["failover", "protections", "decisions"];
-
-/** Running VMs whose disks are on one node only. */
-const unreplicatedVms = () =>
-  [...rowsOf("vms").values()].filter(
-    (vm) => vm.ours !== false && vm.state === "running" && !rowsOf("protections").has(vm.id),
-  );
 
 /** Keep `content()` in `element`. It is replaced only if it differs, so that the focus stays. Returns {draw, end}. */
 function keepCurrent(element, content) {
@@ -53,17 +48,21 @@ function replacementLine({ replace_after_s: seconds }) {
   return h("p", { class: "replacement" }, h("span", {}, text), writeButton(h("button", props, t("ha.replace-after")), "ha.arm"));
 }
 
+const protectButton = ({ armed }) =>
+  writeButton(h("button", { type: "button", class: `btn compact ${armed ? "primary" : ""}`, onclick: protectVms }, t("protect")), "ha.prepare");
+
+/** Each running VM is protected or not. One that is not either has no replicated disks, or a reason in the list. */
 function counts() {
   if (isProtectionStale()) return t("protection.unknown");
   const rows = [...rowsOf("protections").values()];
-  const [unprotected, unreplicated] = [rows.filter(isUnprotected).length, unreplicatedVms().length];
-  const unprotectedText = t("failover.unprotected", { n: number(unprotected) });
+  const replicated = rows.filter(isUnprotected).length;
+  const unreplicated = unreplicatedVms().filter((vm) => vm.state === "running").length;
   return [
     h("b", { class: "strong" }, t("failover.protected", { n: number(rows.filter(isProtected).length) })),
-    unprotected
-      ? h("a", { class: "link", href: `${TABS.vms}?show=unprotected` }, unprotectedText)
-      : h("span", {}, unprotectedText),
+    h("b", { class: "strong" }, t("failover.unprotected", { n: number(replicated + unreplicated) })),
     unreplicated > 0 && h("span", {}, t("failover.unreplicated", { n: number(unreplicated) })),
+    replicated > 0 &&
+      h("a", { class: "link", href: `${TABS.vms}?show=unprotected` }, t("failover.despite", { n: number(replicated) })),
   ];
 }
 
@@ -90,7 +89,7 @@ function headerContent(currentTab) {
       "div",
       { class: "head" },
       h("h1", { class: "same" }, t("place.replicas")),
-      policy && [badge(policy.armed ? "armed" : "disarmed"), switchButton(policy)],
+      policy && [badge(policy.armed ? "armed" : "disarmed"), h("div", { class: "btns" }, protectButton(policy), switchButton(policy))],
     ),
     policy?.switched_at && h("p", { class: "muted" }, switchedText(policy)),
     policy?.armed && detectionLine(policy),

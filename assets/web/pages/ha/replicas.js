@@ -65,7 +65,7 @@ const vmsTab = (rest) =>
       footer: (rows) => [t(rows.length === 1 ? "vms.one" : "vms.n", { n: number(rows.length) })],
       views: [
         { id: "all", label: t("view.all"), matches: () => true },
-        { id: "unprotected", label: t("state.unprotected"), matches: isUnprotected },
+        { id: "unprotected", label: t("view.unprotected"), matches: isUnprotected },
         { id: "attention", label: t("view.copies"), matches: replicaNeedsAttention },
       ],
       chips: [{ id: "node", label: t("col.node"), value: nodeOf, valueText: (value) => value }],

@@ -11,7 +11,7 @@ import { go, to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { cancelMigration, migrationOf, shutDown } from "../vm/vm_actions.js";
 import { getEvacuation, isStuck, timeLeft, vmNames, whyNot } from "./evacuation_plan.js";
-import { drain, endMaintenance, hasCordon, isEvacuated, startMaintenance, undrain } from "./node_actions.js";
+import { endMaintenance, hasCordon, isEvacuated, startMaintenance, undrain } from "./node_actions.js";
 
 const TABLES = ["vm", "vm_found", "vm_foreign", "vm_migration", "vm_home", "node_cordon", "operation", "member"];
 const LOAD_DELAY_MS = 250;
@@ -95,7 +95,7 @@ function headButtons(node) {
   return [
     isMaintained && mayMaintain && actionButton(t("maintained"), () => endMaintenance(node)),
     isDrained && isAllowed("membership.drain") && actionButton(t("undrain"), () => undrain(node)),
-    !isMaintained && !isDrained && mayMaintain && actionButton(t("maintain"), () => startMaintenance(node)),
+    !isMaintained && !isDrained && mayMaintain && actionButton(t("maintenance"), () => startMaintenance(node)),
   ];
 }
 
@@ -111,7 +111,7 @@ const verdictContent = (node, { kind, title, text, offersDrain }, stuck) => [
     {},
     h("p", {}, h("b", {}, title), text && ` ${text}`),
     stuck.length > 0 && h("p", {}, t("evacuated.stays", { n: number(stuck.length), names: vmNames(stuck) })),
-    offersDrain && isAllowed("membership.drain") && actionButton(t("drain"), () => drain(node)),
+    offersDrain && isAllowed("membership.drain") && actionButton(t("drain"), () => startMaintenance(node, "drain")),
   ),
 ];
 

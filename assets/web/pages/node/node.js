@@ -1,75 +1,59 @@
-// A node: its state and the reasons for it, actions, VMs, capacity, and its role in the cluster.
-import { centerOf, cluster, isSingleNode, memberOf, unreachableSince, watchCluster } from "../../cluster_state.js";
-import { capacity, memoryCapacity, vmSquares } from "../../components/capacity.js";
-import { fact } from "../../components/detail_panel.js";
+// A node: its state and the reasons for it, its actions, and the tabs with its summary and its log.
+import { cluster, memberOf, watchCluster } from "../../cluster_state.js";
 import { h, icon, shape } from "../../components/dom.js";
 import { graphs } from "../../components/graphs.js";
 import { nodeTags } from "../../components/lists/vm_groups.js";
 import { menu } from "../../components/menu.js";
-import { translatedElement } from "../../components/server_messages.js";
-import { badge, legend, nodeState, stateMark, statusKind, vmMark } from "../../components/status.js";
+import { badge, nodeState, statusKind } from "../../components/status.js";
 import { time } from "../../components/time.js";
-import { memoryCell, vcpuCell } from "../../components/vm_size.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { watchHostLoad } from "../../host_load.js";
-import { ago, duration, mebibytes, number, t } from "../../i18n.js";
+import { ago, duration, number, t } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
 import { replicasOf, takeoverText } from "../../replica_state.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
-import { roleOf, unreachableText } from "../cluster/cluster.js";
+import { unreachableText } from "../cluster/cluster.js";
 import { nodeDiskHealth } from "../storage/disk_health.js";
 import { isEvacuated, nodeActions } from "./node_actions.js";
-import { overcommitText } from "./overcommit.js";
+import { nodeLog } from "./node_log.js";
+import {
+  capacitySection,
+  factsSection,
+  isUnheard,
+  loadFigures,
+  membershipSection,
+  numaSection,
+  vmsSection,
+} from "./node_sections.js";
 import { loadProcessor, processorSection } from "./processors.js";
 
-const MAX_VM_LINES = 40;
+const fingerprints = new WeakMap();
 
-/** The page of the node called `name`. */
-export function nodePage(name) {
-  const top = h("div");
-  const mainColumn = h("div", { class: "stack" });
-  const sideColumn = h("div", { class: "stack" });
-  // It has a place of its own, so that its unfolded lists stay open when the VMs change.
-  const processorPlace = h("div", { class: "stack" });
+/** Replace the content of `container` only if it differs, so that an open menu stays open. */
+function replaceContent(container, ...elements) {
+  const content = elements.flat().filter(Boolean);
+  const looks = (child) => ["class", "width", "href"].map((name) => child.getAttribute(name));
+  const fingerprint = content
+    .map((part) => `${part.textContent}${[...part.querySelectorAll(".vm-square, .bar rect, a")].map(looks)}`)
+    .join();
+  if (fingerprints.get(container) === fingerprint || container.querySelector(":popover-open")) return;
+  fingerprints.set(container, fingerprint);
+  container.replaceChildren(...content);
+}
+
+/** The first tab: {element, draw(node, vms), end()}. */
+function summaryTab({ name }) {
+  const [figures, graphPlace] = [h("div"), h("div")];
+  // The processor has a place of its own, so that its unfolded lists stay open when the VMs change.
+  const [mainColumn, sideColumn, processorPlace] = [1, 2, 3].map(() => h("div", { class: "stack" }));
   const disks = nodeDiskHealth(name);
   const columns = [
     h("div", { class: "stack" }, mainColumn, processorPlace),
     h("div", { class: "stack" }, sideColumn, disks.element),
   ];
-  const layout = [top, h("div", { class: "two-columns" }, columns)];
-  const element = h("div", { class: "page" });
-  const fingerprints = new Map();
   let usage = null;
   let processorOf = "";
-
-  /** Replace the content of `container` only if it differs, so that an open menu stays open. */
-  function replaceContent(container, ...elements) {
-    const content = elements.flat().filter(Boolean);
-    const fingerprint = content
-      .map(
-        (membershipSection) =>
-          `${membershipSection.textContent}${[...membershipSection.querySelectorAll(".vm-square, .bar rect, a")].map((child) => [child.getAttribute("class"), child.getAttribute("width"), child.getAttribute("href")]).join()}`,
-      )
-      .join();
-    if (fingerprints.get(container) === fingerprint || container.querySelector(":popover-open")) return;
-    fingerprints.set(container, fingerprint);
-    container.replaceChildren(...content);
-  }
-
-  function draw() {
-    const node = [...rowsOf("nodes").values()].find((candidate) => candidate.name === name || candidate.id === name);
-    if (!node)
-      return element.replaceChildren(
-        h("p", { class: "secondary" }, loadState("nodes").loaded ? t("node.gone", { name }) : t("loading")),
-      );
-    const vms = [...rowsOf("vms").values()].filter((vm) => vm.node === node.name || vm.node === node.id);
-    if (top.parentNode !== element) element.replaceChildren(...layout);
-    replaceContent(top, heading(node, vms), stateReasons(node));
-    replaceContent(mainColumn, vmsSection(node, vms), factsSection(node));
-    replaceContent(sideColumn, capacitySection(node), numaSection(node), membershipSection(node));
-    drawUsage(node);
-    updateProcessor(node);
-  }
 
   /** The processor is loaded again when the node's row suggests that it has changed. */
   function updateProcessor(node) {
@@ -83,28 +67,73 @@ export function nodePage(name) {
   }
 
   /** The node itself has the data of the graphs. */
-  function drawUsage(node) {
+  function updateGraphs(node) {
     if (isUnheard(node)) {
       usage?.end();
-      usage?.element.remove();
       usage = null;
-      return;
+      graphPlace.replaceChildren();
+    } else if (!usage) {
+      usage = graphs(`/v1/nodes/${encodeURIComponent(node.id)}`, "h2", () => node.memory_mb, { isCompact: true });
+      graphPlace.append(usage.element);
     }
-    usage ??= graphs(`/v1/nodes/${encodeURIComponent(node.id)}`, "h2", () => node.memory_mb);
-    if (usage.element.parentNode !== element) element.append(usage.element);
+  }
+
+  return {
+    element: h("div", { class: "stack node-summary" }, figures, graphPlace, h("div", { class: "two-columns" }, columns)),
+    draw(node, vms) {
+      replaceContent(figures, !isUnheard(node) && loadFigures(node));
+      replaceContent(mainColumn, vmsSection(node, vms), factsSection(node));
+      replaceContent(sideColumn, capacitySection(node), numaSection(node), membershipSection(node));
+      updateGraphs(node);
+      updateProcessor(node);
+    },
+    end() {
+      disks.end();
+      usage?.end();
+    },
+  };
+}
+
+const logTab = (node) =>
+  isAllowed("nodelog.read") ? nodeLog(node.id) : { element: h("p", { class: "secondary" }, t("nodelog.admins-only")) };
+
+/** The links to the tabs; nothing for a user who may open only one. */
+function tabLinks(name, isLog) {
+  const link = (text, href, isCurrent) => h("a", { class: "tab", href, "aria-current": isCurrent && "page" }, text);
+  if (!isLog && !isAllowed("nodelog.read")) return "";
+  return h(
+    "nav",
+    { class: "tabs node-tabs", "aria-label": name },
+    link(t("tab.summary"), to("nodes", name), !isLog),
+    link(t("tab.log"), to("nodes", name, "log"), isLog),
+  );
+}
+
+/** The page of the node called `name`. `tabName`: "log", or nothing for the summary. */
+export function nodePage(name, tabName) {
+  const isLog = tabName === "log";
+  const top = h("div");
+  const element = h("div", { class: "page" });
+  let tab = null;
+
+  function draw() {
+    const node = [...rowsOf("nodes").values()].find((candidate) => candidate.name === name || candidate.id === name);
+    if (!node)
+      return element.replaceChildren(
+        h("p", { class: "secondary" }, loadState("nodes").loaded ? t("node.gone", { name }) : t("loading")),
+      );
+    const vms = [...rowsOf("vms").values()].filter((vm) => vm.node === node.name || vm.node === node.id);
+    tab ??= (isLog ? logTab : summaryTab)(node);
+    if (top.parentNode !== element) element.replaceChildren(top, tabLinks(name, isLog), tab.element);
+    replaceContent(top, heading(node, vms), stateReasons(node));
+    tab.draw?.(node, vms);
   }
 
   const stops = [
-    watch("nodes", draw),
-    watch("vms", draw),
-    watch("numa", draw),
-    watch("devices", draw),
-    watch("replicas", draw),
-    watch("failover", draw),
+    ...["nodes", "vms", "numa", "devices", "replicas", "failover"].map((kind) => watch(kind, draw)),
     watchStream((type) => type === "connection" && draw()),
     watchCluster(draw),
     watchHostLoad(draw),
-    disks.end,
   ];
   // Draw what waited until a menu was closed.
   top.addEventListener("toggle", (event) => event.newState === "closed" && draw(), true);
@@ -114,12 +143,12 @@ export function nodePage(name) {
     element,
     crumbs: () => [
       [t("place.nodes"), to("nodes")],
-      [name, ""],
+      ...(isLog ? [[name, to("nodes", name)], [t("tab.log"), ""]] : [[name, ""]]),
     ],
     end() {
       stops.forEach((stop) => stop());
       clearInterval(clock);
-      usage?.end();
+      tab?.end?.();
     },
   };
 }
@@ -162,10 +191,11 @@ function heading(node, vms) {
   );
 }
 
-/** Two actions as buttons, the others as a menu; none before the members are known. */
+/** Maintenance and its ends as buttons, the other actions as a menu; none before the members are known. */
 function actionButtons(node) {
   if (!cluster.membership) return [];
   const actions = nodeActions(node);
+  const others = actions.filter((action) => !action.isCommon);
   const label = t("more.for", { name: node.name });
   const moreButton = () =>
     writeButton(
@@ -173,11 +203,11 @@ function actionButtons(node) {
     );
   return [
     ...actions
-      .slice(0, 2)
+      .filter((action) => action.isCommon)
       .map(({ text, action }) =>
         writeButton(h("button", { type: "button", class: "btn compact", onclick: action }, text)),
       ),
-    actions.length > 2 && menu(moreButton(), label, actions.slice(2)),
+    others.length > 0 && menu(moreButton(), label, others),
   ];
 }
 
@@ -236,177 +266,5 @@ function stateReasons(node) {
             : t("cordon.means"),
         ),
     ),
-  );
-}
-
-function capacitySection(node) {
-  return h(
-    "section",
-    { class: "section" },
-    h("div", { class: "section-head" }, h("h2", {}, t("node.room"))),
-    memoryCapacity([node]),
-    capacity(
-      t("col.vcpu"),
-      number(node.vcpus ?? 0),
-      t("node.cpus", { n: number(node.cpus) }),
-      null,
-      t("node.ratio", { n: number((node.vcpus ?? 0) / node.cpus, 2) }),
-    ),
-  );
-}
-
-/** What each NUMA node has left for VMs with dedicated cores. */
-function numaSection(node) {
-  const numaNodes = [...rowsOf("numa").values()].filter((numa) => numa.node === node.name);
-  if (!numaNodes.length) return null;
-  const free = (left, all, format = number) => t("numa.free", { free: format(left), all: format(all) });
-  return h(
-    "section",
-    { class: "section numa" },
-    h("div", { class: "section-head" }, h("h2", {}, t("numa.title"))),
-    numaNodes.map((numa) => [
-      h("h3", { class: "pad" }, t("numa.n", { n: numa.numa_node })),
-      h(
-        "dl",
-        { class: "facts pad" },
-        fact(t("numa.cpus"), free(numa.free_cpus, numa.cpus)),
-        fact(t("col.memory"), free(numa.free_memory_mb, numa.memory_mb, mebibytes)),
-        fact(t("fact.huge-pages"), numa.huge_pages ? free(numa.free_huge_pages, numa.huge_pages) : t("numa.no-pages")),
-      ),
-    ]),
-    h("p", { class: "muted small pad" }, t("numa.say")),
-  );
-}
-
-/** Its role in the cluster, and whether it is a center. */
-function membershipSection(node) {
-  const member = memberOf(node.id);
-  const center = centerOf(node.id);
-  if (!member) return null;
-  const since = unreachableSince(member.id);
-  return h(
-    "section",
-    { class: "section" },
-    h(
-      "div",
-      { class: "section-head" },
-      h("h2", {}, t("node.membership")),
-      h("span", { class: "end" }, h("a", { class: "link", href: to("cluster") }, t("place.cluster"))),
-    ),
-    h(
-      "dl",
-      { class: "facts pad" },
-      fact(
-        t("col.role"),
-        roleOf(member),
-        isSingleNode() ? "" : t(`role.means.${member.state === "joining" ? "joining" : member.role}`),
-      ),
-      (member.order ?? "any") !== "any" && fact(t("fact.lead"), t(`lead.${member.order}`)),
-      fact(
-        t("fact.reached"),
-        member.here
-          ? t("member.here")
-          : member.reached
-            ? t("reached.yes")
-            : stateMark(member.reached === null ? "unseen" : "away"),
-        member.reached === null ? t("reached.unseen") : since ? duration((Date.now() - since) / 1000) : "",
-      ),
-      member.lag !== null && fact(t("col.lag"), t("lag.say", { n: number(member.lag) })),
-      fact(t("col.address"), h("span", { class: "mono" }, member.address || t("member.no-address"))),
-      center &&
-        fact(
-          t("col.center"),
-          center.state === "serving"
-            ? h("a", { class: "link", href: center.public_url }, center.public_url)
-            : stateMark(center.state),
-          center.problem,
-        ),
-    ),
-  );
-}
-
-const isUnheard = (node) => node.state === "silent" || ["away", "unknown"].includes(nodeState(node));
-
-/** A link to the node's place in its rack; nothing while that is not known. */
-function rackLink(node) {
-  const device = [...rowsOf("devices").values()].find((candidate) => candidate.node === node.name);
-  if (!device) return loadState("devices").loaded && h("a", { class: "muted", href: to("racks") }, t("node.no-rack"));
-  const place = `${device.site}/${device.rack}${device.unit ? ` · U${device.unit}` : ""}`;
-  return h("a", { class: "link", href: to("racks", device.rack_id, device.id) }, place);
-}
-
-function factsSection(node) {
-  return h(
-    "section",
-    { class: "section" },
-    h("div", { class: "section-head" }, h("h2", {}, t("node.about"))),
-    h(
-      "dl",
-      { class: "facts pad" },
-      fact(t("fact.rack"), rackLink(node)),
-      fact(t("fact.domain"), node.domain || h("span", { class: "muted" }, t("domain.none"))),
-      fact(t("fact.overcommit"), overcommitText(node)),
-      fact(t("col.address"), (node.addresses ?? []).join(", ")),
-      node.replication_address && fact(t("fact.replication-address"), node.replication_address),
-      fact(t("fact.hostname"), node.hostname),
-      fact(t("fact.cpu"), node.cpu_model, t("node.cpus", { n: number(node.cpus) })),
-      fact(
-        t("col.acceleration"),
-        node.acceleration?.toUpperCase(),
-        translatedElement(node.acceleration_said, node.acceleration_reason),
-      ),
-      fact(t("fact.firmware"), (node.firmwares ?? []).join(", ").toUpperCase()),
-      fact(t("col.os"), node.os),
-      fact(t("fact.kernel"), node.kernel),
-      fact(t("col.libvirt"), node.libvirt, `QEMU ${node.qemu}`),
-      fact(t("fact.release"), node.release, t("fact.level", { n: node.level })),
-      // A node that is alone reports only changes, so the time says nothing about one that is reachable.
-      isUnheard(node) && fact(t("fact.seen"), time(node.seen_at)),
-    ),
-  );
-}
-
-function vmsSection(node, vms) {
-  const order = [...vms].sort((a, b) => a.name.localeCompare(b.name));
-  const lines = order
-    .slice(0, MAX_VM_LINES)
-    .map((vm) =>
-      h(
-        "li",
-        {},
-        h("span", { class: "mark-cell" }, vmMark(vm)),
-        h("a", { class: "strong clip", href: to("machines", vm.id) }, vm.name),
-        h("span", { class: "secondary hide-narrow" }, vm.addresses?.[0] ?? ""),
-        h("span", { class: "end" }, vcpuCell(vm, " vCPU"), ", ", memoryCell(vm)),
-      ),
-    );
-  const hiddenCount = order.length - MAX_VM_LINES;
-  return h(
-    "section",
-    { class: "section" },
-    h(
-      "div",
-      { class: "section-head" },
-      h("h2", {}, t("place.machines")),
-      h("span", {}, number(vms.length)),
-      vms.length > 0 &&
-        h(
-          "span",
-          { class: "end" },
-          h("a", { class: "link", href: `${to("machines")}?node=${encodeURIComponent(node.name)}` }, t("node.list")),
-        ),
-    ),
-    vms.length
-      ? [
-          vmSquares(order, t("node.squares")),
-          h("p", { class: "legend" }, legend(order)),
-          h(
-            "ul",
-            { class: "lines vm-lines" },
-            lines,
-            hiddenCount > 0 && h("li", { class: "muted" }, t("squares.more", { n: number(hiddenCount) })),
-          ),
-        ]
-      : h("p", { class: "secondary pad" }, t("node.empty")),
   );
 }

@@ -6,13 +6,15 @@ import { confirm, impactList } from "../../components/forms/dialog.js";
 import { vmsOn } from "../../components/lists/vm_groups.js";
 import { toast } from "../../components/toast.js";
 import { headerText, newKey, send } from "../../http.js";
-import { number, t } from "../../i18n.js";
+import { loadTexts, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { go, to } from "../../router.js";
 import { reloadSoon, rowsOf } from "../../store.js";
 import { demoteCenter, promoteCenter, removeMember } from "../cluster/member_actions.js";
 import { evacuationPlan } from "./evacuation_plan.js";
 import { overcommitMemory } from "./overcommit.js";
+
+await loadTexts("nodes");
 
 const MAX_NAMES = 5;
 
@@ -40,39 +42,37 @@ const whyField = () =>
 const whyOption = (form) => (headerText(form.get("why") ?? "") ? ` --why ${quote(headerText(form.get("why")))}` : "");
 
 /**
- * Ask for confirmation, then send the command. `key`: prefix of the texts; `method`, `path`, `line`: the command;
- * `body(form)`: what is sent; `notes`, `fields`: further content of the dialog. `plan`: what happens to the VMs; the
- * page that shows it opens afterwards.
+ * The options of `confirm` that send a command. `commandOf(form)`: {key, method, path, line, body(form), plan}. `key`:
+ * prefix of the texts. `plan`: what happens to the VMs; the page that shows it opens afterwards.
  */
-function confirmAction(
-  node,
-  key,
-  { method = "POST", path, line, body = () => ({}), notes = [], fields = [], danger = false, plan = null },
-) {
-  confirm({
-    title: t(`${key}.title`, { name: node.name }),
-    button: t(`${key}.do`, { name: node.name }),
-    danger,
-    equivalent: (form) => ({
-      line: `girginosvm ${typeof line === "function" ? line(form) : line}${whyOption(form)}`,
-      method,
-      path,
-      body: body(form),
-    }),
-    body: [
-      h("p", {}, t(`${key}.say`, { name: node.name })),
-      plan?.element,
-      ...notes.filter(Boolean).map((text) => h("p", { class: "also" }, text)),
-      ...fields,
-      whyField(),
-    ],
+function sending(node, commandOf) {
+  const read = (form) => ({ method: "POST", body: () => ({}), ...commandOf(form) });
+  return {
+    equivalent(form) {
+      const { method, path, line, body } = read(form);
+      return { line: `girginosvm ${typeof line === "function" ? line(form) : line}${whyOption(form)}`, method, path, body: body(form) };
+    },
     async action(form) {
+      const { key, method, path, body, plan } = read(form);
       await send(method, path, body(form), newKey(), form.get("why") ?? "");
       refreshCluster(true);
       reloadSoon("nodes", 0);
       toast(t(`${key}.said`, { name: node.name }));
       if (plan?.concernsVms()) go(to("nodes", node.name, "evacuation"));
     },
+  };
+}
+
+const noteElements = (notes) => notes.filter(Boolean).map((text) => h("p", { class: "also" }, text));
+
+/** Ask for confirmation, then send the command, as in `sending`. `notes`, `fields`: further content of the dialog. */
+function confirmAction(node, key, { notes = [], fields = [], ...command }) {
+  const values = { name: node.name };
+  confirm({
+    title: t(`${key}.title`, values),
+    button: t(`${key}.do`, values),
+    body: [h("p", {}, t(`${key}.say`, values)), command.plan?.element, ...noteElements(notes), ...fields, whyField()],
+    ...sending(node, () => ({ key, ...command })),
   });
 }
 
@@ -96,26 +96,61 @@ function returnLaterText(node, exceptHolder) {
   return text && `${text} ${t("tend.still.vms")}`;
 }
 
-/** Place no new VMs on the node. */
-export const cordon = (node) =>
-  confirmAction(node, "cordon", {
-    path: nodePath(node, "cordon"),
-    line: `node cordon ${node.name}`,
-    notes: [remainingVmsText(node)],
+/** The kinds of maintenance that the node does not have yet and the user may start, by the prefix of their texts. */
+function maintenanceOptions(node) {
+  const member = memberOf(node.id);
+  const mayMaintain = isAllowed("node.maintain") && !hasCordon(node, "maintenance");
+  const maintenance = { path: nodePath(node, "maintenance"), line: `node maintenance on ${node.name}` };
+  const options = {
+    cordon: isAllowed("node.cordon") &&
+      !hasCordon(node, "person") && { path: nodePath(node, "cordon"), line: `node cordon ${node.name}` },
+    maintain: mayMaintain && { ...maintenance, movesVms: true },
+    "maintain-keep": mayMaintain && { ...maintenance, line: `${maintenance.line} --keep-vms`, body: () => ({ keep_vms: true }) },
+    drain: isAllowed("membership.drain") &&
+      member?.drained === false &&
+      !isSingleNode() && {
+        path: "/v1/membership/drain",
+        line: `membership drain --node ${node.name}`,
+        body: () => ({ node: node.name }),
+        movesVms: true,
+      },
+  };
+  return Object.fromEntries(Object.entries(options).filter(([, option]) => option));
+}
+
+/** Let the user choose how far to take a node out of service. `preferred`: the option that is chosen at first. */
+export function startMaintenance(node, preferred = isSingleNode() ? "maintain-keep" : "maintain") {
+  const [options, values, plan] = [maintenanceOptions(node), { name: node.name }, evacuationPlan(node)];
+  let chosen = preferred in options ? preferred : Object.keys(options).at(-1);
+  const [button, effect] = [h("span"), h("div")];
+  function choose(key) {
+    chosen = key;
+    button.textContent = t(`${key}.do`, values);
+    effect.replaceChildren(...(options[key].movesVms ? [plan.element] : noteElements([remainingVmsText(node)])));
+  }
+  const choice = (key) =>
+    h(
+      "label",
+      { class: "checkbox copy-choice" },
+      h("input", { type: "radio", name: "kind", value: key, checked: key === chosen, oninput: () => choose(key) }),
+      h("span", {}, h("b", { class: "strong" }, t(`${key}.option`)), h("span", { class: "secondary" }, t(`${key}.say`, values))),
+    );
+  const legend = h("legend", { class: "screen-reader-only" }, t("maintenance.kind"));
+  choose(chosen);
+  confirm({
+    title: t("maintenance.title", values),
+    button,
+    body: [h("fieldset", { class: "copy-choices maintenance-kinds" }, legend, Object.keys(options).map(choice)), effect, whyField()],
+    ...sending(node, () => ({ key: chosen, ...options[chosen], plan: options[chosen].movesVms ? plan : null })),
   });
+}
+
 /** Allow new VMs again. */
 const uncordon = (node) =>
   confirmAction(node, "uncordon", {
     path: nodePath(node, "uncordon"),
     line: `node uncordon ${node.name}`,
     notes: [otherCordonsText(node, "person")],
-  });
-/** Start maintenance of the node's host. */
-export const startMaintenance = (node) =>
-  confirmAction(node, "maintain", {
-    path: nodePath(node, "maintenance"),
-    line: `node maintenance on ${node.name}`,
-    plan: evacuationPlan(node),
   });
 /** End maintenance. */
 export const endMaintenance = (node) =>
@@ -125,14 +160,6 @@ export const endMaintenance = (node) =>
     line: `node maintenance off ${node.name}`,
     plan: evacuationPlan(node, { ends: true }),
     notes: [returnLaterText(node, "maintenance")],
-  });
-/** Move the vote and the leader role to other nodes. */
-export const drain = (node) =>
-  confirmAction(node, "drain", {
-    path: "/v1/membership/drain",
-    line: `membership drain --node ${node.name}`,
-    body: () => ({ node: node.name }),
-    plan: evacuationPlan(node),
   });
 /** Let the node vote and lead again. */
 export const undrain = (node) =>
@@ -230,28 +257,18 @@ export function leaveCluster(member) {
 }
 
 /**
- * All actions that are possible on a node now and allowed for the user: {text, icon, action, danger}, the most common
- * first.
+ * All actions that are possible on a node now and allowed for the user: {text, icon, action, danger, isCommon}, the
+ * most common first.
  */
 export function nodeActions(node) {
   const member = memberOf(node.id);
   const center = centerOf(node.id);
-  const cordoned = hasCordon(node, "person");
+  const common = (text, iconName, action) => ({ text: t(text), icon: iconName, action: () => action(node), isCommon: true });
   return [
-    isAllowed("node.cordon") &&
-      (cordoned
-        ? { text: t("uncordon"), icon: "check", action: () => uncordon(node) }
-        : { text: t("cordon"), icon: "x", action: () => cordon(node) }),
-    isAllowed("node.maintain") &&
-      (hasCordon(node, "maintenance")
-        ? { text: t("maintained"), icon: "check", action: () => endMaintenance(node) }
-        : { text: t("maintain"), icon: "settings", action: () => startMaintenance(node) }),
-    isAllowed("membership.drain") &&
-      member &&
-      !isSingleNode() &&
-      (member.drained
-        ? { text: t("undrain"), icon: "check", action: () => undrain(node) }
-        : { text: t("drain"), icon: "down", action: () => drain(node) }),
+    isAllowed("node.cordon") && hasCordon(node, "person") && common("uncordon", "check", uncordon),
+    isAllowed("node.maintain") && hasCordon(node, "maintenance") && common("maintained", "check", endMaintenance),
+    isAllowed("membership.drain") && member?.drained && !isSingleNode() && common("undrain", "check", undrain),
+    Object.keys(maintenanceOptions(node)).length > 0 && common("maintenance", "settings", startMaintenance),
     isAllowed("membership.lead") &&
       member &&
       !isSingleNode() && { text: t("lead"), icon: "cluster", action: () => setLeaderPreference(node) },

@@ -1,0 +1,55 @@
+// The present load of a host, as texts and small bars. A dash stands for what is not known.
+import { hostLoad } from "../host_load.js";
+import { bytes, language, mebibytes, t } from "../i18n.js";
+import { capacityBar } from "./capacity.js";
+import { h } from "./dom.js";
+
+const UNKNOWN = "–";
+// The largest unit of which there are two, so that 47 hours are not "1 day".
+const UPTIME_UNITS = [
+  ["day", 86_400],
+  ["hour", 3600],
+  ["minute", 60],
+];
+
+/** 12.3 as "12%". */
+export const percentText = (value) => new Intl.NumberFormat(language(), { style: "percent" }).format(value / 100);
+
+/** Bytes per second as "3 MiB/s". */
+export const rateText = (value) => `${value ? bytes(value) : "0 KiB"}/s`;
+
+/** For how long a node's host has run, as "12 days". */
+export function uptimeText(node) {
+  const seconds = hostLoad(node)?.uptime_s ?? null;
+  if (seconds === null) return UNKNOWN;
+  const [unit, size] = UPTIME_UNITS.find(([, length]) => seconds >= 2 * length) ?? UPTIME_UNITS.at(-1);
+  return new Intl.NumberFormat(language(), { style: "unit", unit, unitDisplay: "long" }).format(Math.floor(seconds / size));
+}
+
+/** A text above a bar that is filled by `used` of `total`. */
+export const meter = (label, text, used, total) =>
+  h("span", { class: "load-meter", title: label }, h("span", {}, text), total > 0 && capacityBar(used, total, 1, label));
+
+/** How busy the processors of a node's host are. */
+export function cpuMeter(node) {
+  const percent = hostLoad(node)?.cpu_percent;
+  return percent === undefined ? meter(t("graph.cpu"), UNKNOWN) : meter(t("graph.cpu"), percentText(percent), percent, 100);
+}
+
+/** The memory in use on a node's host. */
+export function memoryMeter(node) {
+  const used = hostLoad(node)?.memory_bytes;
+  if (used === undefined) return meter(t("col.in-use"), UNKNOWN);
+  return meter(t("col.in-use"), t("of", { used: bytes(used), all: mebibytes(node.memory_mb) }), used, node.memory_mb * 2 ** 20);
+}
+
+/** The space in use in the fullest of a node's pools. A sum would count a file system twice if two pools share it. */
+export function storageMeter(node, pools) {
+  const [fullest] = pools
+    .flatMap((pool) => pool.nodes.map((part) => ({ ...part, pool: pool.name })))
+    .filter((part) => [node.id, node.name].includes(part.node) && part.capacity_bytes > 0)
+    .sort((a, b) => a.free_bytes / a.capacity_bytes - b.free_bytes / b.capacity_bytes);
+  if (!fullest) return meter(t("place.storage"), UNKNOWN);
+  const [used, total] = [fullest.capacity_bytes - fullest.free_bytes, fullest.capacity_bytes];
+  return meter(t("over.pool.name", { name: fullest.pool }), t("of", { used: bytes(used), all: bytes(total) }), used, total);
+}

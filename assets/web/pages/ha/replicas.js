@@ -23,9 +23,9 @@ import {
 } from "../../replica_state.js";
 import { to } from "../../router.js";
 import { rowsOf, watch } from "../../store.js";
-import { failoverDecisionsPage } from "./failover_decisions.js";
 import { failoverHeader } from "./failover_header.js";
 import { failoverNodesPage } from "./failover_nodes.js";
+import { failoverDecisionsPage } from "./failover_timeline.js";
 import { reservedMemoryPage } from "./reserved_memory.js";
 import { failoverSection } from "./vm_failover.js";
 import { replicaProgress, replicaSection } from "./vm_replicas.js";

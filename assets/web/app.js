@@ -20,7 +20,7 @@ import { signInPage } from "./pages/sign_in.js";
 import { currentPlace, go, to } from "./router.js";
 import { connect, disconnect, stream, watch, watchStream } from "./store.js";
 
-const LISTS_SHOWN = ["vms", "nodes", "pools", "images", "networks", "operations", "replicas", "failover", "alerts"];
+const LISTS_SHOWN = ["vms", "nodes", "pools", "images", "networks", "operations", "replicas", "failover", "protections", "decisions", "alerts"];
 const root = document.getElementById("root");
 let page = null;
 let pageName = "";

@@ -48,6 +48,7 @@ const ADMIN_ACTIONS = [
   "channel.change",
   "channel.test",
   "channel.delete",
+  "nodelog.read",
   "provider.read",
   "provider.change",
   "provider.test",

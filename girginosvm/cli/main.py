@@ -230,6 +230,12 @@ class CommandLine:
             shown = map(output.escape_control_characters, lines) if self._console.stdout_is_tty else lines
             self._console.stdout.writelines(f"{line}\n" for line in shown)
             return 0
+        if command["name"] == "node log" and invocation.is_table:
+            from girginosvm.cli.display import node_log  # rarely needed
+
+            self._console.stdout.writelines(node_log.log_lines(value))
+            self._print_note(node_log.older_lines_note(value))
+            return 0
         if command["name"] == "rdns zone" and invocation.is_table:  # as a file, for a name server
             self._console.stdout.writelines(f"{record}\n" for record in value["records"])
             return 0

@@ -89,6 +89,7 @@ FEATURES: Final = (
     "usage",
     "identity_provider",
     "self_service",
+    "node_log",
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -42,6 +42,7 @@ SINGLE_NODE_FILES = (
     "ldap.py",
     "ldapsearch.py",
     "local_pools.py",
+    "log_lines.py",
     "mail.py",
     "mirror.py",
     "monitor.py",

@@ -31,6 +31,7 @@ DRIVER_FILES = (
     "hypervisor/release/",
     "hypervisor/storage/",
     "hypervisor/cloud_init_iso.py",
+    "hypervisor/system_log.py",  # only reads
     "hypervisor/systemd_units.py",  # only reads
     # These run only in jobs of workers. The log records the end of a job, and one without that is repeated.
     "daemon/converter/",

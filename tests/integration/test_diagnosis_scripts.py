@@ -74,6 +74,12 @@ def test_lines_of_the_manual_succeed_in_their_order(host: Host) -> None:
         assert code == 0, f"{line}\n{output}"
 
 
+def test_agent_may_read_the_journal_from_within_its_unit(host: Host) -> None:
+    (node,) = json.loads(shell(host, "girginosvm node list -f json")[1])
+    code, output = shell(host, f"girginosvm node log {node['name']} --source girginosvm --limit 1000")
+    assert (code, " girginosvm-raft: " in output) == (0, True), output
+
+
 def test_causes_are_found_in_the_journal_without_the_services(host: Host) -> None:
     host.run("logger", "-p", "kern.crit", "-t", "kernel", "Out of memory: Killed process 9 (qemu-kvm)")
     host.run("logger", "-t", "systemd", "--id=77", "girginosvm.service: Failed with result 'signal'.")

@@ -22,9 +22,9 @@ import pytest
 
 from girginosvm.cli import local
 from girginosvm.cli.client import Client
-from girginosvm.cli.diagnostics.redact import private_key_lines
 from girginosvm.cli.diagnostics.support_bundle import SupportBundle
 from girginosvm.cli.errors import CliError
+from girginosvm.core.texts.redaction import private_key_lines
 from tests.support.node_processes import REPO, Node, UnixConnection, create_qcow2
 
 USER_DATA = "#cloud-config\nchpasswd: {list: 'root:guest-password-3141'}\n"

@@ -1069,6 +1069,9 @@ export default {
   "create a new one on a node of the cluster: girginosvm membership token create": "kümenin bir düğümünde yenisini oluşturun: girginosvm membership token create",
   "{address} is not an IP address with port (examples: 192.0.2.1:1995, [2001:db8::1]:1995)": "{address} portlu bir IP adresi değil (örnekler: 192.0.2.1:1995, [2001:db8::1]:1995)",
   "on the node that joins, set address in girginosvm.toml": "katılan düğümde girginosvm.toml dosyasındaki address ayarını belirleyin",
+  // features/node_log
+  "node {name} has no log to show: its host has no journal of systemd": "{name} düğümünün gösterilecek günlüğü yok: sunucusunda systemd günlüğü (journal) bulunmuyor",
+  "a node that was started by hand, such as with --dev, writes its log to its terminal": "elle, örneğin --dev ile başlatılan bir düğüm günlüğünü kendi terminaline yazar",
   // features/metrics
   "cannot probe a TCP port of VM {name}: it has no network interface": "{name} sanal makinesinin TCP portu yoklanamıyor: ağ arayüzü yok",
   "cannot read the screenshot: node {name}, which has it, is unreachable": "ekran görüntüsü okunamıyor: görüntünün bulunduğu {name} düğümüne erişilemiyor",

@@ -482,6 +482,7 @@ export default {
   "title.stopping": "Bu düğüm duruyor",
   "title.stream-unknown": "İç hata: bu isteği karşılayan yok",
   "title.sudo-denied": "Kullanıcı sunucuda root olamıyor",
+  "title.system-log-missing": "Sunucuda systemd günlüğü yok",
   "title.thin-pool-missing": "İnce havuz düğümde yok",
   "title.ticket-invalid": "Konsol bileti geçerli değil",
   "title.token-exists": "Bu adda bir belirteç var",

@@ -78,7 +78,7 @@ const ROUTES = {
   overview,
   alerts: ([tab]) => (Object.hasOwn(ALERT_PAGES, tab) ? ALERT_PAGES[tab]() : alerts()),
   machines: (rest) => (rest[0] === "imports" ? imports() : vms(rest)),
-  nodes: ([name, part]) => (part === "evacuation" ? evacuation(name) : name ? node(name) : nodes()),
+  nodes: ([name, part]) => (part === "evacuation" ? evacuation(name) : name ? node(name, part) : nodes()),
   cluster([form]) {
     if (form === "install") return install();
     return ["join", "witness"].includes(form) ? join(form === "witness") : cluster();

@@ -15,6 +15,7 @@ from girginosvm import __version__
 from girginosvm.core import settings
 from girginosvm.core.errors import Problem
 from girginosvm.core.system import start_failure
+from girginosvm.core.system.own_secrets import TOKEN_TABLES, own_secrets
 from girginosvm.features.diagnostics import checks, facts
 from girginosvm.features.event import service as event_service
 from girginosvm.features.timestamps import rfc3339
@@ -125,23 +126,11 @@ def database_summary(path: Path) -> dict[str, Any]:
 
 def known_secrets(root: str, environment: Mapping[str, str]) -> tuple[list[str], list[str]]:
     """Return the secrets that this node has in plain text, and the hashes of others, so that they can be removed."""
-    from girginosvm.cli.diagnostics.redact import private_key_lines
-
-    secrets: list[str] = []
     config = settings.Settings(root=root)
     with contextlib.suppress(Problem):  # invalid settings are reported without their values
         config = settings.load(root, environment)
-        secrets += [config.token, config.advertise_panel_token]
-    for path in sorted(config.path("pki").rglob("*")) + sorted(config.path("join").rglob("*")):
-        with contextlib.suppress(OSError, UnicodeDecodeError):  # an unreadable file is not in the bundle either
-            text = path.read_text() if path.is_file() else ""
-            secrets += private_key_lines(text)
-            if path.name.startswith(("cluster.key", "first-password")):
-                secrets += text.split()
-    database = config.path("db", "state.db")
-    hashes = [
-        value for table in ("session", "token", "join_token") for value in _read_column(database, table, "token_hash")
-    ]
+    secrets, database = own_secrets(config), config.path("db", "state.db")
+    hashes = [value for table in TOKEN_TABLES for value in _read_column(database, table, "token_hash")]
     secrets += _read_column(database, "user", "password_hash")
     return [secret for secret in secrets if secret], hashes
 

@@ -25,11 +25,11 @@ from girginosvm import __version__
 from girginosvm.cli import local
 from girginosvm.cli.client import Client
 from girginosvm.cli.diagnostics import offline
-from girginosvm.cli.diagnostics.redact import Redactor
 from girginosvm.cli.errors import CliError
 from girginosvm.cli.running_service import find_running_service
 from girginosvm.core import settings
 from girginosvm.core.errors import Problem
+from girginosvm.core.texts.redaction import Redactor
 from girginosvm.hypervisor.net import management_ports
 from girginosvm.hypervisor.net.filter_table import NAME as TABLE
 from girginosvm.hypervisor.process import run

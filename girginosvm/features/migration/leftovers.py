@@ -55,7 +55,6 @@ async def delete_leftover(context: NodeContext, row: Leftover) -> None:
     if kind is not LeftoverKind.DISKS_REPLACED:
         await host.migrations.discard(vm, generation=row.generation, keep_tpm=is_kept)
         await host.seeds.remove(str(context.seed_path(vm)))
-        context.load_history_path(vm).unlink(missing_ok=True)
         serial_log.remove(context.serial_log_path(vm))
     elif _may_be_needed(row):
         await _require_present_disks(context, vm)

@@ -6,7 +6,7 @@ import hashlib
 
 import pytest
 
-from girginosvm.cli.diagnostics.redact import REDACTED, Redactor, private_key_lines
+from girginosvm.core.texts.redaction import REDACTED, Redactor, private_key_lines
 
 KEY = """\
 -----BEGIN EC PRIVATE KEY-----

@@ -50,8 +50,6 @@ ASSEMBLED = {
     "ha resume": "ha/*",
     "ha unflap": "ha/*",
 }
-# TO BE REMOVED with the page that uses the route.
-BEING_BUILT = {"vm top"}
 
 _IMPORT = re.compile(r'from "(\.[^"]+)"')
 _FIELD = re.compile(r"\{\w+\}")
@@ -125,7 +123,7 @@ def commands_without_a_page() -> set[str]:
 
 
 def test_panel_uses_the_route_of_each_command() -> None:
-    assert commands_without_a_page() - {*NEEDS_A_SHELL, *SAME_RESULT, *ASSEMBLED, *BEING_BUILT} == set()
+    assert commands_without_a_page() - {*NEEDS_A_SHELL, *SAME_RESULT, *ASSEMBLED} == set()
 
 
 def test_panel_uses_each_request_that_replaces_a_command() -> None:

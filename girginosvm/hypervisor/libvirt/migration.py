@@ -22,6 +22,7 @@ from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationS
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.hypervisor.disk_switch import require_attached_disks
+from girginosvm.hypervisor.guest_uptime import uptime_s, with_uptime
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
@@ -166,8 +167,8 @@ def _send(connection: Any, spec: MigrationSpec) -> None:
     target = target_xml(definition, spec)
     parameters: dict[str, Any] = {
         libvirt.VIR_MIGRATE_PARAM_URI: f"unix://{_socket_path(spec.vm, 'memory')}",
-        libvirt.VIR_MIGRATE_PARAM_DEST_XML: target,
-        libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: target,
+        libvirt.VIR_MIGRATE_PARAM_DEST_XML: with_uptime(target, uptime_s(domain)),
+        libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: with_uptime(target, None),
     }
     if spec.bandwidth_mib_s:
         parameters[libvirt.VIR_MIGRATE_PARAM_BANDWIDTH] = spec.bandwidth_mib_s

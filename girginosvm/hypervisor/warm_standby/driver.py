@@ -24,6 +24,7 @@ from girginosvm.core.host.warm_standbys import (
     file_versions,
 )
 from girginosvm.hypervisor.firmware.firmware_xml import VariableFile, find_variable_file, keep_firmware
+from girginosvm.hypervisor.guest_uptime import record_start
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, metadata_for, sockets_and_logs
 from girginosvm.hypervisor.libvirt.domains import create_directories, end_warm_standby
@@ -144,6 +145,7 @@ class LibvirtWarmStandbys:
         write_metadata(domain, metadata_for(spec.domain, reboots), _LIVE)
         domain.setMetadata(_ELEMENT, None, None, WARM_STANDBY_URI, _LIVE)
         domain.resume()
+        record_start(domain)
         return True
 
 

@@ -23,9 +23,9 @@ import {
 } from "../../replica_state.js";
 import { to } from "../../router.js";
 import { rowsOf, watch } from "../../store.js";
-import { failoverDecisionsPage } from "./failover_decisions.js";
 import { failoverHeader } from "./failover_header.js";
 import { failoverNodesPage } from "./failover_nodes.js";
+import { failoverDecisionsPage } from "./failover_timeline.js";
 import { reservedMemoryPage } from "./reserved_memory.js";
 import { failoverSection } from "./vm_failover.js";
 import { replicaProgress, replicaSection } from "./vm_replicas.js";
@@ -65,7 +65,7 @@ const vmsTab = (rest) =>
       footer: (rows) => [t(rows.length === 1 ? "vms.one" : "vms.n", { n: number(rows.length) })],
       views: [
         { id: "all", label: t("view.all"), matches: () => true },
-        { id: "unprotected", label: t("state.unprotected"), matches: isUnprotected },
+        { id: "unprotected", label: t("view.unprotected"), matches: isUnprotected },
         { id: "attention", label: t("view.copies"), matches: replicaNeedsAttention },
       ],
       chips: [{ id: "node", label: t("col.node"), value: nodeOf, valueText: (value) => value }],

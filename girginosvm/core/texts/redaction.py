@@ -1,6 +1,6 @@
 """Removes secrets from text: those that this node knows, and everything that looks like one.
 
-The parts of a support bundle contain no secrets by design. This is for secrets that users have pasted into the wrong
+Logs and support bundles contain no secrets by design. This is for secrets that users have pasted into the wrong
 place, such as a token in a reason or a key in a log.
 """
 

@@ -5,7 +5,7 @@ export default {
   "filter.more": "Diğer filtreler",
   "row.actions": "{name} için işlemler",
   "list.col.cpu": "CPU yükü",
-  "list.col.io": "Disk G/Ç",
+  "list.col.io": "Disk I/O",
   "list.col.traffic": "Ağ trafiği",
   "list.col.uptime": "Açık kalma",
   "list.col.ha": "HA",

@@ -35,7 +35,7 @@ export default {
   "view.unprotected": "Replikasyonlu, korumasız",
   "protect": "Sanal makineleri koru…",
   "protect.title": "Sanal makineleri koru",
-  "protect.say": "Her sanal makinenin diskleri bir yedek düğüme replike edilir; sunucusu arızalanırsa makine orada yeniden başlar. Aynı anda iki sanal makine kopyalanır. Makineler çalışmayı sürdürür, yalnızca sonunda kısa bir an duraklar.",
+  "protect.say": "Her sanal makinenin diskleri bir standby düğüme replike edilir; sunucusu arızalanırsa makine orada yeniden başlar. Aynı anda iki sanal makine kopyalanır. Makineler çalışmayı sürdürür, yalnızca sonunda kısa bir an duraklar.",
   "protect.disarmed": "Otomatik yük devretme kapalı. Sanal makineler ancak bu özellik açıldıktan sonra kendiliğinden yeniden başlar.",
   "protect.few-nodes": "Replikasyon için iki, otomatik yük devretme için üç düğüm gerekir. Üçüncüsü bir tanık olabilir.",
   "protect.filter": "Ad, düğüm, proje veya etiket",

@@ -29,7 +29,7 @@ export default {
   "vm-backups.never": "Henüz yedek alınmadı.",
   "vm-failover": "Yüksek erişilebilirlik",
   "vm-failover.off": "Disklerde replikasyon yok.",
-  "vm-failover.standby": "Yedek düğüm: {node}",
+  "vm-failover.standby": "Standby düğüm: {node}",
   "nic.prefix": "Önek",
   "nic.prefix6": "IPv6 öneki",
   "nic.netmask": "ağ maskesi {mask}",

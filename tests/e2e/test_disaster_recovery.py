@@ -31,7 +31,7 @@ _S3_ADDRESS = ("10.77.0.1", 9000)  # on the switch
 _PASSWORD = "correct horse battery"
 _PROGRAM = f'#!/bin/sh\nPYTHONPATH={REPO} PYTHONDONTWRITEBYTECODE=1 exec {sys.executable} -m girginosvm "$@"\n'
 # On a terminal these ask. A script answers with --yes.
-_ASKING = re.compile(r"^(girginosvm(-center restore| membership remove))", re.MULTILINE)
+_ASKING = re.compile(r"^(girginosvm(-center restore| membership delete))", re.MULTILINE)
 
 
 class Operator:

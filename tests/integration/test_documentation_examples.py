@@ -22,17 +22,17 @@ GIRGINOSVM = """#!/bin/sh
 """
 PAGE_TIMEOUT_S = 60
 # These commands ask a reader before they act. Without a terminal they need `--yes`.
-ASKING_COMMANDS = ("girginosvm vm disk rm ", "girginosvm retention set ")
+ASKING_COMMANDS = ("girginosvm vm disk delete ", "girginosvm retention set ")
 # What each page leaves behind, and later pages do not expect.
 CLEAN_UP = {
     "addresses.md": ["ipam release servers 192.0.2.150"],
     "firewall.md": ["vm delete shop01 --force --purge --yes"],
-    "images.md": ["image rm rocky-10"],
-    "networking.md": ["net pool rm lab", "vpc rm acme-net", "project rm acme"],
+    "images.md": ["image delete rocky-10"],
+    "networking.md": ["net delete lab", "vpc delete acme-net", "project delete acme"],
     "plans.md": ["vm delete shop01 --purge"],
     "processors.md": ["cpu-model reset"],
-    "snapshots.md": ["vm snapshot rm web01 --name pre-upgrade", "vm delete test01 --force --purge"],
-    "storage.md": ["storage pool rm fast"],
+    "snapshots.md": ["vm snapshot delete web01 --name pre-upgrade", "vm delete test01 --force --purge"],
+    "storage.md": ["storage pool delete fast"],
 }
 
 

@@ -9,7 +9,7 @@ import {
   unreachableSince,
 } from "./cluster_state.js";
 import { memoryLimit, usageLevel } from "./components/capacity.js";
-import { isBatch, operationTitle } from "./components/frame/operations_drawer.js";
+import { isBatch, isCancelled, operationTitle } from "./components/frame/operations_drawer.js";
 import { stateReason } from "./components/server_messages.js";
 import { statusKind, statusText } from "./components/status.js";
 import { failoverPolicy, isUnprotected, protectionText } from "./failover_state.js";
@@ -255,6 +255,7 @@ function operationItem(operation, operations, listedVms) {
   if (
     operation.state !== "failed" ||
     operation.problem?.code === "overtaken" ||
+    isCancelled(operation) ||
     Date.now() - Date.parse(operation.finished_at) > RECENT_FAILURE_MS
   )
     return null;

@@ -98,7 +98,7 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     if command["name"] == node_installation.COMMAND:
         return _install_node(invocation, client, console)
     if command["name"] == "vm create":
-        _require_size_of_plan(invocation.values, client)
+        _check_size_of_plan(invocation.values, client, console)
     can_server_wait = not options._no_wait and options._timeout is None and not console.stderr_is_tty
     response, ended = send(invocation, client, can_server_wait=can_server_wait)
     value = response.value
@@ -127,14 +127,19 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     return _wait_for_membership(client, invocation, value, console)
 
 
-def _require_size_of_plan(values: dict[str, Any], client: Client) -> None:
-    """Refuse a size that contradicts the plan, also the default one, which the API takes for no size at all."""
+def _check_size_of_plan(values: dict[str, Any], client: Client, console: Console) -> None:
+    """Refuse a size that contradicts the plan, also the default one, which the API takes for no size at all.
+
+    A script only gets a warning from here, so that it keeps its exit code.
+    """
     given = {name: values[name] for name in ("vcpu", "memory_mb") if name in values}
     for plan in client.get("/v1/plans").value["items"] if given and values.get("plan") else ():
         if plan["name"] == values["plan"] and any(plan[name] != value for name, value in given.items()):
             size = f"{plan['vcpu']} vCPUs and {plan['memory_mb']} MiB of memory"
-            hint = "leave out --vcpu and --memory, or --plan"
-            raise CliError("Invalid", "body-invalid", f"plan {plan['name']} sets the size: {size}", hint=hint)
+            detail = f"plan {plan['name']} sets the size: {size}"
+            if console.stdout_is_tty:
+                raise CliError("Invalid", "body-invalid", detail, hint="leave out --vcpu and --memory, or --plan")
+            console.print_message(f"Note: {detail}.")
 
 
 def require_new_name(invocation: Invocation, client: Client, console: Console) -> None:

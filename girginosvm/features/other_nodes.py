@@ -10,7 +10,7 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest
-from girginosvm.core.errors import Unavailable
+from girginosvm.core.errors import Conflict, NotFound, Unavailable
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
@@ -19,12 +19,18 @@ from girginosvm.features.node.service import node_name
 AnswerT = TypeVar("AnswerT")
 
 
+async def older_release(context: NodeContext, node: str) -> Conflict:
+    """Return the error for a valid request that another node has not understood."""
+    name = await context.read(lambda reader: node_name(reader, node))
+    return Conflict("level-low", phrase("node {name} has an older release, which cannot answer this", name=name))
+
+
 async def ask_node(
     context: NodeContext, node: str, request: AgentRequest, actor: Actor, kind: type[AnswerT], *, timeout_s: float = 5
 ) -> AnswerT:
     """Send a GET request to another node in the name of ``actor``, and return its answer.
 
-    Raises the problem that the node returns, or Unavailable ``node-unreachable``.
+    Raises the problem that the node returns, Unavailable ``node-unreachable``, or Conflict ``level-low``.
     """
     values = msgspec.structs.asdict(request)
     query = urlencode({name: value for name, value in values.items() if name not in request.action.path_fields})
@@ -32,6 +38,10 @@ async def ask_node(
     try:
         async with asyncio.timeout(timeout_s), context.peers.forward(node, forwarded) as chunks:
             return msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=kind)
+    except NotFound as error:
+        if error.code != "route-missing":
+            raise
+        raise await older_release(context, node) from error
     except TimeoutError as error:
         name = await context.read(lambda reader: node_name(reader, node))
         raise Unavailable(

@@ -55,6 +55,10 @@ def test_default_size_that_contradicts_a_plan_is_refused(shell: Shell) -> None:
     show(shell, "plan create duo --vcpu 2 --memory 64M --disk 1G")
     for size in ("--vcpu 1", "--memory 1G"):
         assert "2 vCPUs and 64 MiB" in show(shell, f"vm create duo --image tiny --plan duo {size}", code=2)
+    in_script = shell.run_in_script(
+        "girginosvm vm create duo --image tiny --plan duo --vcpu 1 && girginosvm vm delete duo --force"
+    )
+    assert (in_script.code, "sets the size" in in_script.output) == (0, True)
 
 
 def test_import_explains_its_preview_and_names_an_empty_file(shell: Shell, tmp_path: Path) -> None:

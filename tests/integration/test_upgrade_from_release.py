@@ -54,6 +54,9 @@ def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
         wait_for_voters(node, 3)
         _wait_for_protection(nodes, vm)
         _check_health(node)
+        for old in (other for other, (release, _) in expected.items() if release == old_release.RELEASE):
+            for path in ("log", "metrics?range=year"):
+                assert node.call("GET", f"/v1/nodes/{old}/{path}")["code"] == "level-low"
         FakeReplicas(host_of(nodes["n1"])).write(vm, f"after {name}")
         assert _domain_events(nodes["n1"]) == before
     for node in nodes.values():

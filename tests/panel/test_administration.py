@@ -96,6 +96,15 @@ def test_palette_finds_pages_and_actions_in_both_languages(open_panel, node):
     )
 
 
+def test_palette_offers_no_longer_name_in_place_of_the_typed_one(open_panel):
+    page = open_panel("#/overview")
+    page.keyboard.press("Control+k")
+    page.locator(".palette input").fill("console web0")
+    expect(page.get_by_role("option").filter(has_text="Console")).to_have_count(2)
+    page.locator(".palette input").fill("console web01")
+    expect(page.get_by_role("option").filter(has_text="Console")).to_have_count(1)
+
+
 def test_palette_offers_migration_in_a_cluster(open_page):
     page = open_page()
     search(page, "migrate", "-00")

@@ -135,3 +135,14 @@ def test_no_state_of_a_tile_and_no_text_of_an_event_is_cut(open_page: Any, daemo
     expect(page.locator("tr.active")).to_be_in_viewport(ratio=0.9)
     assert page.locator(f"{ROWS} .k-name").evaluate_all(CUT) == []
     assert page.locator(ROWS).count() < 60
+
+
+def test_button_of_a_dialog_on_top_of_another_one_submits_its_own_form(open_page: Any) -> None:
+    page = open_page()
+    page.evaluate("""async () => {
+        const { confirm } = await import("./components/forms/dialog.js");
+        for (const name of ["lower", "upper"])
+            confirm({ title: name, body: [], button: name, action: () => (document.body.dataset.done = name) });
+    }""")
+    page.get_by_role("button", name="upper").click()
+    expect(page.locator("body")).to_have_attribute("data-done", "upper")

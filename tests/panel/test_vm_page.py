@@ -193,6 +193,16 @@ def test_protected_vm_is_not_offered_for_deletion_from_a_row_of_the_list(page: P
     expect(page.locator("dialog")).to_have_count(0)
 
 
+def test_disks_of_a_deleted_vm_can_be_kept_for_some_days(page: Page, node: Node) -> None:
+    row = node.call("GET", f"/v1/vms/{create_vm(node, 'brief', start=False)}")
+    page.evaluate("row => import('/pages/vm/vm_actions.js').then(({ deleteVm }) => deleteVm(row))", row)
+    page.get_by_label("Keep its disks").select_option("7")
+    page.fill("#typed-name", "brief")
+    expect(page.locator("dialog pre").first).to_contain_text("vm delete brief --purge-after 7d")
+    submit(page)
+    node.wait_for("/v1/disks", lambda disks: any(disk["vm"] == "brief" and disk["purge_at"] for disk in disks["items"]))
+
+
 @pytest.mark.parametrize("look", LOOK_PARAMS)
 def test_page_is_accessible_and_notes_cover_nothing(open_panel: OpenPanel, web: str, look: Any) -> None:
     page = open_panel(f"#/machines/{web}", "operator", look)

@@ -1,29 +1,18 @@
 // The present load of a host, as texts and small bars. A dash stands for what is not known.
 import { hostLoad } from "../host_load.js";
-import { bytes, language, mebibytes, t } from "../i18n.js";
+import { bytes, mebibytes, percent, t, uptime } from "../i18n.js";
 import { capacityBar } from "./capacity.js";
 import { h } from "./dom.js";
 
 const UNKNOWN = "–";
-// The largest unit of which there are two, so that 47 hours are not "1 day".
-const UPTIME_UNITS = [
-  ["day", 86_400],
-  ["hour", 3600],
-  ["minute", 60],
-];
 
 /** 12.3 as "12%". */
-export const percentText = (value) => new Intl.NumberFormat(language(), { style: "percent" }).format(value / 100);
+export const percentText = (value) => percent(value / 100);
 
-/** Bytes per second as "3 MiB/s". */
-export const rateText = (value) => `${value ? bytes(value) : "0 KiB"}/s`;
-
-/** For how long a node's host has run, as "12 days". */
+/** For how long a node's host has run, as "12 d 3 h". */
 export function uptimeText(node) {
   const seconds = hostLoad(node)?.uptime_s ?? null;
-  if (seconds === null) return UNKNOWN;
-  const [unit, size] = UPTIME_UNITS.find(([, length]) => seconds >= 2 * length) ?? UPTIME_UNITS.at(-1);
-  return new Intl.NumberFormat(language(), { style: "unit", unit, unitDisplay: "long" }).format(Math.floor(seconds / size));
+  return seconds === null ? UNKNOWN : uptime(seconds);
 }
 
 /** A text above a bar that is filled by `used` of `total`. */
@@ -32,8 +21,8 @@ export const meter = (label, text, used, total) =>
 
 /** How busy the processors of a node's host are. */
 export function cpuMeter(node) {
-  const percent = hostLoad(node)?.cpu_percent;
-  return percent === undefined ? meter(t("graph.cpu"), UNKNOWN) : meter(t("graph.cpu"), percentText(percent), percent, 100);
+  const cpu = hostLoad(node)?.cpu_percent;
+  return cpu === undefined ? meter(t("graph.cpu"), UNKNOWN) : meter(t("graph.cpu"), percentText(cpu), cpu, 100);
 }
 
 /** The memory in use on a node's host. */

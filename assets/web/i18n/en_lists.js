@@ -12,8 +12,6 @@ export default {
   "list.col.created": "Created",
   "list.ha.none": "Not set up",
   "list.tag": "Tag",
-  "list.uptime.days": "{d} d {h} h",
-  "list.uptime.minutes": "{min} min",
   "list.not-loaded": "This part of the panel could not be loaded. Check the connection, then reload the page.",
   "bulk.keep-open": "Keep this browser tab open while a VM is waiting.",
   "bulk.off": "Power off…",

@@ -7,7 +7,7 @@ export default {
   "user-unlock": "Oturum kilidini kaldır…",
   "user-unlock.title": "{name} yeniden oturum açabilsin mi?",
   "user-unlock.say": "Çok sayıda hatalı parola ya da koddan sonra kullanıcı 15 dakika oturum açamaz. Bu işlem kilidi tüm adresler için hemen kaldırır.",
-  "user-unlock.do": "Kilidi kaldır: {name}",
+  "user-unlock.do": "{name} hesabının kilidini kaldır",
   "user-unlock.said": "{name} kullanıcısının başarısız oturum açma denemeleri silindi.",
   "disable.said": "{name} devre dışı bırakıldı.",
   "module-changes": "Son değişiklikler",

@@ -937,6 +937,7 @@ export default {
   "add --iso IMAGE": "--iso İMAJ ekleyin",
   "have a TPM": "TPM kullanamaz",
   "have its disks changed": "disk değişikliğine izin vermez",
+  "node {name} has an older release, which cannot answer this": "{name} düğümünde bu isteği yanıtlayamayan eski bir sürüm çalışıyor",
   "node {name} is unreachable": "{name} düğümüne erişilemiyor",
   "girginosvm vm show {name} lists its disks": "girginosvm vm show {name} disklerini listeler",
   "VM {name} has no disk {number}": "{name} sanal makinesinin {number} numaralı diski yok",

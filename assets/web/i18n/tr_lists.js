@@ -12,8 +12,6 @@ export default {
   "list.col.created": "Oluşturulma",
   "list.ha.none": "Kurulmamış",
   "list.tag": "Etiket",
-  "list.uptime.days": "{d} gün {h} sa",
-  "list.uptime.minutes": "{min} dk",
   "list.not-loaded": "Panelin bu bölümü yüklenemedi. Bağlantıyı kontrol edip sayfayı yenileyin.",
   "bulk.keep-open": "Bekleyen sanal makine varken bu tarayıcı sekmesini kapatmayın.",
   "bulk.off": "Gücü kes…",

@@ -60,6 +60,7 @@ export default {
   "no image mirror is configured": "imajlar için mirror sunucusu ayarlanmamış",
   "no user could log in with the SSH keys, because `users:` in the user-data has none that can: add `- default` below `users:`, or leave the keys out": "user-data içindeki `users:` listesinde uygun kullanıcı olmadığı için SSH anahtarlarıyla kimse giriş yapamaz: `users:` altına `- default` ekleyin ya da anahtar vermeyin",
   "not enough disk space: the image needs {1}, {2} are free": "yeterli disk alanı yok: imaj için {1} gerekiyor, {2} boş",
+  "journalctl failed with exit code {1}: {2}": "journalctl, {1} çıkış koduyla başarısız oldu: {2}",
   "qemu-img failed with exit code {1}: {2}": "qemu-img, {1} çıkış koduyla başarısız oldu: {2}",
   "qemu-img was not started: {1}": "qemu-img başlatılamadı: {1}",
   "qemu-nbd has not opened {1} within {2} s": "qemu-nbd, {1} diskini {2} sn içinde açmadı",

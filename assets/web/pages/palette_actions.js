@@ -82,12 +82,14 @@ export function findActions(query, limit) {
   if (query.length < MIN_ACTION_LENGTH) return [];
   const terms = query.split(/\s+/);
   const { nodes, vms, isVmAction } = actionTargets();
-  // Without a name, "power off" finds the VMs that can be powered off. Of "web1" and "web10", the typed one is first.
+  // Without a name, "power off" finds the VMs that can be powered off. A whole name excludes the longer
+  // ones: "start web1" must not start web10 because web1 runs already.
   const isTyped = ([name]) => terms.includes(name.toLowerCase());
   const isNamed = ([name]) => terms.length > 1 && terms.some((term) => name.toLowerCase().includes(term));
   const targets = [...nodes, ...(isVmAction(query) ? vms : vms.filter(isNamed))];
+  const typed = targets.filter((target) => isNamed(target) && isTyped(target));
   const lines = [];
-  for (const target of [...targets.filter(isTyped), ...targets.filter((other) => !isTyped(other))]) {
+  for (const target of typed.length ? typed : targets) {
     const [name, location, actionsOf] = target;
     for (const { icon: iconName, text, words = "", action, isWrite, needsName } of actionsOf()) {
       const isFound = isNamed(target)

@@ -171,7 +171,7 @@ def _host_commands(uri: str) -> dict[str, tuple[str, ...]]:
         "listening.txt": ("ss", "-ltn"),
         "disks.txt": ("df", "-hT"),
         "memory.txt": ("free", "-m"),
-        "kernel.txt": ("dmesg", "--level", "err,warn"),
+        "kernel.txt": ("journalctl", "--dmesg", "--priority=warning", "--no-pager"),  # the agent may not run dmesg
     }
     if uri:
         virsh = ("virsh", "-c", uri)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from girginosvm.cli.display.output import escape_control_characters
+from girginosvm.cli.display.cells import escape_control_characters
 
 
 def log_lines(log: dict[str, Any]) -> Iterator[str]:

@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from girginosvm.core.access import Actor
-from girginosvm.core.errors import HostError, Problem, Unavailable
+from girginosvm.core.errors import HostError, Invalid, Problem, Unavailable
 from girginosvm.core.host.vm_types import Counters
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.phrases import phrase
@@ -21,6 +21,7 @@ from girginosvm.features.metrics.requests import HostLoad, HostLoads, LoadHistor
 from girginosvm.features.metrics.sampler import present_loads
 from girginosvm.features.metrics.states import cluster_gauges, own_gauges
 from girginosvm.features.node.service import node_name, stale_nodes
+from girginosvm.features.other_nodes import older_release
 from girginosvm.features.vm.queries import node_id_of
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -41,6 +42,8 @@ async def _ask(context: NodeContext, node: str, path: str, actor: Actor, answer:
     try:
         async with asyncio.timeout(_TIMEOUT_S), context.peers.forward(node, request) as chunks:
             return msgspec.json.decode(b"".join([chunk async for chunk in chunks]), type=answer)
+    except Invalid as error:  # such as the range of a year
+        raise await older_release(context, node) from error
     except (TimeoutError, Unavailable) as error:
         name = await context.read(lambda reader: node_name(reader, node))
         detail = phrase("cannot read the load: node {name}, which measures it, is unreachable", name=name)

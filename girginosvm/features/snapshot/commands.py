@@ -256,7 +256,7 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
     examples=("girginosvm vm snapshot create web01 --name pre-upgrade",),
 )
 class CreateSnapshot(Command, frozen=True, kw_only=True):
-    """The guest agent, if there is one, flushes the file systems first. A snapshot is no backup: it is lost with
+    """The guest agent, if there is one, flushes the file systems first. A snapshot is not a backup: it is lost with
     its storage pool."""
 
     vm: VmRef

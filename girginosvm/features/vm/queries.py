@@ -225,7 +225,6 @@ def _vm_fields(reader: Reader, row: _ListedVm, overlay: _Overlay) -> dict[str, A
         "addresses": row.addresses.split(),
         "macs": row.macs.split(),
         "network": row.network.partition(" ")[0],
-        "networks": row.network.split(),
         "tags": row.tags.split(),
         "external_id": row.external_id,
         "image": row.image,
@@ -331,7 +330,8 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
             numbered_fields=frozenset({"addresses"}),
             sql_params=(_json_list(overlay.stale_nodes), *filter(None, [self.customer])),
         )
-        items = [Vm(**_vm_fields(reader, to_record(_ListedVm, row), overlay)) for row in rows]
+        listed = (to_record(_ListedVm, row) for row in rows)
+        items = [Vm(**_vm_fields(reader, row, overlay), networks=row.network.split()) for row in listed]
         return Vms(items, cursor, reader.applied_index)
 
 

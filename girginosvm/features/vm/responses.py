@@ -55,7 +55,7 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     ``restart_changes`` names these changes: vcpu, memory, firmware, processor, disks, iso (also the boot order), nics,
     second_iso, os, disk_bus, nic_model.
     ``running_vcpu`` and ``running_memory_mb``: what the guest has until then; null if that is ``vcpu`` or
-    ``memory_mb``."""
+    ``memory_mb``. ``networks``: those of all its interfaces; only in lists, since a single VM has ``nics``."""
 
     id: str
     name: str
@@ -78,7 +78,6 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     addresses: list[str]
     macs: list[str]
     network: str
-    networks: list[str] = []
     tags: list[str]
     external_id: str
     image: str
@@ -90,6 +89,7 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     generation: int
     problem: ErrorInfo | None
     created_at: str | None
+    networks: list[str] | msgspec.UnsetType = msgspec.UNSET
 
 
 class PlacementReason(msgspec.Struct, frozen=True):

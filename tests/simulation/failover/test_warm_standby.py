@@ -58,6 +58,20 @@ def test_failover_uses_the_warm_standby_and_the_old_host_gets_the_next_one():
     simulate(scenario)
 
 
+def test_end_of_a_warm_standby_keeps_the_load_that_its_node_has_measured():
+    async def scenario(cluster):
+        vm = await create_vm(cluster)
+        history = cluster.second.context.load_history_path(vm)
+        history.parent.mkdir(parents=True, exist_ok=True)
+        history.touch()
+        cluster.run(StopVm(vm=vm, force=True))
+        await cluster.run_for(KEEP_MS / 1000)
+        await cluster.wait_until(lambda: not warm(cluster.second))
+        assert history.exists()
+
+    simulate(scenario)
+
+
 @pytest.mark.parametrize("fault", ["missing", "ended", "resumed", "outdated", "refuses the disk"])
 def test_vm_starts_cold_if_its_warm_standby_is_unusable(fault):
     async def scenario(cluster):

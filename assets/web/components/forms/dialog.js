@@ -7,6 +7,9 @@ import { dialog, errorBox } from "./modal.js";
 
 export { dialog, errorBox, impactList } from "./modal.js";
 
+// A dialog can lie on top of another one, so each form needs its own ID: a button submits the first form that has it.
+let dialogCount = 0;
+
 /**
  * Ask for confirmation, then run `action(form)`. If it throws a Problem, the dialog shows it and stays open. `name`:
  * text that has to be typed first; `nameLabel(name)`: what typing it means. `equivalent`: {line, method, path, body}, the action as a command line and as a
@@ -56,8 +59,8 @@ export function confirm({
       : equivalent && (() => equivalentsOf(equivalent));
   if (drawEquivalent) form.append(drawEquivalent(new FormData(form)));
   if (typeof equivalent === "function") form.addEventListener("input", updateEquivalent);
-  form.id = "dialog-form";
-  submitButton.setAttribute("form", "dialog-form");
+  form.id = `dialog-form-${(dialogCount += 1)}`;
+  submitButton.setAttribute("form", form.id);
   const box = dialog(title, form, [cancelButton, submitButton], { alert: true, wide });
   form.addEventListener("input", updateButton);
   updateButton();

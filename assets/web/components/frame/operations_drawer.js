@@ -14,6 +14,9 @@ const RECENT_MS = 3_600_000;
 /** Whether an operation is one for several VMs. It has no node, and no object with a page. */
 export const isBatch = (operation) => operation.noun === "batch";
 
+/** Whether an operation has ended because a user wanted that. Its state is "failed", but it needs no attention. */
+export const isCancelled = (operation) => ["cancelled", "migration-cancelled"].includes(operation.problem?.code);
+
 /** A number to sort by. A batch has the time of the operations of its VMs, and counts as the newest of them. */
 export const startOrder = (operation) => Date.parse(operation.created_at) + (isBatch(operation) ? 0.5 : 0);
 
@@ -110,7 +113,7 @@ export function operationsDrawer() {
     const recent = operations.filter(
       (operation) => operation.finished_at && Date.now() - Date.parse(operation.finished_at) < RECENT_MS,
     );
-    const failed = recent.filter((operation) => operation.state === "failed");
+    const failed = recent.filter((operation) => operation.state === "failed" && !isCancelled(operation));
     summary.replaceChildren(
       icon("operations"),
       h("span", {}, h("b", {}, runningCount ? t("ops.running", { n: runningCount }) : t("ops.none"))),
@@ -129,7 +132,7 @@ export function operationsDrawer() {
         icon("down"),
       ),
     );
-    const lines = [...running, ...failed, ...recent.filter((operation) => operation.state === "done")].slice(0, 30);
+    const lines = [...running, ...failed, ...recent.filter((operation) => !failed.includes(operation))].slice(0, 30);
     list.replaceChildren(
       ...(lines.length + uploads.length
         ? [...uploads.map(uploadLine), ...lines.flatMap(operationLine)]

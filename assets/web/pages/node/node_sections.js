@@ -3,13 +3,13 @@ import { centerOf, isSingleNode, memberOf, unreachableSince } from "../../cluste
 import { memoryCapacity, vcpuCapacity, vmSquares } from "../../components/capacity.js";
 import { fact } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
-import { cpuMeter, memoryMeter, rateText, uptimeText } from "../../components/host_figures.js";
+import { cpuMeter, memoryMeter, uptimeText } from "../../components/host_figures.js";
 import { translatedElement } from "../../components/server_messages.js";
 import { legend, nodeState, stateMark, vmMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { memoryCell, vcpuCell } from "../../components/vm_size.js";
 import { hostLoad } from "../../host_load.js";
-import { duration, mebibytes, number, t } from "../../i18n.js";
+import { duration, mebibytes, number, rate, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf } from "../../store.js";
 import { roleOf } from "../cluster/cluster.js";
@@ -26,8 +26,8 @@ export function loadFigures(node) {
     { class: "host-figures" },
     figure("col.cpu-load", cpuMeter(node)),
     figure("col.in-use", memoryMeter(node)),
-    figure("graph.disk", load ? rateText(load.read_bytes_s + load.written_bytes_s) : "–"),
-    figure("graph.network", load ? rateText(load.received_bytes_s + load.sent_bytes_s) : "–"),
+    figure("graph.disk", load ? rate(load.read_bytes_s + load.written_bytes_s) : "–"),
+    figure("graph.network", load ? rate(load.received_bytes_s + load.sent_bytes_s) : "–"),
     figure("col.host-uptime", uptimeText(node)),
   );
 }

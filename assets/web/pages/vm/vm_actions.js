@@ -1,6 +1,8 @@
 // Actions on a VM. Each button names its action; only deleting requires the name.
 import { h, icon } from "../../components/dom.js";
+import { quote } from "../../components/forms/cli_and_rest.js";
 import { confirm, impactList } from "../../components/forms/dialog.js";
+import { labelled, selectInput, textInput } from "../../components/forms/fields.js";
 import { operationToast } from "../../components/operation_toast.js";
 import { isOnUnreachableNode } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
@@ -159,24 +161,17 @@ export const cancelMigration = async (vm) => {
 };
 /** Manage an existing libvirt VM. */
 export function adopt(vm) {
-  const name = h("input", {
-    class: "input",
-    name: "name",
-    placeholder: vm.name,
-    autocomplete: "off",
-    spellcheck: "false",
+  const given = (form) => [...form].filter(([, value]) => value);
+  const requestBody = (form) => Object.fromEntries(given(form));
+  confirmAction(vm, "adopt", (form) => sendAction(vm, "adopt", requestBody(form), "said.adopt"), {
+    verb: "adopt",
+    flags: (form) => given(form).map(([option, value]) => ` --${option} ${quote(value)}`).join(""),
+    requestBody,
+    fields: [
+      labelled(t("adopt.name"), textInput("name", { placeholder: vm.name })),
+      labelled(t("field.project"), textInput("project", { placeholder: "default" })),
+    ],
   });
-  confirmAction(
-    vm,
-    "adopt",
-    (form) => sendAction(vm, "adopt", form.get("name") ? { name: form.get("name") } : {}, "said.adopt"),
-    {
-      verb: "adopt",
-      flags: (form) => (form.get("name") ? ` --name ${form.get("name")}` : ""),
-      requestBody: (form) => (form.get("name") ? { name: form.get("name") } : {}),
-      fields: h("label", { class: "field" }, h("span", {}, t("adopt.name")), name),
-    },
-  );
 }
 
 /** Delete a VM, unless it is protected against that. A row of the list does not say whether it is. */
@@ -189,9 +184,19 @@ export async function deleteVm(vm, onDeleted = () => {}) {
 /** The dialog lists what is affected, and requires the name of the VM. */
 function confirmDeletion(vm, onDeleted) {
   const purge = h("input", { type: "checkbox", name: "purge", onchange: draw });
+  const periodText = (days) => (days ? t("destroy.days", { n: days }) : t("destroy.forever"));
+  const period = labelled(t("destroy.keep"), selectInput("days", ["", 7, 30, 90], periodText));
   const impact = h("div");
   const running = vm.desired === "on" || vm.state === "running";
+  const delay = (form) => (form.get("days") && !form.has("purge") ? `${form.get("days")}d` : "");
+  const requestBody = (form) => ({
+    purge: form.has("purge"),
+    force: running,
+    ...(delay(form) && { purge_after: delay(form) }),
+  });
+  const flags = (form) => [form.has("purge") && "--purge", delay(form) && `--purge-after ${delay(form)}`, running && "--force"];
   function draw() {
+    period.hidden = purge.checked;
     const effect = purge.checked ? t("destroy.erased") : t("destroy.kept");
     impact.replaceChildren(
       impactList([
@@ -209,10 +214,10 @@ function confirmDeletion(vm, onDeleted) {
   draw();
   confirm({
     equivalent: (form) => ({
-      line: `girginosvm vm delete ${vm.name}${form.has("purge") ? " --purge" : ""}${running ? " --force" : ""}`,
+      line: ["girginosvm vm delete", vm.name, ...flags(form).filter(Boolean)].join(" "),
       method: "DELETE",
       path: path(vm),
-      body: { purge: form.has("purge"), force: running },
+      body: requestBody(form),
     }),
     title: t("destroy.title", { name: vm.name }),
     name: vm.name,
@@ -222,9 +227,10 @@ function confirmDeletion(vm, onDeleted) {
       h("p", {}, t(running ? "destroy.say.running" : "destroy.say")),
       impact,
       h("label", { class: "checkbox" }, purge, h("span", {}, t("destroy.purge"))),
+      period,
     ],
-    async action() {
-      await sendAction(vm, "", { purge: purge.checked, force: running }, "said.destroy", "DELETE");
+    async action(form) {
+      await sendAction(vm, "", requestBody(form), "said.destroy", "DELETE");
       onDeleted();
     },
   });

@@ -27,6 +27,8 @@ function nameList(vms) {
  * `count`: the number of VMs on its button. The other options are those of `confirm`.
  */
 function ask(name, vms, workOf, { fields = null, names = nameList(vms), count = vms.length, ...options } = {}) {
+  // Some actions ask only after a request. The user may have chosen another one meanwhile.
+  if (document.querySelector("dialog[open]")) return null;
   const text = (part, n) => t(`bulk.${name}.${part}`, { n: number(n) });
   const title = text("title", vms.length);
   let work = null;

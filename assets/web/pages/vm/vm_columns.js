@@ -4,7 +4,7 @@ import { stateMark, statusText, vmMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { memoryCell, presentMemory, presentVcpu, vcpuCell } from "../../components/vm_size.js";
 import { protectionOf, protectionRank, protectionState } from "../../failover_state.js";
-import { bytes, number, percent, t } from "../../i18n.js";
+import { bytes, number, percent, rate, t, uptime } from "../../i18n.js";
 import { loadOf } from "./vm_list_load.js";
 
 const NONE = "–";
@@ -14,6 +14,9 @@ const NO_HA = "none";
 
 /** Whether high availability protects a VM, in one word. */
 export const haState = (vm) => (protectionOf(vm) ? protectionState(vm) : NO_HA);
+
+// A row that was reloaded by itself is the answer for a single VM.
+const networksOf = (vm) => vm.networks ?? vm.nics?.map((nic) => nic.network) ?? [];
 
 function nameCell(vm) {
   const tag = vm.ours === false ? statusText("foreign") : vm.restart_needed && t("view.restart");
@@ -38,16 +41,6 @@ function gauge(text, share, isHigh = false) {
   const element = h("span", { class: isHigh ? "gauge high" : "gauge" }, text);
   element.style.setProperty("--share", `${Math.round(Math.min(1, share) * 100)}%`);
   return element;
-}
-
-function uptimeText(seconds) {
-  const [d, hours, min] = [seconds / 86400, (seconds / 3600) % 24, (seconds / 60) % 60].map(Math.floor);
-  if (d) return t("list.uptime.days", { d: number(d), h: hours });
-  return hours ? t("unit.h-min", { h: hours, min }) : t("list.uptime.minutes", { min });
-}
-
-function rateText(value) {
-  return value < 2 ** 20 ? `${number(value / 2 ** 10)} KiB/s` : `${number(value / 2 ** 20, 1)} MiB/s`;
 }
 
 /** A column of a measured figure. A VM without one is sorted below zero. */
@@ -93,9 +86,9 @@ export const vmColumns = () => [
   { key: "node", label: t("col.node"), class: "k-b", value: (vm) => vm.node, cell: (vm) => vm.node },
   loadColumn("cpu", (load) => load.cpu_percent, cpuCell, { class: "p1 k-c labelled" }),
   loadColumn("used", (load) => load.memory_bytes, usedMemoryCell, { class: "p2 k-d labelled", label: t("col.in-use") }),
-  loadColumn("io", (load) => load.read_bytes_s + load.written_bytes_s, rateText, { isOptional: true }),
-  loadColumn("traffic", (load) => load.received_bytes_s + load.sent_bytes_s, rateText, { isOptional: true }),
-  loadColumn("uptime", (load) => load.uptime_s, uptimeText, { class: "p2" }),
+  loadColumn("io", (load) => load.read_bytes_s + load.written_bytes_s, rate, { isOptional: true }),
+  loadColumn("traffic", (load) => load.received_bytes_s + load.sent_bytes_s, rate, { isOptional: true }),
+  loadColumn("uptime", (load) => load.uptime_s, uptime, { class: "p2" }),
   { key: "vcpu", label: t("col.vcpu"), class: "num p3", value: presentVcpu, cell: (vm) => vcpuCell(vm) },
   { key: "memory", label: t("col.memory"), class: "num p3", value: presentMemory, cell: memoryCell },
   {
@@ -135,7 +128,7 @@ export const vmChips = () => [
   { id: "project", label: t("col.project"), value: (vm) => vm.project },
   { id: "tag", label: t("list.tag"), value: (vm) => vm.tags },
   { id: "plan", label: t("field.plan"), value: (vm) => vm.plan, isRare: true },
-  { id: "network", label: t("tab.network"), value: (vm) => vm.networks, isRare: true },
+  { id: "network", label: t("tab.network"), value: networksOf, isRare: true },
   {
     id: "ha",
     label: t("list.col.ha"),

@@ -3,18 +3,15 @@ import { h, svg } from "../../components/dom.js";
 import { isStale } from "../../components/status.js";
 import { presentMemory, presentVcpu } from "../../components/vm_size.js";
 import { get } from "../../http.js";
-import { bytes, duration, language, mebibytes, number, t } from "../../i18n.js";
+import { bytes, mebibytes, number, percent, rate, t, uptime } from "../../i18n.js";
 import { path } from "./vm_actions.js";
 import { tabAddress } from "./vm_navigation.js";
 
 const REFRESH_MS = 10_000;
 // The history gets one value a minute.
 const HISTORY_MS = 60_000;
-const DAY_S = 86_400;
 const [WIDTH, HEIGHT] = [240, 36];
 
-const percent = (value) => new Intl.NumberFormat(language(), { style: "percent" }).format(value / 100);
-const rate = (value) => `${value < 1024 ? `${number(value)} B` : bytes(value)}/s`.replace(" ", "\u00a0");
 const rates = (key, first, second) => (_, load) =>
   load && t(key, { first: rate(load[first]), second: rate(load[second]) });
 
@@ -23,7 +20,7 @@ const FIGURES = [
   {
     title: "graph.cpu",
     fields: ["cpu_percent"],
-    format: percent,
+    format: (value) => percent(value / 100),
     top: () => 100,
     note: (vm) => t("vm-load.of", { all: `${number(presentVcpu(vm))} vCPU` }),
   },
@@ -87,11 +84,6 @@ function figure({ title, fields, format, top, note }) {
   return { element, show };
 }
 
-function uptimeText(seconds) {
-  const [days, hours] = [Math.floor(seconds / DAY_S), Math.floor((seconds % DAY_S) / 3600)];
-  return t("vm-load.uptime", { time: days ? t("vm-load.days", { days: number(days), hours }) : duration(seconds) });
-}
-
 const hasLoad = (vm) => ["running", "paused", "stopping"].includes(vm.state) && !isStale(vm);
 
 /** Returns {element, update(vm), end()}. Nothing is requested before the first `update`. */
@@ -99,20 +91,21 @@ export function loadSection(id) {
   let [vm, load, history] = [null, null, null];
   let [lastRequest, historyAt] = [0, 0];
   const figures = FIGURES.map(figure);
-  const uptime = h("span", { class: "end" });
+  const since = h("span", { class: "end" });
   const head = h(
     "div",
     { class: "section-head" },
     h("h3", {}, t("vm-load")),
     h("span", { class: "muted small" }, t("vm-load.say")),
-    uptime,
+    since,
   );
   const tiles = h("div", { class: "vm-tiles" }, ...figures.map(({ element }) => element));
 
   function draw() {
     const present = hasLoad(vm) ? load : null;
     for (const { show } of figures) show(vm, present, history);
-    uptime.textContent = Number.isFinite(present?.uptime_s) ? uptimeText(present.uptime_s) : "";
+    const seconds = present?.uptime_s;
+    since.textContent = Number.isFinite(seconds) ? t("vm-load.uptime", { time: uptime(seconds) }) : "";
   }
 
   // What cannot be measured is shown as a dash. The note above the section says why.

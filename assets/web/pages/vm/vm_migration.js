@@ -3,7 +3,7 @@ import { memoryLimit } from "../../components/capacity.js";
 import { h } from "../../components/dom.js";
 import { quote } from "../../components/forms/cli_and_rest.js";
 import { confirm, errorBox } from "../../components/forms/dialog.js";
-import { labelled, selectInput, textInput } from "../../components/forms/fields.js";
+import { checkbox, labelled, selectInput, textInput } from "../../components/forms/fields.js";
 import { fetchAll, get, send } from "../../http.js";
 import { bytes, loadTexts, mebibytes, number, t, translate } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
@@ -108,15 +108,19 @@ function targetList(vm, onChange) {
 }
 
 function requestBody(form) {
-  const values = { target: form.get("target"), pool: form.get("pool"), bandwidth_mib_s: Number(form.get("bandwidth")) };
+  const values = {
+    target: form.get("target"),
+    pool: form.get("pool"),
+    bandwidth_mib_s: Number(form.get("bandwidth")),
+    detect_zeroes: form.has("zeroes"),
+  };
   return Object.fromEntries(Object.entries(values).filter(([, value]) => value));
 }
 
-function commandLine(vm, { target, pool, bandwidth_mib_s: bandwidth }) {
+function commandLine(vm, { target, pool, bandwidth_mib_s: bandwidth, detect_zeroes: skipsZeroes }) {
   const flags = Object.entries({ target, "to-pool": pool, bandwidth }).filter(([, value]) => value);
-  return ["girginosvm vm migrate", vm.name, ...flags.map(([flag, value]) => `--${flag} ${quote(String(value))}`)].join(
-    " ",
-  );
+  const options = flags.map(([flag, value]) => `--${flag} ${quote(String(value))}`);
+  return ["girginosvm vm migrate", vm.name, ...options, ...(skipsZeroes ? ["--detect-zeroes"] : [])].join(" ");
 }
 
 /** Open the dialog. It always names the node: with a pool alone, the disks would move on the present node. */
@@ -142,6 +146,7 @@ export async function chooseTarget(vm) {
       h("p", {}, t(vm.state === "stopped" ? "migrate.say.stopped" : "migrate.say", { name: vm.name })),
       targets.elements,
       h("div", { class: "migration-options" }, fields),
+      !fields[0].hidden && checkbox(t("migrate.zeroes"), { name: "zeroes" }),
     ],
     button: t("migrate.do", { name: vm.name }),
     wide: "with-form",

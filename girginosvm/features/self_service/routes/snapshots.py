@@ -43,7 +43,7 @@ class ListOwnSnapshots(TenantQuery, frozen=True, kw_only=True):
 
 @vm_change("POST /v1/vms/{vm}/snapshots", "Create a snapshot")
 class CreateOwnSnapshot(TenantCommand, frozen=True, kw_only=True):
-    """It has the disks of the VM, without its memory. A snapshot is no backup: it is lost with the disk."""
+    """It has the disks of the VM, without its memory. A snapshot is not a backup: it is lost with the disk."""
 
     vm: OwnVm
     name: Annotated[

@@ -195,12 +195,12 @@ class StepExecutor:
         for path in (*disks, *vm.memory_files):
             await self._context.host.volumes.remove(path)
         await self.remove_host_files(vm.id)
+        self._context.load_history_path(vm.id).unlink(missing_ok=True)
 
     async def remove_host_files(self, vm: str) -> None:
-        """Delete the seed, the serial log, the load history and the sockets of a VM."""
+        """Delete the seed, the serial log and the sockets of a VM. Its past load stays, since it may run elsewhere."""
         await self._context.host.seeds.remove(str(self._context.seed_path(vm)))
         serial_log.remove(self._context.serial_log_path(vm))
-        self._context.load_history_path(vm).unlink(missing_ok=True)
         for kind in ("vnc", "serial"):  # QEMU leaves its sockets behind when it is killed
             self._context.settings.runtime_path("vm", f"{vm}.{kind}").unlink(missing_ok=True)
 

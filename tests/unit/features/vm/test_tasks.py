@@ -157,6 +157,7 @@ async def test_interface_in_a_locked_network_needs_a_chosen_firewall(harness):
     assert await do(harness, AddInterface(vm=vm, network=network)) == "done"
     (listed,) = ListVms(filter="network=public").fetch(harness.engine.reader).items
     assert listed.network == "default"  # that of its first interface
+    assert listed.networks == ["default", "public"]
 
 
 async def test_past_load_is_deleted_with_its_vm(harness):

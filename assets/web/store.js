@@ -381,7 +381,8 @@ async function readStream(signal, wasHidden) {
   const control = new AbortController();
   const abort = () => control.abort();
   signal.addEventListener("abort", abort);
-  document.addEventListener("visibilitychange", abort);
+  const abortIfHidden = () => document.hidden && abort();
+  document.addEventListener("visibilitychange", abortIfHidden);
   let silence = setTimeout(abort, MAX_SILENCE_MS);
   try {
     const extraHeaders = { Accept: "text/event-stream", ...(stream.id ? { "Last-Event-ID": stream.id } : {}) };
@@ -405,7 +406,7 @@ async function readStream(signal, wasHidden) {
   } finally {
     clearTimeout(silence);
     signal.removeEventListener("abort", abort);
-    document.removeEventListener("visibilitychange", abort);
+    document.removeEventListener("visibilitychange", abortIfHidden);
   }
 }
 

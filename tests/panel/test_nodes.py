@@ -192,7 +192,7 @@ def test_witness_has_own_join_command_and_form(open_page: Any, daemon: Any) -> N
 
 def test_viewer_sees_all_pages_without_write_actions(open_page: Any) -> None:
     page = open_page("#/machines", user="viewer")
-    write_actions = re.compile(r"…$|^Create|^Start$|^More for|^Add ")
+    write_actions = re.compile(r"…$|^Create\b|^Start$|^More for|^Add ")
     pages = {
         "#/machines": "tr[data-id]",
         "#/machines?view=tree": ".branch",

@@ -2,15 +2,16 @@
 import { replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { graphs } from "../../components/graphs.js";
+import { modulePlaceholder } from "../../components/module_placeholder.js";
 import { isStale } from "../../components/status.js";
 import { presentMemory } from "../../components/vm_size.js";
 import { watchFailover } from "../../failover_state.js";
 import { get } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
+import { lazyModule } from "../../lazy_modules.js";
 import { isAllowed } from "../../permissions.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { backupsTab } from "../backup/vm_backups_tab.js";
-import { firewallTab } from "../firewall/vm_firewall.js";
 import { failoverFingerprint } from "../ha/vm_failover.js";
 import { probeOf } from "../ha/vm_guest_probe.js";
 import { replicaFingerprint } from "../ha/vm_replicas.js";
@@ -33,6 +34,20 @@ const drawnTab = (parts) => () => {
   const element = h("div", { class: "vm-sections" });
   return { element, update: (vm, details) => replaceKeepingFocus(element, parts(vm, details).filter(Boolean)) };
 };
+
+const firewallModule = lazyModule("pages/firewall/vm_firewall.js");
+
+/** The editor of rules is large, so it is loaded when its tab is first opened. */
+function firewallTab(id) {
+  if (firewallModule.exports) return firewallModule.exports.firewallTab(id);
+  let tab = null;
+  const placeholder = modulePlaceholder(firewallModule, "", () => {
+    tab = firewallModule.exports.firewallTab(id);
+    placeholder.element.replaceChildren(tab.element);
+    tab.load();
+  });
+  return { element: placeholder.element, load: () => tab?.load(), end: () => (tab ?? placeholder).end() };
+}
 
 // In the order of the row. Each is (id, currentVm) -> {element}, and may have {update(vm, details), load(), end()}.
 const TABS = {

@@ -26,8 +26,9 @@ const QUORUM_TEXTS = { quorum: "quorum.word", leader: "quorum.word.leader", part
 
 const openText = (name) => t("need.open", { name });
 
-/** Whether a VM has a problem, or is not in its desired state. */
-export const needsAttention = (vm) => Boolean(vm.problem) || ["fault", "attn"].includes(statusKind(vm.state));
+/** Whether a VM has a problem, or is not in its desired state. The pause at the end of a migration is none. */
+export const needsAttention = (vm) =>
+  Boolean(vm.problem) || (["fault", "attn"].includes(statusKind(vm.state)) && vm.state_reason !== "migration");
 
 function vmItem(vm) {
   const kind = vm.problem ? "fault" : statusKind(vm.state);

@@ -193,6 +193,18 @@ def test_protected_vm_is_not_offered_for_deletion_from_a_row_of_the_list(page: P
     expect(page.locator("dialog")).to_have_count(0)
 
 
+def test_address_with_a_name_leads_to_the_page_of_the_id(open_panel: OpenPanel, web: str) -> None:
+    expect(open_panel("#/machines/web/snapshots", "viewer")).to_have_url(re.compile(f"#/machines/{web}/snapshots$"))
+
+
+def test_dialog_stays_if_an_error_moves_its_button_during_the_click(open_panel: OpenPanel, web: str) -> None:
+    page = open_panel(f"#/machines/{web}/snapshots", "operator")
+    page.get_by_role("button", name="Create snapshot…").click()
+    page.fill("dialog [name=name]", "Before Upgrade")
+    page.locator("dialog [type=submit]").click(delay=50)
+    expect(page.locator("dialog .err:visible")).to_have_count(1)
+
+
 def test_disks_of_a_deleted_vm_can_be_kept_for_some_days(page: Page, node: Node) -> None:
     row = node.call("GET", f"/v1/vms/{create_vm(node, 'brief', start=False)}")
     page.evaluate("row => import('/pages/vm/vm_actions.js').then(({ deleteVm }) => deleteVm(row))", row)

@@ -23,7 +23,8 @@ export const graphs = (path, heading, memoryMb, { isCompact = false } = {}) =>
  * `title`: an element. `isCompact`: the graphs are small, and in one row if there is room.
  */
 export function graphsOf(loadMetrics, { title, memoryMb, isCompact }) {
-  let range = RANGES.find((name) => name === preference("range")) ?? RANGES[0];
+  // Small graphs are there for the present load, so they always begin with the last hour.
+  let range = RANGES.find((name) => !isCompact && name === preference("range")) ?? RANGES[0];
   let [charts, lastRequest] = [null, 0];
   const error = errorBox();
   const failure = h("div");
@@ -38,7 +39,7 @@ export function graphsOf(loadMetrics, { title, memoryMb, isCompact }) {
 
   function chooseRange(name) {
     range = name;
-    preference("range", name);
+    if (!isCompact) preference("range", name);
     load();
   }
 

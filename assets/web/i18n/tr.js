@@ -1575,7 +1575,7 @@ export default {
   "failover.since": "{time} tarihinden beri; değiştiren: {name}",
   "failover.protected": "Korumalı: {n}",
   "failover.unprotected": "Korumasız: {n}",
-  "failover.unreplicated": "Replikasyon olmadan çalışan: {n}",
+  "failover.unreplicated": "bunlardan replikasyonu olmayan: {n}",
   "failover.tab.vms": "Sanal makineler",
   "failover.tab.nodes": "Arıza durumunda",
   "failover.tab.decisions": "Kararlar",

@@ -22,6 +22,7 @@ const TABS = [
   ["alerts/rules", "alerts.tab.rules", ""],
   ["alerts/channels", "alerts.tab.channels", "e-mail webhook", "channel.read"],
   ["machines/imports", "palette.imports", "vmware proxmox ova"],
+  ["replicas", "place.replicas", "protect failover ha drbd replication"],
   ["network/groups", "sg.all", "security firewall"],
   ["network/history", "history.title", "addresses"],
   ["storage/health", "palette.disk-health", "disks smart raid"],

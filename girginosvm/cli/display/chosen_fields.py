@@ -22,6 +22,10 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("memory_overcommit_mb", "overcommit_percent", "acceleration", "acceleration_reason", "firmwares", "os"),
         *("kernel", "libvirt", "qemu", "release", "id", "cordons"),
     ),
+    "storage pool show": (
+        *("name", "kind", "path", "problem", "capacity_bytes", "free_bytes", "booked_bytes", "reserved_bytes"),
+        *("largest_disk_bytes", "reserve_percent", "overcommit_percent", "id", "nodes"),
+    ),
     "operation show": (
         *("kind", "subject_name", "state", "step", "progress", "transfer", "problem", "node", "actor", "why"),
         *("created_at", "finished_at", "id"),

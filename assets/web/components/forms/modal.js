@@ -16,7 +16,10 @@ export function dialog(title, body, buttons, { alert = false, wide = "" } = {}) 
     box.remove();
     focused?.focus?.();
   });
-  box.addEventListener("click", (event) => event.target === box && box.close());
+  // A click that begins inside also has the dialog as its target if it ends on another element, as when a button moves.
+  let isBackdropPressed = false;
+  box.addEventListener("pointerdown", (event) => (isBackdropPressed = event.target === box));
+  box.addEventListener("click", (event) => isBackdropPressed && event.target === box && box.close());
   document.body.append(box);
   box.showModal();
   return box;

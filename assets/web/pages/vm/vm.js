@@ -10,6 +10,7 @@ import { get } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
 import { lazyModule } from "../../lazy_modules.js";
 import { isAllowed } from "../../permissions.js";
+import { go } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { backupsTab } from "../backup/vm_backups_tab.js";
 import { failoverFingerprint } from "../ha/vm_failover.js";
@@ -177,10 +178,17 @@ export function vmPage([id, firstTab]) {
     drawn = fingerprint;
     if (!vm) return body.replaceChildren(h("p", { class: "secondary" }, problem?.message ?? ""));
     tabTitle.textContent = `${vm.name}: ${t(`tab.${tab}`)}`;
+    view ??= openTab();
     const content = tabRefusal(vm, tab) ?? view.element;
     // A console ends if its frame is put into the page again.
     if (content.parentNode !== body) body.replaceChildren(content);
     if (content === view.element) view.update?.(vm, details);
+  }
+
+  function openTab() {
+    if (tab !== "firewall") return TABS[tab](id, () => vm);
+    (firewall ??= TABS.firewall(id)).load();
+    return firewall;
   }
 
   function show(wanted) {
@@ -189,21 +197,21 @@ export function vmPage([id, firstTab]) {
     if (next !== tab) {
       keepTabsInPlace(element, body);
       if (view !== firewall) view?.end?.();
-      tab = next;
-      view = tab === "firewall" ? (firewall ??= TABS.firewall(id)) : TABS[tab](id, () => vm);
-      if (view === firewall) firewall.load();
+      [tab, view] = [next, null];
     }
     draw();
   }
 
   const follower = followDetails(id, (...answer) => {
     [details, problem] = answer;
-    draw();
+    // The address may have the name of the VM, but all lists have its ID.
+    if (details && details.id !== id) go(tabAddress(details.id, tab), { replace: true });
+    else draw();
   });
   function handleChange(type, data) {
     if (type !== "change") return;
     const isAboutVm = data.events.some((event) => event.subject_id === id);
-    if (isAboutVm && view !== firewall) view.load?.();
+    if (isAboutVm && view !== firewall) view?.load?.();
     if (isAboutVm || data.tables.some((table) => QUIET_TABLES.includes(table))) follower.load();
   }
   const stops = [

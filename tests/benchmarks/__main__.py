@@ -28,6 +28,7 @@ from tests.benchmarks import (
     list_requests,
     load_metrics,
     migration,
+    panel,
     placement,
     portal,
     raft_cluster,
@@ -59,6 +60,7 @@ BENCHMARKS = {
     "crowd": "a database with 100,000 VMs",
     "metrics": "the agent of a host with up to 10,000 running VMs, with and without measuring their load",
     "alerts": "the rules of alerts with 256 nodes and 100,000 VMs",
+    "panel": "the first view of the panel; scrolling through 10,000 VMs",
     "portal": "the list of one customer among 1,000; operators while the tenant portal is overloaded",
     "boot": "boot time of a real VM",
     "login": "from vm create to the login prompt, beside virt-install",
@@ -102,6 +104,8 @@ def main() -> int:
             cluster_load.measure(folder / "fleet")
         if "metrics" in selected:
             load_metrics.measure(folder / "metrics")
+        if "panel" in selected:
+            panel.measure(folder / "panel")
         if "portal" in selected:
             portal.measure(folder / "portal")
         if {"start", "lists", "crowd"} & set(selected):

@@ -112,7 +112,7 @@ def test_acceleration_reason_and_field_errors_are_turkish(open_page: Any) -> Non
     page = open_page("#/machines/new", locale="tr-TR")
     page.fill("[name=name]", "web01")
     page.fill("[name=vcpu]", "600")
-    page.locator("button[type=submit]").click()
+    page.keyboard.press("Enter")
     expect(page.locator("#e-vcpu")).to_have_text("en çok 512 olmalı, 600 değil")
 
 

@@ -122,8 +122,8 @@ def test_shortcuts_move_open_close_and_navigate(open_page: Any) -> None:
     page.keyboard.press("Escape")
     expect(page.locator("tr[aria-selected=true] .k-name")).to_contain_text([name])
     page.keyboard.press("g")
-    page.keyboard.press("n")
-    page.wait_for_selector("h1:has-text('Nodes')")
+    page.keyboard.press("e")
+    page.wait_for_selector("h1:has-text('Events')")
     page.keyboard.press("?")
     page.get_by_role("dialog", name="Keyboard shortcuts").wait_for()
     expect(page.get_by_role("dialog", name="Keyboard shortcuts")).not_to_contain_text(

@@ -242,6 +242,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_get("/v1/doctor", fake.show_doctor)
     application.router.add_get("/v1/centers", fake.show_centers)
     application.router.add_get("/v1/center/certificate", fake.show_certificate)
+    application.router.add_get("/v1/membership/authority", _show_authority)
     application.router.add_post("/v1/membership/tokens", fake.create_join_token)
     application.router.add_get("/v1/membership/tokens", fake.list_join_tokens)
     application.router.add_delete("/v1/membership/tokens/{id}", fake.revoke_join_token)
@@ -294,6 +295,10 @@ async def _whoami(request: web.Request) -> web.Response:
 
 async def _health(_: web.Request) -> web.Response:
     return web.json_response({"node": "n1", "version": "0.1.0", "applied_index": 1, "halted": ""})
+
+
+async def _show_authority(_: web.Request) -> web.Response:
+    return web.json_response({"certificate": "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"})
 
 
 async def _no_host_load(_: web.Request) -> web.Response:

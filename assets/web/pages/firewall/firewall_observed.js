@@ -20,7 +20,7 @@ function ruleRow(rule) {
     {},
     h("th", { scope: "row" }, rule.number),
     h("td", { class: "strong" }, actionText(rule.action)),
-    h("td", { class: "traffic" }, traffic.filter(Boolean).join(" · "), below(notes.filter(Boolean).join(" · "))),
+    h("td", { class: "rule-traffic" }, traffic.filter(Boolean).join(" · "), below(notes.filter(Boolean).join(" · "))),
     h("td", {}, rule.packets === null ? "–" : number(rule.packets), below(size)),
   );
 }

@@ -186,7 +186,7 @@ def _print_line(task: _Task, client: Client | None, console: Console) -> None:
     if task.error is not None:
         console.print_error(translate_error(task.invocation.command, task.error, COMMANDS, console.prog), task.name)
     elif console.has_reader(task.invocation):
-        from girginosvm.cli.answers import print_sentence  # for terminals only
+        from girginosvm.cli.display.answers import print_sentence  # for terminals only
 
         answer = {name: item for name, item in task.answer.items() if name != "batch"}
         print_sentence(answer | ({"state": task.state} if task.operation else {}), task.invocation, client, console)

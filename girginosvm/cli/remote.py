@@ -159,7 +159,7 @@ def require_new_name(invocation: Invocation, client: Client, console: Console) -
 def print_answer(value: Any, invocation: Invocation, client: Client | None, console: Console) -> None:
     """Print the answer of a change: on a terminal as a sentence, and elsewhere as its fields."""
     if console.has_reader(invocation):
-        from girginosvm.cli import answers  # for terminals only
+        from girginosvm.cli.display import answers  # for terminals only
 
         answers.print_for_reader(value, invocation, client, console)
     elif value is not None:

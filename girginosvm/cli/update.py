@@ -9,9 +9,10 @@ import time
 from collections.abc import Callable
 from typing import Any, Final
 
-from girginosvm.cli import answers, remote, transfers
+from girginosvm.cli import remote, transfers
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
+from girginosvm.cli.display import answers
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, STILL_RUNNING, CliError, usage_error
 from girginosvm.core.parsing.text import redact_url

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from girginosvm.cli import answers
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import LOCAL_COMMANDS, Invocation
+from girginosvm.cli.display import answers
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.sentences import ONLY_SHOWING, SENTENCES
 from girginosvm.features.registry import REGISTRY

@@ -1,8 +1,9 @@
 // The present load of a host, as texts and small bars. A dash stands for what is not known.
 import { hostLoad } from "../host_load.js";
-import { bytes, mebibytes, percent, t, uptime } from "../i18n.js";
+import { bytes, mebibytes, percent, t } from "../i18n.js";
 import { capacityBar } from "./capacity.js";
 import { h } from "./dom.js";
+import { uptime } from "./load_texts.js";
 
 const UNKNOWN = "–";
 

@@ -4,12 +4,13 @@ import { memoryCapacity, vcpuCapacity, vmSquares } from "../../components/capaci
 import { fact } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { cpuMeter, memoryMeter, uptimeText } from "../../components/host_figures.js";
+import { rate } from "../../components/load_texts.js";
 import { translatedElement } from "../../components/server_messages.js";
 import { legend, nodeState, stateMark, vmMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { memoryCell, vcpuCell } from "../../components/vm_size.js";
 import { hostLoad } from "../../host_load.js";
-import { duration, mebibytes, number, rate, t } from "../../i18n.js";
+import { duration, mebibytes, number, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { loadState, rowsOf } from "../../store.js";
 import { roleOf } from "../cluster/cluster.js";

@@ -1,10 +1,11 @@
 // The columns of the list of VMs, and the properties by which it can be filtered.
 import { h } from "../../components/dom.js";
+import { rate, uptime } from "../../components/load_texts.js";
 import { stateMark, statusText, vmMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { memoryCell, presentMemory, presentVcpu, vcpuCell } from "../../components/vm_size.js";
 import { protectionOf, protectionRank, protectionState } from "../../failover_state.js";
-import { bytes, number, percent, rate, t, uptime } from "../../i18n.js";
+import { bytes, number, percent, t } from "../../i18n.js";
 import { loadOf } from "./vm_list_load.js";
 
 const NONE = "–";

@@ -1,9 +1,10 @@
 // The present load of a VM in four figures, each with a small graph of the last hour, and its uptime.
 import { h, svg } from "../../components/dom.js";
+import { rate, uptime } from "../../components/load_texts.js";
 import { isStale } from "../../components/status.js";
 import { presentMemory, presentVcpu } from "../../components/vm_size.js";
 import { get } from "../../http.js";
-import { bytes, mebibytes, number, percent, rate, t, uptime } from "../../i18n.js";
+import { bytes, mebibytes, number, percent, t } from "../../i18n.js";
 import { path } from "./vm_actions.js";
 import { tabAddress } from "./vm_navigation.js";
 

@@ -23,6 +23,7 @@ def test_every_agent_request_has_one_handler() -> None:
         "RelayBackupFiles",
         "DownloadExport",
         "RelayExport",
+        "DownloadSupportBundle",
         "RelayImportCredentials",
         "RelayImportFile",
         "SendBundle",

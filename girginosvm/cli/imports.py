@@ -94,8 +94,6 @@ def with_companions(sources: list[str]) -> list[str]:
             names = _referenced_names(file)
         except OSError as error:
             raise usage_error(f"cannot read {file}: {error.strerror}") from error
-        if os.path.isfile(file) and not os.path.getsize(file):
-            raise CliError("Invalid", "body-empty", f"{file} is empty", hint="copy or export it again")
         for path in (os.path.join(os.path.dirname(file), name) for name in names if "/" not in name):
             if path not in files and os.path.isfile(path) and not os.path.islink(path):
                 files.append(path)
@@ -119,6 +117,9 @@ def _referenced_names(file: str) -> list[str]:
 
 
 def _upload(files: list[str], client: Client, console: Console) -> str:
+    for path in files:
+        if os.path.isfile(path) and not os.path.getsize(path):
+            raise CliError("Invalid", "body-empty", f"{path} is empty", hint="copy or export it again")
     upload = ""
     for path in files:
         name = os.path.basename(unquote(urlsplit(path).path) if "://" in path else path) or "disk"

@@ -91,7 +91,7 @@ def test_overview_and_nodes_show_the_present_load_and_a_year(open_panel: OpenPan
     page = open_panel("#/overview", "viewer")
     expect(page.locator(".busiest li")).to_have_count(5)
     expect(page.locator(".busiest li").first).to_contain_text(f"CPU{loads[0]['cpu_percent']:.0f}%")
-    node_line = re.compile(r"up for \d+ \w+CPU\d+%Memory[\d.]+ .iB of 32 GiBStorage.* of ")
+    node_line = re.compile(r"up for (\d+ (d|h|min) ?){1,2}CPU\d+%Memory[\d.]+ .iB of 32 GiBStorage.* of ")
     expect(page.locator(".node-list > li")).to_have_text([node_line] * 2)
 
     with page.expect_response("**/metrics?range=year") as response:
@@ -99,7 +99,7 @@ def test_overview_and_nodes_show_the_present_load_and_a_year(open_panel: OpenPan
     assert 2**30 in response.value.json()["memory_bytes"]
     expect(page.locator(".graphs .u-legend").first).to_contain_text(re.compile(r"Time\w+ \d+, \d{4}Used"))
     page.evaluate("location.hash = '#/nodes'")
-    expect(page.locator("tr[data-id]")).to_have_text([re.compile(r"\d+%.* of 32 GiB\d+ (minute|hour|day)")] * 2)
+    expect(page.locator("tr[data-id]")).to_have_text([re.compile(r"\d+%.* of 32 GiB\d+ (d|h|min)")] * 2)
     expect(page.get_by_role("link", name="Add node…")).to_have_count(0)
     page.evaluate("location.hash = '#/nodes/n2'")
     expect(page.locator(".host-figures")).to_have_text(re.compile(r"CPU load\d+%.*Uptime\d+ "))

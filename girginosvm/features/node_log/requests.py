@@ -53,5 +53,6 @@ class ShowNodeLog(AgentRequest, frozen=True, kw_only=True):
             "Continue with older lines: the `next` of an answer.",
             max_length=300,
             pattern=r"^([0-9a-f]{32}(-[0-9a-f]{1,32}){5})?$",
+            pattern_help="the value `next` of an earlier answer",
         ),
     ] = ""

@@ -41,6 +41,7 @@ NEEDED = (
     "prometheus",
     "promtool",
     "ansible-playbook",
+    "pngquant",
 )
 
 

@@ -409,6 +409,7 @@ export default {
   "says.wants.fingerprint": "SHA256:... gibi, iki noktadan sonra 43 karakterlik bir parmak izi",
   "says.wants.user": "bir kullanıcı adı",
   "says.wants.key": "`ssh-ed25519 AAAA... ada@desk` gibi, tek satırlık bir açık SSH anahtarı",
+  "says.wants.next": "önceki bir yanıttaki `next` değeri",
   "says.wants.guest-user": "harf, rakam, boşluk ve _ . $ -; en çok 64 karakter",
   "says.event.node.added": "{name} düğümü eklendi ({acceleration})",
   "says.event.node.away": "{name} düğümüne erişim kesildi",

@@ -204,6 +204,7 @@ MESSAGES: Final = {
     "wants.fingerprint": "a fingerprint such as SHA256:... with 43 characters after the colon",
     "wants.user": "the name of a user",
     "wants.key": "a public SSH key in one line, such as `ssh-ed25519 AAAA... ada@desk`",
+    "wants.next": "the value `next` of an earlier answer",
 }
 
 

@@ -30,7 +30,7 @@ from girginosvm.raft.log.journal import Journal
 from girginosvm.raft.log.journal_writer import JournalWriterThread
 from girginosvm.raft.node_parts import InitialState
 from girginosvm.raft.raw_node import RawNode
-from girginosvm.raft.status import FLUSH_TASK, NO_LEADER_MS, Status, disk_stall_message
+from girginosvm.raft.status import FLUSH_TASK, NO_LEADER_MS, Status, compute_lag, disk_stall_message
 from girginosvm.raft.transport import dialer
 from girginosvm.raft.transport.tls_files import TlsFiles
 from girginosvm.raft.transport.tls_transport import TlsTransport
@@ -291,7 +291,7 @@ def build_status(node: RawNode, journal: Journal, now_ms: int, *, last_timestamp
         member=node.member,
         term=core.term,
         applied_index=node.applied_index,
-        last_index=log.last_entry_id.index,
+        last_index=log.last_index,
         first_index=log.first_index,
         pending_proposals=len(node.proposals),
         halt_reason=node.stop_reason or node.halt_reason,
@@ -305,7 +305,7 @@ def build_status(node: RawNode, journal: Journal, now_ms: int, *, last_timestamp
         not_monitored=tuple(sorted(not_monitored)),
         nominated=tuple(sorted(member.id for member in committed_conf.members if member.nominated)),
         commit_index=core.commit_index,
-        lag=dict(activity.lag) if is_leader else {},
+        lag=compute_lag(core.match_indexes(), node.connected_peers, log.last_index) if is_leader else {},
         silent_ms=activity.silent_ms(other_members, now_ms) if is_leader or misses_leader else {},
         leader_silent_ms=leader_silent_ms,
         election_rank=node.election.rank,

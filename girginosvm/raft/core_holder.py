@@ -27,7 +27,7 @@ class CoreHolder:
         self.core = self._create_core()
         self._conf_version = self._log.conf_version  # of the voters that the core knows
         for peer in sorted(self._peers.connected):
-            self.core.on_connected(peer, voter=peer in self.core.voters)
+            self.core.on_connected(peer)
 
     def step(self, peer: str, body: CoreMessage) -> None:
         """Pass a message that `check_message` has accepted to the core."""
@@ -39,12 +39,9 @@ class CoreHolder:
 
     def tick(self, now_ms: int, leader_state: LeaderState) -> None:
         """Let the core commit and replicate. A pending promotion or demotion is proposed first."""
-        core = self.core
-        changed_peer = leader_state.apply_voter_change(core)
-        core.tick(now_ms)
+        leader_state.apply_voter_change(self.core)
+        self.core.tick(now_ms)
         self.sync_voters()
-        if changed_peer in self._peers.connected and core is self.core:
-            core.on_connected(changed_peer, voter=changed_peer in core.voters)
 
     def sync_voters(self, *, rebuild: bool = False) -> None:
         """Give the core the voters that the log has now. `rebuild`: the log was replaced, so the core must be too."""

@@ -49,7 +49,7 @@ class Leadership:
             return False
         if parts.flush_progress.is_stalled(now_ms, parts.timeouts.min_election_ms):
             return False
-        if apply_loop.needs_snapshot and parts.log.last_entry_id.index < parts.log.first_index:
+        if apply_loop.needs_snapshot and parts.log.last_index < parts.log.first_index:
             return False  # without any entry it does not know the log time
         if not apply_loop.halt_reason:
             return True

@@ -55,7 +55,7 @@ class MessageHandler:
         parts, core = self._parts, self._parts.core
         parts.outbox.on_connection_change(peer)
         parts.peers.on_connected(peer, core.commit_index)
-        core.on_connected(peer, voter=peer in core.voters)
+        core.on_connected(peer)
         if peer == core.leader:
             for batch in parts.proposals.in_flight(core.term):
                 parts.send(peer, batch.to_message(retry=True))
@@ -66,7 +66,7 @@ class MessageHandler:
         parts.outbox.on_connection_change(peer)
         parts.deferred_acks.on_disconnected(peer)
         parts.snapshots.sender.on_disconnected(peer)
-        core.on_disconnected(peer, voter=peer in core.voters)
+        core.on_disconnected(peer)
         parts.read_requests.on_disconnected(peer)
         if peer == self._leadership.transferred_from:
             self._leadership.transferred_from = ""  # it has handed over to stop, and may lead again when it is back
@@ -93,6 +93,7 @@ class MessageHandler:
                 parts.proposals.on_rejected(batch_id)
             case messages.ReadIndexRequest(nonce):
                 parts.read_requests.on_request(core, parts.log, peer, nonce)
+                core.expedite(peer)
             case messages.ReadIndexResponse(nonce, index) if peer == core.leader:
                 parts.read_requests.on_read_index(nonce, index)
             case messages.SilenceRequest():
@@ -146,7 +147,7 @@ class MessageHandler:
         parts, core = self._parts, self._parts.core
         if self._votes_received[0] != core.term:
             self._votes_received = (core.term, set())
-        leader_alive = core.is_leader or parts.election.leader_alive(now_ms)
+        leader_alive = core.is_leader or parts.election.leader_alive(now_ms - parts.heartbeat_delay_ms(parts.member))
         votes_received = self._votes_received[1]
         return NodeView.of(parts.member, core, parts.log, leader_alive=leader_alive, votes_received=votes_received)
 
@@ -169,5 +170,5 @@ class MessageHandler:
         parts.core_holder.step(peer, body)
         if isinstance(body, AppendEntries) and body.entries:
             last_index = body.prev_index + len(body.entries)
-            if last_index == parts.log.last_entry_id.index:  # after old entries that came again, log time would go back
+            if last_index == parts.log.last_index:  # after old entries that came again, log time would go back
                 parts.log_clock.on_entry(decode_entry(body.entries[-1].data[1:]).timestamp_ms)

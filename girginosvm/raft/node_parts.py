@@ -79,8 +79,8 @@ class NodeParts:
             next_timestamp=lambda: self.log_clock.next_timestamp_ms(self.log.hard_state.term),
             conf_state=start.conf_state,
         )
-        if self.log.last_entry_id.index >= self.log.first_index:
-            self.log_clock.restore(self.log.entry(self.log.last_entry_id.index).timestamp_ms)
+        if self.log.last_index >= self.log.first_index:
+            self.log_clock.restore(self.log.entry(self.log.last_index).timestamp_ms)
         self.flush_progress = FlushProgress(journal_writer, self.log)
         self.election = ElectionTimer(timeouts, random_source, clock.monotonic_ms())
         self.proposals = ProposalQueue(start.member, int.from_bytes(random_source.random_bytes(4)) >> 1)
@@ -122,6 +122,12 @@ class NodeParts:
     def core(self) -> RaftCore:
         """The present core. It may be replaced in every step, so do not keep it."""
         return self.core_holder.core
+
+    def heartbeat_delay_ms(self, member: str) -> int:
+        """How much longer than a voter this member waits for a heartbeat."""
+        if member in self.log.electable(self.core.commit_index):
+            return 0
+        return self.timeouts.observer_heartbeat_ms - self.timeouts.heartbeat_interval_ms
 
     def send(self, peer: str, body: Message) -> None:
         """Send a message in the present term, as soon as the disk holds what it promises."""

@@ -14,7 +14,6 @@ An entry is applied, and its callers get their results, when it is committed and
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import partial
 from typing import Final
 
 from girginosvm.core.clock import Clock, RandomSource
@@ -214,7 +213,7 @@ class RawNode:
         6. Let the core append, commit and replicate.
         7. Apply committed entries, answer reads, and fail proposals that have waited too long.
         8. Start the next flush, with all records of the steps before.
-        9. Send the messages that do not wait for that flush.
+        9. Send to observers, for which no caller waits, and the other messages that do not wait for that flush.
 
         See `stop` for the errors that stop the node.
         """
@@ -222,6 +221,7 @@ class RawNode:
         if self.stop_reason:
             parts.network.set_members(ConfState(()), frozenset())  # the step that stopped may have set other members
             return now_ms + self.timeouts.heartbeat_interval_ms
+        round_due_ms = None
         try:
             parts.flush_progress.collect(now_ms)
             parts.outbox.send_ready()
@@ -237,14 +237,16 @@ class RawNode:
             self._tick_reads(now_ms)
             parts.proposals.expire(now_ms)
             parts.flush_progress.start_next(now_ms)
-            self._update_peer_activity(now_ms)
+            round_due_ms = parts.core.serve_observers(now_ms)
+            if parts.core.is_leader:
+                self.peer_activity.on_leader_contact(now_ms)
         except LogConflict as error:
             self.stop(str(error))
         except OSError as error:  # from `flush_progress`: the transport handles its own errors
             self.stop(f"cannot write the Raft log: {error}")
         else:
             parts.outbox.send_ready()
-        return parts.outbox.next_deadline_ms(self._next_deadline_ms(now_ms))
+        return parts.outbox.next_deadline_ms(self._next_deadline_ms(now_ms, round_due_ms))
 
     def stop(self, reason: str, *, error: bool = True) -> None:
         """Close and refuse all connections, and fail all callers. Only a restart ends this. The first reason stays.
@@ -304,21 +306,15 @@ class RawNode:
             parts.core, parts.log, parts.peers.connected, now_ms, applied_index=self.applied_index
         )
         parts.send_all(outgoing)
-        silent_ms = partial(self.peer_activity.known_silence_ms, now_ms=now_ms)
+
+        def silent_ms(member: str) -> int:
+            return self.peer_activity.known_silence_ms(member, now_ms, parts.heartbeat_delay_ms(member))
+
         parts.send_all(parts.silence_requests.tick(parts.core, parts.peers.connected, now_ms, silent_ms))
 
-    def _update_peer_activity(self, now_ms: int) -> None:
-        core = self.core
-        if core.is_leader:
-            self.peer_activity.on_leader_contact(now_ms)
-        if self.peer_activity.is_due(now_ms):
-            match_indexes = core.match_indexes() if core.is_leader else {}
-            connected, last_index = self._parts.peers.connected, self.log.last_entry_id.index
-            self.peer_activity.update_lag(now_ms, match_indexes, connected, last_index)
-
-    def _next_deadline_ms(self, now_ms: int) -> int:
-        if self.core.is_leader:
-            return now_ms + self.timeouts.heartbeat_interval_ms // 2
+    def _next_deadline_ms(self, now_ms: int, round_due_ms: int | None) -> int:
+        if round_due_ms is not None:  # this node leads
+            return max(now_ms + 1, min(round_due_ms, now_ms + self.timeouts.heartbeat_interval_ms // 2))
         next_heartbeat_ms = now_ms + self.timeouts.heartbeat_interval_ms
         if self.member not in self.core.voters:  # it never campaigns, so its election deadline may be long past
             return next_heartbeat_ms

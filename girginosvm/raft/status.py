@@ -13,7 +13,6 @@ from typing import Final
 
 import msgspec
 
-LAG_UPDATE_MS: Final = 50
 PEER_TIMEOUT_MS: Final = 2_000  # a peer without messages for this long counts as unreachable; elections take less
 NO_LEADER_MS: Final = 1_000  # without a leader for this long, voters ask each other for pre-votes
 FLUSH_TASK: Final = "a write to the Raft log"
@@ -91,16 +90,14 @@ def has_all_connections(status: Status) -> bool:
 
 
 class PeerActivity:
-    """When the last message of each peer came (monotonic ms), and as leader the lag of each peer."""
+    """When the last message of each peer came (monotonic ms)."""
 
     def __init__(self, now_ms: int) -> None:
         self._started_ms = now_ms
-        self._lag_updated_ms = now_ms - LAG_UPDATE_MS
         self._last_message_ms: dict[str, int] = {}
         self._leader_contact_ms: int | None = None
         self._last_leader = ""
         self._predecessor_ms: dict[str, int] = {}  # when the last message of the leader before this one came
-        self.lag: Mapping[str, int] = {}
 
     def on_message(self, peer: str, now_ms: int) -> None:
         """A message came from a peer."""
@@ -115,17 +112,6 @@ class PeerActivity:
     def on_leader_contact(self, now_ms: int, leader: str = "") -> None:
         """A message came from `leader`, which leads in the current term, or this node is the leader."""
         self._leader_contact_ms, self._last_leader = now_ms, leader
-
-    def is_due(self, now_ms: int) -> bool:
-        """`update_lag` should be called now."""
-        return now_ms - self._lag_updated_ms >= LAG_UPDATE_MS
-
-    def update_lag(
-        self, now_ms: int, match_indexes: Mapping[str, int], connected: Iterable[str], last_index: int
-    ) -> None:
-        """Store the lag of the peers. `match_indexes` is empty unless this node leads."""
-        self._lag_updated_ms = now_ms
-        self.lag = compute_lag(match_indexes, connected, last_index)
 
     def leader_silent_ms(self, now_ms: int) -> int | None:
         """Time since the last contact with a leader, None if there was none."""
@@ -142,9 +128,14 @@ class PeerActivity:
             member: max(0, now_ms - self._last_message_ms.get(member, self._started_ms)) for member in sorted(members)
         }
 
-    def known_silence_ms(self, member: str, now_ms: int) -> int:
-        """As leader: the time since a member's last message. That of the leader before began before the election."""
-        return max(0, now_ms - self._last_message_ms.get(member, self._predecessor_ms.get(member, self._started_ms)))
+    def known_silence_ms(self, member: str, now_ms: int, heartbeat_delay_ms: int) -> int:
+        """As leader: the time since a member's last message. That of the leader before began before the election.
+
+        `heartbeat_delay_ms` does not count: for so long after its last message an observer was not asked for another.
+        """
+        if member in self._last_message_ms:
+            return max(0, now_ms - self._last_message_ms[member] - heartbeat_delay_ms)
+        return max(0, now_ms - self._predecessor_ms.get(member, self._started_ms))
 
 
 def compute_lag(match_indexes: Mapping[str, int], connected: Iterable[str], last_index: int) -> dict[str, int]:

@@ -113,7 +113,7 @@ class ApplyLoop:
         self.applied_index = applied_index
         # Compacted entries were committed and applied, even if the database has lost them.
         self.submitted_index = max(applied_index, log.first_index - 1)
-        self._log_at_start = log.last_entry_id.index, log.size_bytes
+        self._log_at_start = log.last_index, log.size_bytes
         self.halt_reason = ""
 
     @property
@@ -134,14 +134,14 @@ class ApplyLoop:
         the log would grow without limit. While the node waits for a snapshot, only entries received since its start
         count: the log may have been long before.
         """
-        unflushed = self._log.last_entry_id.index - self._log.flushed_index
+        unflushed = self._log.last_index - self._log.flushed_index
         max_bytes = _MAX_RETENTION_FACTOR * self._retention.compact_after_bytes
         if unflushed > _MAX_UNFLUSHED_ENTRIES or (unflushed and self._log.size_bytes > 2 * max_bytes):
             return f"{unflushed:,} log entries wait for the disk; this node accepts no more until it is repaired"
         if not (self.halt_reason or self.needs_snapshot):
             return ""
         start_index, start_bytes = (self.applied_index, 0) if self.halt_reason else self._log_at_start
-        entries = self._log.last_entry_id.index - start_index
+        entries = self._log.last_index - start_index
         if (
             entries <= _MAX_RETENTION_FACTOR * self._retention.compact_after_entries
             and self._log.size_bytes - start_bytes <= max_bytes

@@ -2,6 +2,7 @@
 
 All input comes through `RaftCore.step` and `RaftCore.tick`, and all output leaves through the `send` callback. The core
 has no socket, file or state machine. Its own election timers never expire: `ElectionTimer` decides when to campaign.
+Nor does it send entries: `Replicator` does.
 """
 
 from __future__ import annotations
@@ -15,9 +16,9 @@ from pysyncobj.transport import Transport
 
 from girginosvm.core.log_entries import Entry
 from girginosvm.raft.consensus.pysyncobj_patch import LibraryNode, LibraryRaft
+from girginosvm.raft.consensus.replicator import Replicator
 from girginosvm.raft.log.raft_log import RaftLog
 from girginosvm.raft.messages import (
-    MAX_APPEND_BYTES,
     AppendEntries,
     AppendResponse,
     CoreMessage,
@@ -25,11 +26,9 @@ from girginosvm.raft.messages import (
     TimeoutNow,
     VoteRequest,
     VoteResponse,
-    WireEntry,
 )
 
 _DISABLED_TIMEOUT_S: Final = 1e6
-_MATCH_INDEX_KEY: Final = "match_idx_server_"  # prefix in the library's status dictionary
 _encoder: Final = msgspec.msgpack.Encoder()
 
 
@@ -39,6 +38,7 @@ class Timeouts(msgspec.Struct, frozen=True):
     min_election_ms: int = 400
     election_jitter_ms: int = 400
     heartbeat_interval_ms: int = 100
+    observer_heartbeat_ms: int = 500
     quorum_contact_ms: int = 350  # a leader without answers from a majority for this long steps down
     flush_stall_ms: int = 3000
     proposal_timeout_ms: int = 10_000
@@ -47,12 +47,9 @@ class Timeouts(msgspec.Struct, frozen=True):
 class _LibraryTransport(Transport):  # type: ignore[misc]
     """The library's network. Translates its messages and passes them to `send`."""
 
-    def __init__(
-        self, send: Callable[[str, Message], None], on_needs_snapshot: Callable[[str], None], log: RaftLog
-    ) -> None:
+    def __init__(self, send: Callable[[str, Message], None], log: RaftLog) -> None:
         super().__init__(None, None, None)
         self._send = send
-        self._on_needs_snapshot = on_needs_snapshot
         self._log = log
 
     ready: Final = True
@@ -70,22 +67,11 @@ class _LibraryTransport(Transport):  # type: ignore[misc]
         body = self._from_library(message)
         if body is not None:
             self._send(node.id, body)
-        if "serialized" in message:
-            self._on_needs_snapshot(node.id)
         return True
 
     def _from_library(self, message: dict[str, Any]) -> Message | None:
         offset = self._log.library_offset
         match message["type"]:
-            case "append_entries" if "serialized" in message:
-                # The log no longer has the entries that the peer lacks. It gets a snapshot, outside of the core, and
-                # heartbeats meanwhile: its responses show its position, and that it is alive.
-                base = self._log.base_entry_id
-                return AppendEntries(message["term"], base.index, base.term, base.index, ())
-            case "append_entries":
-                entries = tuple(WireEntry(term, command) for command, _, term in message["entries"])
-                prev_index, commit_index = message["prevLogIdx"] + offset, message["commit_index"] + offset
-                return AppendEntries(message["term"], prev_index, message["prevLogTerm"], commit_index, entries)
             case "next_node_idx":
                 return AppendResponse(max(0, message["next_node_idx"] + offset), message["success"], message["reset"])
             case "request_vote":
@@ -117,11 +103,12 @@ class RaftCore:
         """`on_needs_snapshot` is called for each peer that needs entries which the log no longer has."""
         self._log = log
         log.set_library_offset(applied_index)
-        self._on_needs_snapshot = on_needs_snapshot
-        self._paused_peers: list[tuple[str, bool]] = []  # and whether each is a voter
+        self._timeouts, self._send, self._on_needs_snapshot = timeouts, send, on_needs_snapshot
+        self._connected: set[str] = set()
+        self._replicator: Replicator | None = None  # while this node leads
         self._ticks_due = 2
         self._next_tick_ms, self._tick_interval_ms = 0, timeouts.heartbeat_interval_ms // 2
-        self._transport = _LibraryTransport(send, self._pause_peer, log)
+        self._transport = _LibraryTransport(send, log)
         voters = sorted(voters)
         # One object per member: the library uses them as dictionary keys, and an identical key needs no comparison.
         self._nodes: dict[str, LibraryNode] = {}
@@ -134,7 +121,6 @@ class RaftCore:
             commandsWaitLeader=False,
             appendEntriesUseBatch=False,
             appendEntriesPeriod=timeouts.heartbeat_interval_ms / 1000,
-            appendEntriesBatchSizeBytes=MAX_APPEND_BYTES,
             leaderFallbackTimeout=timeouts.quorum_contact_ms / 1000,
             raftMinTimeout=_DISABLED_TIMEOUT_S,
             raftMaxTimeout=2 * _DISABLED_TIMEOUT_S,
@@ -189,40 +175,31 @@ class RaftCore:
         """
         self._ticks_due = max(self._ticks_due, 1 if self.voters - self._self_if_voter else 2)
 
-    def on_connected(self, peer: str, *, voter: bool) -> None:
+    def on_connected(self, peer: str) -> None:
         """Start to send to a peer."""
         self._request_tick()
-        if voter:
-            self._transport._onNodeConnected(self._node(peer))
-        else:
-            self._transport._onReadonlyNodeConnected(self._node(peer))
+        self._connected.add(peer)
+        self._transport._onNodeConnected(self._node(peer))
+        if self._replicator is not None:
+            self._replicator.on_connected(peer)
 
-    def on_disconnected(self, peer: str, *, voter: bool) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """Send nothing more to a peer."""
-        if voter:
-            self._transport._onNodeDisconnected(self._node(peer))
-        else:
-            self._transport._onReadonlyNodeDisconnected(self._node(peer))
-
-    def _pause_peer(self, peer: str) -> None:
-        """Report a peer that needs a snapshot, and treat it as disconnected until the library returns.
-
-        Otherwise the library would try to send the same entries again and again in its loop.
-        """
-        voter = peer in {node.id for node in self._raft.otherNodes}
-        self._paused_peers.append((peer, voter))
-        self.on_disconnected(peer, voter=voter)
-        self._on_needs_snapshot(peer)
-
-    def _resume_peers(self) -> None:
-        paused, self._paused_peers = self._paused_peers, []
-        for peer, voter in paused:
-            self.on_connected(peer, voter=voter)
+        self._connected.discard(peer)
+        self._transport._onNodeDisconnected(self._node(peer))
+        if self._replicator is not None:
+            self._replicator.on_disconnected(peer, voter=peer in self.voters)
 
     def propose(self, entry: Entry) -> None:
         """Queue an entry as leader. It gets index, term and timestamp when the next tick appends it to the log."""
         self._request_tick()
         self._raft.append(_encoder.encode(entry))
+        self.expedite(entry.node)
+
+    def expedite(self, peer: str) -> None:
+        """As leader: a caller on the peer's node waits, so its entries must not wait for a round of the observers."""
+        if self._replicator is not None:
+            self._replicator.expedite(peer)
 
     def propose_conf_change(self, entry: Entry) -> None:
         """Queue a change of the voters. It takes effect when the next tick appends it to the log."""
@@ -237,20 +214,43 @@ class RaftCore:
 
     def match_indexes(self) -> dict[str, int]:
         """As leader: the index up to which each peer's log is known to be equal. Unknown peers are missing."""
-        return {
-            key.removeprefix(_MATCH_INDEX_KEY): int(index) + self._log.library_offset
-            for key, index in self._raft.getStatus().items()
-            if index and key.startswith(_MATCH_INDEX_KEY)
-        }
+        return {} if self._replicator is None else self._replicator.match_indexes()
 
     def tick(self, now_ms: int) -> None:
-        """Append queued entries, commit, replicate and campaign, if there is anything to do or the interval is over."""
-        if not self._ticks_due and now_ms < self._next_tick_ms:
+        """Append queued entries, commit and campaign, if there is anything to do or the interval is over. Replicate."""
+        last_index = self._log.last_index
+        if self._ticks_due or now_ms >= self._next_tick_ms:
+            self._ticks_due, self._next_tick_ms = max(0, self._ticks_due - 1), now_ms + self._tick_interval_ms
+            self._raft.doTick(0)
+            self._raft.forget_campaign()
+        if not self.is_leader:
+            self._replicator = None
             return
-        self._ticks_due, self._next_tick_ms = max(0, self._ticks_due - 1), now_ms + self._tick_interval_ms
-        self._raft.doTick(0)
-        self._raft.forget_campaign()
-        self._resume_peers()
+        if self._replicator is None or self._replicator.term != self.term:
+            self._replicator = Replicator(
+                self.term,
+                self._log,
+                self._connected,
+                heartbeat_ms=self._timeouts.heartbeat_interval_ms,
+                observer_heartbeat_ms=self._timeouts.observer_heartbeat_ms,
+                send=self._send,
+                on_needs_snapshot=self._on_needs_snapshot,
+            )
+        has_new_entries = self._log.last_index > last_index
+        self._replicator.send_urgent(self._durable_commit_index, now_ms, has_new_entries=has_new_entries)
+
+    def serve_observers(self, now_ms: int) -> int | None:
+        """As leader: send to the observers whose turn it is. Returns when to call again; None on other nodes."""
+        if self._replicator is None or not self.is_leader:
+            return None
+        committed = self._durable_commit_index
+        self._replicator.send_round(committed, now_ms)
+        return self._replicator.round_due_ms(committed)
+
+    @property
+    def _durable_commit_index(self) -> int:
+        """The commit index that peers may know. The library of the only voter commits an entry before its flush."""
+        return min(self.commit_index, self._log.flushed_index)
 
     def campaign(self) -> None:
         """Campaign at the next tick. The library does so when its leader, known or not, tells it to."""
@@ -274,6 +274,11 @@ class RaftCore:
 
         Returns True if the caller must create a new core (see `RaftLog.restore_unconflicted`).
         """
+        if isinstance(body, AppendResponse):
+            if self._replicator is not None:
+                self._replicator.on_response(peer, body)
+            if peer not in self.voters:
+                return False
         return self._receive(peer, self._to_library(body))
 
     def _receive(self, peer: str, message: dict[str, Any]) -> bool:
@@ -282,7 +287,6 @@ class RaftCore:
             self._transport._onMessageReceived(self._node(peer), message)
         finally:
             needs_new_core = self._log.restore_unconflicted()
-        self._resume_peers()
         return needs_new_core
 
     def _to_library(self, body: CoreMessage) -> dict[str, Any]:
@@ -300,13 +304,11 @@ class RaftCore:
                     "prevLogTerm": prev_term,
                 }
             case AppendResponse(next_index, success, reset):
-                # For the library, an index of 0 or less is equal and counts for nothing. But if the peer's position is
-                # before the beginning of this log, it would continue from its old position for ever without a reset.
                 return {
                     "type": "next_node_idx",
                     "next_node_idx": next_index - offset,
                     "success": success,
-                    "reset": reset or (success and next_index - offset <= 1),
+                    "reset": reset,
                 }
             case VoteRequest(term, last_index, last_term):
                 return {

@@ -119,7 +119,7 @@ class LeaderState:
             proposal.callback(Unavailable("change-pending", detail, retry_after_s=1))
             return
         match_indexes = core.match_indexes()
-        lag = {peer: log.last_entry_id.index - match_indexes.get(peer, 0) for peer in connected}
+        lag = {peer: log.last_index - match_indexes.get(peer, 0) for peer in connected}
         reject_reason = log.conf_state.reject_reason(change, leader=core.leader, lag=lag)
         if reject_reason:
             proposal.callback(
@@ -146,19 +146,11 @@ class LeaderState:
         else:
             core.propose(entry)
 
-    def apply_voter_change(self, core: RaftCore) -> str:
-        """Propose a pending promotion or demotion. Call right before a tick of the core.
-
-        Returns the member that it concerns, "" if there is none. The caller must report its connection to the core
-        again after the tick, because the core must never know a peer as voter and as observer at the same time.
-        """
+    def apply_voter_change(self, core: RaftCore) -> None:
+        """Propose a pending promotion or demotion. Call right before a tick of the core."""
         entry, self._pending_voter_change = self._pending_voter_change, None
-        if entry is None or entry.change is None or not core.is_leader:
-            return ""
-        peer = entry.change.member
-        core.on_disconnected(peer, voter=peer in core.voters)
-        core.propose_conf_change(entry)
-        return peer
+        if entry is not None and core.is_leader:
+            core.propose_conf_change(entry)
 
     def on_forwarded_batch(self, core: RaftCore, peer: str, batch: ForwardedBatch) -> list[Outgoing]:
         """Propose a peer's batch, once and only in the term that it names. Returns the rejection, if any."""

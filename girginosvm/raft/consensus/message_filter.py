@@ -147,7 +147,7 @@ def misses_demotion(core: RaftCore, log: RaftLog, peer: str) -> bool:
     if not core.is_leader or peer in core.voters:
         return False
     first_missing = max(core.match_indexes().get(peer, 0) + 1, log.first_index)
-    changes = (log.entry(index).change for index in range(first_missing, log.last_entry_id.index + 1))
+    changes = (log.entry(index).change for index in range(first_missing, log.last_index + 1))
     return any(change is not None and change.kind == "demote" and change.member == peer for change in changes)
 
 

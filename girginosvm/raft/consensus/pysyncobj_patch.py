@@ -35,7 +35,12 @@ from girginosvm.core.log_entries import Entry
 socket.inet_ntop = _socket.inet_ntop
 
 SUPPORTED_VERSION: Final = "0.3.17"
-_OVERRIDDEN_METHODS: Final = ("_checkCommandsToApply", "_SyncObj__doApplyCommand")
+_OVERRIDDEN_METHODS: Final = (
+    "_checkCommandsToApply",
+    "_SyncObj__doApplyCommand",
+    "_SyncObj__sendAppendEntries",
+    "_SyncObj__tryLogCompaction",
+)
 _EXPECTED_JOURNAL_METHODS: Final = (
     "add",
     "clear",
@@ -89,6 +94,16 @@ class LibraryRaft(pysyncobj.syncobj.SyncObj):  # type: ignore[misc]
         The library would decode each entry again. It would also repeat a change of voters that it made when the entry
         came, and so undo the next change on a follower that already has it.
         """
+
+    def _SyncObj__sendAppendEntries(self) -> None:
+        """Send nothing: `Replicator` does.
+
+        The library sends each entry and each heartbeat to all observers. After an acknowledgement it also sends the
+        entries again that are still on their way.
+        """
+
+    def _SyncObj__tryLogCompaction(self) -> None:
+        """Do nothing: `ApplyLoop` compacts the log."""
 
     def forget_campaign(self) -> None:
         """Cancel a campaign that the last tick did not start.

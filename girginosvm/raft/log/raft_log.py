@@ -32,6 +32,7 @@ from girginosvm.raft.log.journal_records import (
     SaveHardState,
     TruncateAfter,
 )
+from girginosvm.raft.messages import MAX_APPEND_BYTES, WireEntry
 
 # Kinds of entries as the library sees them: the first byte of its command. The values are sent to other members.
 COMMANDS: Final = b"\0"
@@ -129,7 +130,7 @@ class RaftLog(LibraryJournal):  # type: ignore[misc]
                 # The last process ended between writing the entry and its member list. Write the list now: after the
                 # entry is compacted, it is the only record of the change.
                 log._record_conf_history()
-        log._flushed_index = log.last_entry_id.index
+        log._flushed_index = log.last_index
         journal.recovered_entries.clear()
         journal.recovered_payloads.clear()
         return log
@@ -139,6 +140,11 @@ class RaftLog(LibraryJournal):  # type: ignore[misc]
         """The last entry."""
         _, index, term = self._entries[-1]
         return EntryId(index + self.library_offset, term)
+
+    @property
+    def last_index(self) -> int:
+        """Index of the last entry."""
+        return self._entries[-1][1] + self.library_offset
 
     @property
     def base_entry_id(self) -> EntryId:
@@ -218,6 +224,17 @@ class RaftLog(LibraryJournal):  # type: ignore[misc]
             raise IndexError(f"entry {index} is not in the log")
         return decode_entry(self._entries[position][0][1:])
 
+    def wire_entries(self, first_index: int, last_index: int) -> tuple[WireEntry, ...]:
+        """As many entries of this range as one message carries."""
+        entries, size, offset = [], 0, 1 - self.first_index
+        for position in range(first_index + offset, last_index + offset + 1):
+            command, _, term = self._entries[position]
+            entries.append(WireEntry(term, command))
+            size += len(command)
+            if size >= MAX_APPEND_BYTES:
+                break
+        return tuple(entries)
+
     def term_at(self, index: int) -> int | None:
         """An entry's term; None if it is not in the log. Knows the base entry, too."""
         position = index - self.first_index + 1
@@ -276,7 +293,7 @@ class RaftLog(LibraryJournal):  # type: ignore[misc]
         """Close the current batch. Returns its number and its changes in order."""
         records, self._unwritten = self._unwritten, []
         batch, self._next_batch = self._next_batch, self._next_batch + 1
-        self._batches[batch] = (self.last_entry_id.index, self.hard_state.term)
+        self._batches[batch] = (self.last_index, self.hard_state.term)
         return batch, records
 
     def on_batch_flushed(self, batch: int) -> None:

@@ -69,7 +69,7 @@ class Outbox:
                 next_index - 1 > self._log.flushed_index and self._log.flushed_term == term
             ):
                 self._delayed_acks.setdefault(peer, (term, next_index, self._clock.monotonic_ms()))
-            case AppendResponse(next_index, _, True) if next_index <= self._log.last_entry_id.index:
+            case AppendResponse(next_index, _, True) if next_index <= self._log.last_index:
                 # The logs differ only after the commit index, and rarely within a term (Raft paper, section 5.3). So go
                 # back a whole term instead of one entry, but not to entries that the leader may have compacted.
                 body = AppendResponse(max(committed + 1, self._log.first_index_of_term(next_index)), False, True)

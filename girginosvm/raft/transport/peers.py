@@ -92,7 +92,7 @@ class Peers:
     def on_connected(self, peer: str, committed: int) -> None:
         """There is a connection to the peer."""
         self.connected.add(peer)
-        self._send_member_list(peer, committed)
+        self._send(peer, member_list(*self._log.committed_conf_at(committed)))
 
     def on_disconnected(self, peer: str) -> None:
         """The connection was closed."""
@@ -169,8 +169,9 @@ class Peers:
         allowed = self._received_lists.allowed_members(self._announced_conf, self._log.conf_index)
         electable = self._log.electable(committed) | (self._announced_conf.electable - self._log.conf_state.member_ids)
         self._network.set_members(allowed, electable, allowed.member_ids - self._announced_conf.member_ids)
+        message = member_list(*self._log.committed_conf_at(committed))
         for peer in sorted(self.connected):
-            self._send_member_list(peer, committed)
+            self._send(peer, message)
 
     def _own_conf(self) -> ConfState:
         """The members according to the own log, and to `initial_conf` while the log does not contain this member.
@@ -183,7 +184,3 @@ class Peers:
             return conf_state
         initial = (member for member in self._initial_conf.members if member.id not in conf_state.member_ids)
         return ConfState((*conf_state.members, *initial))
-
-    def _send_member_list(self, peer: str, committed: int) -> None:
-        index, conf_state = self._log.committed_conf_at(committed)
-        self._send(peer, member_list(index, conf_state))

@@ -7,10 +7,8 @@ from girginosvm.raft import messages
 from girginosvm.raft.cluster_node import build_status
 from girginosvm.raft.messages import AppendEntries, AppendResponse, VoteResponse
 from girginosvm.raft.status import (
-    LAG_UPDATE_MS,
     FlushTimes,
     JournalStatus,
-    PeerActivity,
     Status,
     compute_lag,
     has_all_connections,
@@ -33,15 +31,12 @@ def test_lag_counts_missing_entries_of_connected_members(harness: NodeHarness) -
     term = harness.lead("n2")
     last = harness.node.log.last_entry_id.index
     harness.receive("n2", term, AppendResponse(last + 1, True, False))
-    advance(harness, LAG_UPDATE_MS)
     # n3 has not answered, so its lag is unknown.
     assert status_of(harness).lag == {"n2": 0}
     harness.propose(b"one")
     harness.receive("n3", term, AppendResponse(last, True, False))
-    advance(harness, LAG_UPDATE_MS)
     assert status_of(harness).lag == {"n2": 1, "n3": 2}
     harness.step(PeerDisconnected("n3"))
-    advance(harness, LAG_UPDATE_MS)
     assert status_of(harness).lag == {"n2": 1}
     assert status_of(harness).connected == ("n2",)
 
@@ -80,7 +75,6 @@ def test_silent_ms_starts_when_the_node_becomes_leader(harness: NodeHarness) -> 
 def test_follower_reports_neither_lag_nor_silence(harness: NodeHarness) -> None:
     harness.lead("n2")
     harness.receive("n2", harness.node.core.term + 1, AppendEntries(harness.node.core.term + 1, 0, 0, 0, ()))
-    advance(harness, LAG_UPDATE_MS)
     status = status_of(harness)
     assert (status.role, status.lag, status.silent_ms) == ("follower", {}, {})
 
@@ -146,14 +140,6 @@ def test_status_contains_commit_index_and_first_index(harness: NodeHarness) -> N
 
 def test_lag_is_never_negative_and_skips_unconnected_members() -> None:
     assert compute_lag({"n2": 12, "n3": 4, "n4": 9}, ["n3", "n2", "n5"], 10) == {"n2": 0, "n3": 6}
-
-
-def test_lag_update_is_due_after_its_interval() -> None:
-    activity = PeerActivity(100)
-    assert activity.is_due(100)
-    activity.update_lag(100, {}, [], 0)
-    assert not activity.is_due(100 + LAG_UPDATE_MS - 1)
-    assert activity.is_due(100 + LAG_UPDATE_MS)
 
 
 def test_slowest_flush_covers_the_last_64() -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
+from typing import Final
 
 import msgspec
 
@@ -34,6 +35,8 @@ from girginosvm.raft.status import FLUSH_TASK, NO_LEADER_MS, Status, compute_lag
 from girginosvm.raft.transport import dialer
 from girginosvm.raft.transport.tls_files import TlsFiles
 from girginosvm.raft.transport.tls_transport import TlsTransport
+
+_ACK_PAUSE_MS: Final = 10  # an idle leader collects the answers of observers for so long: waking up costs most
 
 
 class ClusterNode:
@@ -92,21 +95,20 @@ class ClusterNode:
         # Results, delivered after the step: an exception in a callback must not stop the node.
         self._queued_callbacks: list[Callable[[], None]] = []
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._step_scheduled = False
+        self._step_scheduled = self._is_reading = False
         self._deadline_ms = 0
         self._timer: asyncio.TimerHandle | None = None
 
     async def start(self) -> None:
         """Connect to the other members and participate."""
         self._loop = asyncio.get_running_loop()
-        self._loop.add_reader(self._transport.fileno(), self._step)
         self._schedule_step(self._loop)
 
     async def stop(self) -> None:
         """Stop participating and close everything. Pending proposals are refused or get `OutcomeUnknown`."""
         loop, self._loop = self._loop, None
         if loop is not None:
-            loop.remove_reader(self._transport.fileno())
+            self._set_reading(loop, is_reading=False)
         if self._timer is not None:
             self._timer.cancel()
         self.node.stop("this node is stopping", error=False)
@@ -222,18 +224,30 @@ class ClusterNode:
         loop = self._loop
         if loop is None:
             return
-        self._step_scheduled = False
+        self._step_scheduled = is_pausing = False
         try:
             events = self._transport.poll(0.0)
             self._run_queued_calls()
             self._deadline_ms = self.node.step(events)
+            is_pausing = self.node.are_idle_acks(events)
         except Exception as error:  # a bug: see `RawNode.stop`
             self._logger.error("raft.bug", fault=f"{type(error).__name__}: {error}")
             self.node.stop(f"internal error: {type(error).__name__}: {error}")
+        self._set_reading(loop, is_reading=not is_pausing)
+        if is_pausing:
+            self._deadline_ms = min(self._deadline_ms, self._clock.monotonic_ms() + _ACK_PAUSE_MS)
         if self._transport.has_buffered_input:
             self._schedule_step(loop)
         self._set_timer(loop)
         self._run_callbacks()
+
+    def _set_reading(self, loop: asyncio.AbstractEventLoop, *, is_reading: bool) -> None:
+        """Choose whether messages and worker threads start a step. Requests and the timer always do."""
+        if is_reading and not self._is_reading:
+            loop.add_reader(self._transport.fileno(), self._step)
+        elif self._is_reading and not is_reading:
+            loop.remove_reader(self._transport.fileno())
+        self._is_reading = is_reading
 
     def _run_queued_calls(self) -> None:
         calls, self._queued_calls = self._queued_calls, []

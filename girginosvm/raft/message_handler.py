@@ -31,6 +31,7 @@ class MessageHandler:
     def __init__(self, parts: NodeParts, leadership: Leadership) -> None:
         self._parts, self._leadership = parts, leadership
         self._votes_received: tuple[int, set[str]] = (0, set())  # term, and voters that voted for this node in it
+        self.observer_acks = 0  # counts the acknowledgements of peers without a vote
 
     def handle(self, event: TransportEvent, now_ms: int) -> None:
         """Handle one event. Raises `LogConflict` if a message proves that two members contradict each other."""
@@ -168,7 +169,9 @@ class MessageHandler:
                     parts.send(peer, messages.declined(TimeoutNow))
                     return
         parts.core_holder.step(peer, body)
-        if isinstance(body, AppendEntries) and body.entries:
+        if isinstance(body, AppendResponse) and peer not in parts.core.voters:
+            self.observer_acks += 1
+        elif isinstance(body, AppendEntries) and body.entries:
             last_index = body.prev_index + len(body.entries)
             if last_index == parts.log.last_index:  # after old entries that came again, log time would go back
                 parts.log_clock.on_entry(decode_entry(body.entries[-1].data[1:]).timestamp_ms)

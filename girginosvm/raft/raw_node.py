@@ -13,7 +13,7 @@ An entry is applied, and its callers get their results, when it is committed and
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from girginosvm.core.clock import Clock, RandomSource
@@ -195,6 +195,10 @@ class RawNode:
         """Timestamp of the newest entry that this node knows."""
         return self._parts.log_clock.last_timestamp_ms
 
+    def are_idle_acks(self, events: Sequence[TransportEvent]) -> bool:
+        """These events were acknowledgements of observers, for which nothing waits. More of them will follow."""
+        return len(events) == self._message_handler.observer_acks > 0 and self.applied_index == self.log.last_index
+
     # The protocol.
 
     def step(self, events: Iterable[TransportEvent]) -> int:
@@ -221,10 +225,11 @@ class RawNode:
         if self.stop_reason:
             parts.network.set_members(ConfState(()), frozenset())  # the step that stopped may have set other members
             return now_ms + self.timeouts.heartbeat_interval_ms
-        round_due_ms = None
+        send_due_ms = None
         try:
             parts.flush_progress.collect(now_ms)
             parts.outbox.send_ready()
+            self._message_handler.observer_acks = 0
             for event in events:
                 self._message_handler.handle(event, now_ms)
             parts.peers.tick(parts.core, now_ms, parts.outbox.told_commit_index)
@@ -237,7 +242,7 @@ class RawNode:
             self._tick_reads(now_ms)
             parts.proposals.expire(now_ms)
             parts.flush_progress.start_next(now_ms)
-            round_due_ms = parts.core.serve_observers(now_ms)
+            send_due_ms = parts.core.serve_observers(now_ms)
             if parts.core.is_leader:
                 self.peer_activity.on_leader_contact(now_ms)
         except LogConflict as error:
@@ -246,7 +251,7 @@ class RawNode:
             self.stop(f"cannot write the Raft log: {error}")
         else:
             parts.outbox.send_ready()
-        return parts.outbox.next_deadline_ms(self._next_deadline_ms(now_ms, round_due_ms))
+        return parts.outbox.next_deadline_ms(self._next_deadline_ms(now_ms, send_due_ms))
 
     def stop(self, reason: str, *, error: bool = True) -> None:
         """Close and refuse all connections, and fail all callers. Only a restart ends this. The first reason stays.
@@ -312,9 +317,9 @@ class RawNode:
 
         parts.send_all(parts.silence_requests.tick(parts.core, parts.peers.connected, now_ms, silent_ms))
 
-    def _next_deadline_ms(self, now_ms: int, round_due_ms: int | None) -> int:
-        if round_due_ms is not None:  # this node leads
-            return max(now_ms + 1, min(round_due_ms, now_ms + self.timeouts.heartbeat_interval_ms // 2))
+    def _next_deadline_ms(self, now_ms: int, send_due_ms: int | None) -> int:
+        if send_due_ms is not None:  # this node leads
+            return now_ms + 1 if self.core.needs_tick else max(now_ms + 1, send_due_ms)
         next_heartbeat_ms = now_ms + self.timeouts.heartbeat_interval_ms
         if self.member not in self.core.voters:  # it never campaigns, so its election deadline may be long past
             return next_heartbeat_ms

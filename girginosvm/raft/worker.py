@@ -15,13 +15,21 @@ Result = TypeVar("Result")
 class Worker(Generic[Task, Result]):
     """Runs tasks in the order in which they were submitted, in a thread of its own.
 
-    `run_task` returns the result, or None if there is none. `wake` is called from the thread after each result.
+    `run_task` returns the result, or None if there is none. `wake` is called from the thread after each result, or with
+    `wake_when_idle` only if no further task waits: both threads would otherwise take turns at the interpreter lock.
     An exception ends the thread; `take_results` raises it in the caller's thread.
     """
 
-    def __init__(self, name: str, run_task: Callable[[Task], Result | None], wake: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        name: str,
+        run_task: Callable[[Task], Result | None],
+        wake: Callable[[], None],
+        *,
+        wake_when_idle: bool = False,
+    ) -> None:
         self._run_task = run_task
-        self._wake = wake
+        self._wake, self._wake_when_idle = wake, wake_when_idle
         self._tasks: queue.SimpleQueue[Task | None] = queue.SimpleQueue()
         self._results: deque[Result] = deque()
         self._error: Exception | None = None
@@ -57,4 +65,5 @@ class Worker(Generic[Task, Result]):
                 return
             if result is not None:
                 self._results.append(result)
-                self._wake()
+                if not self._wake_when_idle or self._tasks.empty():
+                    self._wake()

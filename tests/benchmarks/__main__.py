@@ -24,6 +24,7 @@ from tests.benchmarks import (
     http_writes,
     import_file,
     import_pause,
+    large_cluster,
     large_database,
     list_requests,
     load_metrics,
@@ -52,6 +53,7 @@ BENCHMARKS = {
     "exe": "the compiled build: size, start time, memory",
     "commits": "commits of a single node",
     "cluster": "commits and failover of three members, beside etcd",
+    "large": "256 members with 100,000 VMs: the idle leader, and a joining node",
     "rest": "writes over HTTP to three nodes, beside etcd",
     "stages": "stages of one write",
     "place": "placement among 300 nodes",
@@ -94,6 +96,8 @@ def main() -> int:
             single_node_commits.measure(folder)
         if "cluster" in selected:
             raft_cluster.measure(folder / "cluster")
+        if "large" in selected:
+            large_cluster.measure(folder / "large")
         if "rest" in selected:
             http_writes.measure(folder / "rest")
         if "stages" in selected:

@@ -30,10 +30,10 @@ from tests.support.raft_member import CountingStateMachine, serve_until_stopped
 from tests.support.raft_processes import REPOSITORY, RaftProcesses
 
 
-def _free_port(number: int) -> int:
+def free_member_port(number: int) -> int:
     """Return a free port below the range of ephemeral ports. Otherwise an outgoing connection could take the port of an
     observer that does not listen yet."""
-    for port in range(20_000 + number, 32_000, 100):
+    for port in range(20_000 + number, 32_000, 300):
         with contextlib.suppress(OSError), socket.create_server(("127.0.0.1", port)):
             return port
     raise OSError("no port is free")
@@ -50,7 +50,7 @@ class BenchmarkCluster(RaftProcesses):
         self.observers = [f"o{number}" for number in range(1, observers + 1)]
         self.in_one_process = in_one_process
         for number, name in enumerate(self.observers):
-            self._ports[name] = _free_port(number)
+            self._ports[name] = free_member_port(number)
             authority.credentials(name)
 
     def start(self, name: str) -> None:

@@ -1,5 +1,5 @@
-"""Many observers in one process: `python -m tests.benchmarks.observer_process FOLDER PORTS VOTERS NAMES`; the last
-three arguments are JSON.
+"""Many observers in one process: `python -m tests.benchmarks.observer_process FOLDER PORTS VOTERS NAMES [CLUSTER]`.
+PORTS, VOTERS and NAMES are JSON. An observer proposes the commands in the file NAME.commands, if there is one.
 
 On their own hosts sixty observers would have their own CPUs and disks. Here they share a few cores with the voters, and
 the benchmark measures what they cost the voters. So everything that the voters communicate with is production code:
@@ -19,9 +19,13 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+import msgspec
+
 from girginosvm.core.clock import SystemClock, SystemRandomSource
+from girginosvm.core.errors import Problem
 from girginosvm.core.log_entries import AppliedPosition, ApplyResult, Entry
 from girginosvm.core.logger import Logger
+from girginosvm.daemon.process import raise_open_file_limit
 from girginosvm.raft.apply.apply_thread import ApplyOutcome, CheckpointDone
 from girginosvm.raft.apply.snapshot_files import SnapshotFiles, SnapshotResult, SnapshotTask
 from girginosvm.raft.conf_state import initial_conf_state
@@ -123,14 +127,16 @@ class InlineSnapshotStore:
 class Observer:
     """An observer. Call `step` when a message arrives, or at `due_ms`."""
 
-    def __init__(self, folder: Path, name: str, ports: dict[str, int], voters: list[str], directory: Path) -> None:
+    def __init__(
+        self, folder: Path, name: str, ports: dict[str, int], voters: list[str], directory: Path, cluster: str
+    ) -> None:
         log = Logger(level="error").bind(member=name)
         directory.mkdir()
         state_machine, snapshots = CountingStateMachine(), directory / "snapshots"
         files = SnapshotFiles(DirectoryDisk(snapshots), snapshots, state_machine)
         journal = files.open_journal(DirectoryDisk(directory / "journal"), segment_bytes=SEGMENT_BYTES)
         self._journal_writer, self._applier = InlineJournalWriter(journal), InlineApplier(state_machine)
-        credentials = TlsFiles(folder / "ca.crt", folder / f"{name}.pem")
+        credentials = TlsFiles(folder / "ca.crt", folder / f"{name}.pem", cluster)
         self.transport = TlsTransport(name, Address("127.0.0.1", ports[name]), credentials, log)
         conf_state = initial_conf_state(
             {member: f"127.0.0.1:{port}" for member, port in ports.items()}, frozenset(voters)
@@ -148,6 +154,13 @@ class Observer:
             log,
         )
         self.due_ms = 0
+        commands = folder / f"{name}.commands"
+        for command in msgspec.msgpack.decode(commands.read_bytes()) if commands.exists() else ():
+            self._propose(command)
+
+    def _propose(self, command: bytes) -> None:
+        """Propose a command again and again, until it has a result."""
+        self._node.propose(command, lambda result: self._propose(command) if isinstance(result, Problem) else None)
 
     def step(self) -> None:
         self._journal_writer.needs_step = self._applier.needs_step = False
@@ -157,12 +170,13 @@ class Observer:
             self.due_ms = 0
 
 
-def run(folder: Path, ports: dict[str, int], voters: list[str], names: list[str]) -> None:
+def run(folder: Path, ports: dict[str, int], voters: list[str], names: list[str], cluster: str = "") -> None:
     """Run the observers until SIGTERM. One selector watches the selectors of all transports."""
     directory = Path(tempfile.mkdtemp(prefix="girginosvm-bench-", dir=MEMORY_DIRECTORY))
+    raise_open_file_limit()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     try:
-        observers = [Observer(folder, name, ports, voters, directory / name) for name in names]
+        observers = [Observer(folder, name, ports, voters, directory / name, cluster) for name in names]
         selector = selectors.DefaultSelector()
         for observer in observers:
             selector.register(observer.transport.fileno(), selectors.EVENT_READ, observer)
@@ -178,4 +192,4 @@ def run(folder: Path, ports: dict[str, int], voters: list[str], names: list[str]
 
 
 if __name__ == "__main__":
-    run(Path(sys.argv[1]), json.loads(sys.argv[2]), json.loads(sys.argv[3]), json.loads(sys.argv[4]))
+    run(Path(sys.argv[1]), json.loads(sys.argv[2]), json.loads(sys.argv[3]), json.loads(sys.argv[4]), *sys.argv[5:])

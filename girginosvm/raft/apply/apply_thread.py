@@ -63,11 +63,11 @@ class Applier(Protocol):
 
 
 class ApplyThread:
-    """Applies in a thread of its own and calls `wake` from it after each task."""
+    """Applies in a thread of its own and calls `wake` from it when no further task waits."""
 
     def __init__(self, state_machine: StateMachine, wake: Callable[[], None]) -> None:
         self._state_machine = state_machine
-        self._worker: Worker[ApplyTask, ApplyOutcome] = Worker("apply", self._run_task, wake)
+        self._worker: Worker[ApplyTask, ApplyOutcome] = Worker("apply", self._run_task, wake, wake_when_idle=True)
 
     def submit(self, entries: Sequence[Entry]) -> None:
         for entry in entries:

@@ -167,6 +167,11 @@ class RaftCore:
             self._voters = (self._log.conf_version, self._self_if_voter | {peer.id for peer in self._raft.otherNodes})
         return self._voters[1]
 
+    @property
+    def needs_tick(self) -> bool:
+        """The library has work left for the next `tick`."""
+        return bool(self._ticks_due)
+
     def _request_tick(self) -> None:
         """Make the next `tick` run the library, even if no interval has passed.
 
@@ -240,12 +245,12 @@ class RaftCore:
         self._replicator.send_urgent(self._durable_commit_index, now_ms, has_new_entries=has_new_entries)
 
     def serve_observers(self, now_ms: int) -> int | None:
-        """As leader: send to the observers whose turn it is. Returns when to call again; None on other nodes."""
+        """As leader: send to the observers whose turn it is. Returns when to send again; None on other nodes."""
         if self._replicator is None or not self.is_leader:
             return None
         committed = self._durable_commit_index
         self._replicator.send_round(committed, now_ms)
-        return self._replicator.round_due_ms(committed)
+        return self._replicator.next_due_ms(committed)
 
     @property
     def _durable_commit_index(self) -> int:

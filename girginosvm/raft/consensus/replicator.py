@@ -1,9 +1,12 @@
 """Decides which entries the leader sends to which peer, and when.
 
-A peer that may vote gets each entry at once, since commits wait for it. Observers get committed entries in rounds, so
-that a hundred of them do not cost a hundred messages for each entry. The first entry after a quiet time starts a round
-at once. An observer is served like a voter while a caller on its node waits, while its position is unknown, and until it
-knows of a change of members.
+* A peer that may vote gets each entry at once, since commits wait for it. It learns of commits at most every 10 ms, and
+  applies those entries together.
+* Observers get committed entries in rounds, so that a hundred of them do not cost a hundred messages for each entry.
+* An expedited peer gets each entry and each commit at once: while a caller on its node waits, while its position is
+  unknown, and until it knows of a change of members.
+
+The first commit after a quiet time waits for no pause.
 """
 
 from __future__ import annotations
@@ -17,6 +20,7 @@ import msgspec
 from girginosvm.raft.log.raft_log import RaftLog
 from girginosvm.raft.messages import AppendEntries, AppendResponse, Message
 
+_COMMIT_PAUSE_MS: Final = 10
 _PAUSE_PER_OBSERVER_MS: Final = 2  # between the starts of two rounds
 _MAX_PAUSE_MS: Final = 250
 _OBSERVERS_PER_STEP: Final = 32  # messages of voters are handled in between
@@ -28,7 +32,6 @@ class _Progress(msgspec.Struct):
     next_index: int
     match_index: int = -1  # the peer's disk has this log up to here; -1 until it has answered
     sent_commit_index: int = -1
-    heartbeat_due_ms: int = 0
 
 
 class Replicator:
@@ -54,10 +57,12 @@ class Replicator:
         self._connected = set(connected)
         first_own_index = log.first_index_of_term(log.last_index)
         self._progress = {peer: _Progress(first_own_index) for peer in self._connected}
-        # Peers that are served like voters until they have this entry and know that it is committed. 0 stands for the
-        # entry that is the last one at the next `send_urgent`.
-        self._urgent_until = dict.fromkeys(self._connected, 0)
+        # Expedited peers, until they have this entry and know that it is committed. 0 stands for the entry that is the
+        # last one at the next `send_urgent`.
+        self._expedited = dict.fromkeys(self._connected, 0)
         self._conf_version = log.conf_version
+        self._announced_index = 0  # the commit index that voters get
+        self._next_announcement_ms = self._next_heartbeat_ms = 0
         self._round: deque[str] = deque()  # observers that the present round has not reached yet
         self._round_index = 0  # the commit index at its start
         self._next_round_ms = self._next_idle_round_ms = 0
@@ -72,14 +77,14 @@ class Replicator:
     def on_disconnected(self, peer: str, *, voter: bool) -> None:
         """Send nothing more to a peer. Only the position of a voter is remembered."""
         self._connected.discard(peer)
-        self._urgent_until.pop(peer, None)
+        self._expedited.pop(peer, None)
         if not voter:
             self._progress.pop(peer, None)
 
     def expedite(self, peer: str) -> None:
-        """Serve a peer like a voter until it has all that was proposed so far, and knows that it is committed."""
+        """Let a peer wait for no pause until it has all that was proposed so far, and knows that it is committed."""
         if peer in self._connected:
-            self._urgent_until[peer] = 0
+            self._expedited[peer] = 0
 
     def on_response(self, peer: str, response: AppendResponse) -> None:
         """Note the position of a peer. What it lacks is sent with the next entry or heartbeat."""
@@ -101,20 +106,25 @@ class Replicator:
         """Send new entries, a new commit index or a heartbeat to the peers that do not wait for a round."""
         last_index = self._log.last_index
         if self._conf_version != self._log.conf_version:
-            self._conf_version, self._urgent_until = self._log.conf_version, dict.fromkeys(self._connected, 0)
-        for peer in sorted(self._log.electable(committed) & self._connected | self._urgent_until.keys()):
+            self._conf_version, self._expedited = self._log.conf_version, dict.fromkeys(self._connected, 0)
+        if committed > self._announced_index and now_ms >= self._next_announcement_ms:
+            self._announced_index, self._next_announcement_ms = committed, now_ms + _COMMIT_PAUSE_MS
+        is_for_all = has_new_entries or now_ms >= self._next_heartbeat_ms
+        if is_for_all:
+            self._next_heartbeat_ms = now_ms + self._heartbeat_ms
+        for peer in sorted(self._log.electable(committed) & self._connected | self._expedited.keys()):
             progress = self._progress[peer]
-            if has_new_entries or progress.sent_commit_index < committed or now_ms >= progress.heartbeat_due_ms:
-                self._send_entries(peer, progress, last_index, committed)
-                progress.heartbeat_due_ms = now_ms + self._heartbeat_ms
-            if peer in self._urgent_until:
-                self._urgent_until[peer] = until_index = self._urgent_until[peer] or last_index
+            commit_index = committed if peer in self._expedited else self._announced_index
+            if is_for_all or progress.sent_commit_index < commit_index:
+                self._send_entries(peer, progress, last_index, commit_index)
+            if peer in self._expedited:
+                self._expedited[peer] = until_index = self._expedited[peer] or last_index
                 if min(progress.match_index, committed) >= until_index:
-                    del self._urgent_until[peer]
+                    del self._expedited[peer]
 
     def send_round(self, committed: int, now_ms: int) -> None:
         """Start a round if one is due, and serve its next observers."""
-        if now_ms < self.round_due_ms(committed):
+        if now_ms < self._round_due_ms(committed):
             return
         if not self._round:
             self._round.extend(sorted(self._connected - self._log.electable(committed)))
@@ -123,11 +133,15 @@ class Replicator:
             self._next_idle_round_ms = now_ms + self._observer_heartbeat_ms
         for _ in range(min(len(self._round), _OBSERVERS_PER_STEP)):
             peer = self._round.popleft()
-            if peer in self._connected and peer not in self._urgent_until:
+            if peer in self._connected and peer not in self._expedited:
                 self._send_entries(peer, self._progress[peer], self._round_index, self._round_index)
 
-    def round_due_ms(self, committed: int) -> int:
-        """When `send_round` has something to do."""
+    def next_due_ms(self, committed: int) -> int:
+        """When `send_urgent` or `send_round` has something to do without a further event."""
+        due_ms = min(self._next_heartbeat_ms, self._round_due_ms(committed))
+        return min(due_ms, self._next_announcement_ms) if committed > self._announced_index else due_ms
+
+    def _round_due_ms(self, committed: int) -> int:
         if self._round:
             return 0
         return self._next_round_ms if committed > self._round_index else self._next_idle_round_ms

@@ -85,6 +85,7 @@ class Peers:
         self.connected: set[str] = set()
         self._accepted_by: set[str] = set()
         self._announced_conf = _EMPTY_CONF  # the member list that the connections follow
+        self._updated_for = (-1, -1)  # `_conf_position` at that time
         self._received_lists = ReceivedMemberLists()
         self._has_new_member_list = False
         self._removal_deadlines: dict[str, int] = {}  # when the connections to removed members are closed at the latest
@@ -153,8 +154,11 @@ class Peers:
             self._removal_deadlines = {
                 peer: self._removal_deadlines.get(peer, now_ms + _REMOVAL_GRACE_MS) for peer in sorted(removed)
             }
-        else:
+        elif self._updated_for != self._conf_position(core.commit_index):  # once for all changes that arrive together
             self.update_connections(core.commit_index)
+
+    def _conf_position(self, committed: int) -> tuple[int, int]:
+        return self._log.conf_version, self._log.committed_conf_at(committed)[0]
 
     def is_removed(self, peer: str) -> bool:
         """The peer was removed and is only still connected to learn it. Only its acknowledgements count."""
@@ -166,6 +170,7 @@ class Peers:
     def update_connections(self, committed: int) -> None:
         """Adjust the connections to the member list, and send it to all connected peers."""
         self._announced_conf, self._has_new_member_list, self._removal_deadlines = self._own_conf(), False, {}
+        self._updated_for = self._conf_position(committed)
         allowed = self._received_lists.allowed_members(self._announced_conf, self._log.conf_index)
         electable = self._log.electable(committed) | (self._announced_conf.electable - self._log.conf_state.member_ids)
         self._network.set_members(allowed, electable, allowed.member_ids - self._announced_conf.member_ids)

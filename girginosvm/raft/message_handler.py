@@ -80,6 +80,8 @@ class MessageHandler:
             return
         is_current = frame.term == core.term
         match frame.body:
+            case AppendEntries() | AppendResponse():  # nearly all messages
+                self._filter_message(peer, frame, now_ms)
             case messages.PreVoteRequest():
                 parts.send_all(self._leadership.on_pre_vote_request(peer, frame.body, now_ms))
             case messages.PreVoteResponse(nonce) if peer in core.voters and not core.is_leader:

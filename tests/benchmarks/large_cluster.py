@@ -6,10 +6,12 @@ Three nodes and the one that joins are complete, on fake hosts. The other member
 
 from __future__ import annotations
 
+import asyncio
 import json
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +26,8 @@ from girginosvm.features.membership.requests import RequestJoin
 from girginosvm.features.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http.certificates import tls
+from girginosvm.raft.ipc.client import fetch_status
+from girginosvm.raft.status import Status
 from tests.benchmarks.http_writes import running_cluster
 from tests.benchmarks.large_database import VM_COUNT, copy_vm_rows
 from tests.benchmarks.member_processes import free_member_port
@@ -81,6 +85,11 @@ def _admit(center: Node, folder: Path, number: int) -> tuple[str, int, dict[str,
     return member, port, answer
 
 
+def _has_status(node: Node, condition: Callable[[Status], bool]) -> bool:
+    status = asyncio.run(fetch_status(node.root / "run/girginosvm/raft.sock", release=__version__))
+    return status is not None and condition(status)
+
+
 def _start_members(center: Node, folder: Path, count: int) -> subprocess.Popen[bytes]:
     admitted = [_admit(center, folder, number) for number in range(count)]
     answer = admitted[-1][2]
@@ -88,7 +97,9 @@ def _start_members(center: Node, folder: Path, count: int) -> subprocess.Popen[b
     ports = {peer["id"]: int(peer["address"].rpartition(":")[2]) for peer in answer["members"]}
     ports |= {member: port for member, port, _ in admitted}
     voters = [peer["id"] for peer in answer["members"] if peer["voter"]]
-    center.wait_for("/v1/quorum", lambda reply: len(reply["members"]) == len(ports))
+    center.wait_until(
+        lambda: _has_status(center, lambda status: len(status.members) == len(ports)), "all members in the log"
+    )
     arguments = map(json.dumps, (ports, voters, [member for member, _, _ in admitted]))
     return subprocess.Popen(
         [sys.executable, "-m", "tests.benchmarks.observer_process", str(folder), *arguments, answer["cluster"]],
@@ -97,9 +108,11 @@ def _start_members(center: Node, folder: Path, count: int) -> subprocess.Popen[b
 
 
 def _wait_for_members(node: Node, count: int) -> None:
-    node.wait_for(
-        "/v1/membership", lambda reply: sum(member["state"] == "member" for member in reply["members"]) == count
-    )
+    def is_complete() -> bool:
+        time.sleep(0.1)  # the answer is long, and asking should not slow the node down
+        return sum(member["state"] == "member" for member in node.call("GET", "/v1/membership")["members"]) == count
+
+    node.wait_until(is_complete, f"{count} members")
 
 
 def _fill(nodes: list[Node], folder: Path) -> None:
@@ -113,12 +126,17 @@ def _fill(nodes: list[Node], folder: Path) -> None:
         copy_vm_rows(node)
     for node in nodes:
         node.resume()
+    nodes[0].call("POST", "/v1/membership/tokens", {})  # waits for the election
 
 
 def _leader(nodes: list[Node]) -> Node:
-    members = nodes[0].call("GET", "/v1/membership")["members"]
-    name = next(member["name"] for member in members if member["role"] == "leader")
-    return next(node for node in nodes if node.root.name == name)
+    return next(node for node in nodes if _has_status(node, lambda status: status.role == "leader"))
+
+
+def _write_until_compacted(leader: Node) -> None:
+    while not _has_status(leader, lambda status: status.first_index > 1):
+        for _ in range(100):
+            leader.call("POST", "/v1/tokens", {"name": f"t{_new_id()}", "role": "viewer"})
 
 
 def _measure_idle_leader(leader: Node, members: int) -> None:
@@ -155,8 +173,7 @@ def measure(folder: Path) -> None:
         process = _start_members(nodes[0], folder, MEMBERS - len(nodes) - 1)
         try:
             _wait_for_members(nodes[0], MEMBERS - 1)
-            for number in range(COMPACT_AFTER_ENTRIES):
-                nodes[0].call("POST", "/v1/tokens", {"name": f"t{number}", "role": "viewer"})
+            _write_until_compacted(_leader(nodes))
             _measure_idle_leader(_leader(nodes), MEMBERS - 1)
             _measure_join(nodes[0], folder / "joiner")
         finally:

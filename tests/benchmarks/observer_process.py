@@ -158,6 +158,10 @@ class Observer:
         for command in msgspec.msgpack.decode(commands.read_bytes()) if commands.exists() else ():
             self._propose(command)
 
+    @property
+    def has_leader(self) -> bool:
+        return bool(self._node.core.leader)
+
     def _propose(self, command: bytes) -> None:
         """Propose a command again and again, until it has a result."""
         self._node.propose(command, lambda result: self._propose(command) if isinstance(result, Problem) else None)
@@ -176,11 +180,14 @@ def run(folder: Path, ports: dict[str, int], voters: list[str], names: list[str]
     raise_open_file_limit()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     try:
-        observers = [Observer(folder, name, ports, voters, directory / name, cluster) for name in names]
+        observers: list[Observer] = []
         selector = selectors.DefaultSelector()
-        for observer in observers:
-            selector.register(observer.transport.fileno(), selectors.EVENT_READ, observer)
         while True:
+            # One after the other: this thread cannot do the TLS handshakes of hundreds of hosts within their time.
+            if len(observers) < len(names) and (not observers or observers[-1].has_leader):
+                name = names[len(observers)]
+                observers.append(Observer(folder, name, ports, voters, directory / name, cluster))
+                selector.register(observers[-1].transport.fileno(), selectors.EVENT_READ, observers[-1])
             now_ms = time.monotonic_ns() // 1_000_000
             due_observers = {observer: None for observer in observers if observer.due_ms <= now_ms}
             wait_s = 0.0 if due_observers else (min(observer.due_ms for observer in observers) - now_ms) / 1000

@@ -86,6 +86,7 @@ class Peers:
         self._accepted_by: set[str] = set()
         self._announced_conf = _EMPTY_CONF  # the member list that the connections follow
         self._updated_for = (-1, -1)  # `_conf_position` at that time
+        self._sent_list_index = -1  # of the member list that all connected peers have got
         self._received_lists = ReceivedMemberLists()
         self._has_new_member_list = False
         self._removal_deadlines: dict[str, int] = {}  # when the connections to removed members are closed at the latest
@@ -168,15 +169,17 @@ class Peers:
         return self.connected - self._log.conf_state.member_ids
 
     def update_connections(self, committed: int) -> None:
-        """Adjust the connections to the member list, and send it to all connected peers."""
+        """Adjust the connections to the member list, and send a new one to all connected peers."""
         self._announced_conf, self._has_new_member_list, self._removal_deadlines = self._own_conf(), False, {}
         self._updated_for = self._conf_position(committed)
         allowed = self._received_lists.allowed_members(self._announced_conf, self._log.conf_index)
         electable = self._log.electable(committed) | (self._announced_conf.electable - self._log.conf_state.member_ids)
         self._network.set_members(allowed, electable, allowed.member_ids - self._announced_conf.member_ids)
-        message = member_list(*self._log.committed_conf_at(committed))
-        for peer in sorted(self.connected):
-            self._send(peer, message)
+        index, conf_state = self._log.committed_conf_at(committed)
+        if index != self._sent_list_index:
+            self._sent_list_index, message = index, member_list(index, conf_state)
+            for peer in sorted(self.connected):
+                self._send(peer, message)
 
     def _own_conf(self) -> ConfState:
         """The members according to the own log, and to `initial_conf` while the log does not contain this member.

@@ -15,6 +15,7 @@ import socket
 import ssl
 import time
 from collections.abc import Set
+from functools import lru_cache
 from typing import Final
 
 from girginosvm.core.ids import member_from_certificate
@@ -34,7 +35,8 @@ _MAX_BYTES_PER_POLL: Final = 512 * 1024
 _MAX_FRAMES_PER_POLL: Final = 256
 _MAX_SEND_BUFFER_BYTES: Final = 64 * 1024 * 1024
 _HANDSHAKE_S: Final = 3.0
-_MAX_UNAUTHENTICATED: Final = 64
+_MAX_UNAUTHENTICATED: Final = 64  # or the number of members: all observers dial a voter that has just started
+_MAX_HANDSHAKES_PER_POLL: Final = 8  # each takes a millisecond or more, and heartbeats must go on
 _MAX_ACCEPTS_PER_POLL: Final = 64
 _REJECTION_LOG_INTERVAL_S: Final = 30.0
 _SEND_STALL_S: Final = 3.0  # without a sent byte, before a connection with a full send buffer is closed
@@ -46,6 +48,13 @@ _PEER_GONE: Final = (ConnectionError, ssl.SSLEOFError)  # the peer's process has
 
 def _now_ms() -> int:
     return time.monotonic_ns() // 1_000_000
+
+
+@lru_cache(maxsize=2048)  # each change of members asks for all of them again
+def _dial_address(text: str) -> Address:
+    """An address that cannot be dialled must not cause an error: every member reads it from the log. Its member can
+    connect like any other."""
+    return NO_ADDRESS if unreachable_reason(text) else Address.parse(text)
 
 
 class TlsTransport:
@@ -107,12 +116,8 @@ class TlsTransport:
         """
         if not conf_state.members:
             self._listener.close()  # removes it from epoll, too: peers get an error at once
-        # An address that cannot be dialled must not cause an error: every member reads it from the log. Its member can
-        # connect like any other.
         self._members = {
-            member.id: NO_ADDRESS if unreachable_reason(member.address) else Address.parse(member.address)
-            for member in conf_state.members
-            if member.id != self._member
+            member.id: _dial_address(member.address) for member in conf_state.members if member.id != self._member
         }
         not_dialled = inbound_only | {peer for peer, address in self._members.items() if address == NO_ADDRESS}
         busy = {*self._connections, *self._connecting}
@@ -156,11 +161,16 @@ class TlsTransport:
         if self._events or self._buffered:
             timeout_s = 0.0
         buffered, self._buffered = self._buffered, set()
+        handshakes_left = _MAX_HANDSHAKES_PER_POLL
         for fd, mask in self._epoll.poll(max(0.0, timeout_s)):
             connection = self._by_fd.get(fd)
-            if connection is not None:
+            if connection is not None and connection.authenticated:
                 buffered.discard(connection)
                 self._on_ready(connection, mask)
+            elif connection is not None:
+                handshakes_left -= 1
+                if handshakes_left >= 0:  # epoll reports the others again
+                    self._handshake(connection)
             elif fd == self._wake_read_fd:
                 with contextlib.suppress(BlockingIOError):
                     os.read(self._wake_read_fd, 4096)
@@ -251,7 +261,7 @@ class TlsTransport:
             except (OSError, ValueError):  # the peer has closed it already
                 sock.close()
                 continue
-            if len(self._unauthenticated) >= _MAX_UNAUTHENTICATED:
+            if len(self._unauthenticated) >= max(_MAX_UNAUTHENTICATED, len(self._members)):
                 self._close_connection(self._connection_to_evict(), "too many unauthenticated connections")
             deadline_s = time.monotonic() + self._handshake_s
             is_known = any(address[0] == member.host for member in self._members.values())
@@ -270,9 +280,6 @@ class TlsTransport:
         return next(strangers, next(iter(self._unauthenticated)))
 
     def _on_ready(self, connection: Connection, mask: int) -> None:
-        if not connection.authenticated:
-            self._handshake(connection)
-            return
         if mask & ~select.EPOLLIN:
             self._send_buffered(connection)
         if mask & ~select.EPOLLOUT and connection.authenticated:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import pickle
 import socket
@@ -285,3 +286,28 @@ def test_one_poll_processes_a_limited_number_of_frames(pair: TransportHarness, a
     assert max_count <= 257  # with the event about the connection
     assert {event.data for event in events if isinstance(event, MessageReceived)} == {b"!"}
     sock.close()
+
+
+def test_voter_that_starts_accepts_all_observers_at_once_and_a_few_in_each_poll(authority: Authority) -> None:
+    """More handshakes wait than strangers may have. None is given up, and no poll takes long."""
+    voter = TlsTransport("n1", Address("127.0.0.1", 0), authority.credentials("n1"), LOG, handshake_s=TIMEOUT_S)
+    addresses = {"n1": Address("127.0.0.1", voter.port)} | {f"o{number}": Address("", 0) for number in range(70)}
+    voter.set_members(*create_conf(addresses, "n1"))
+    with contextlib.ExitStack() as stack:
+        stack.callback(voter.close)
+        waiting = []
+        for name in list(addresses)[1:]:
+            context = authority.credentials(name).create_context(server=False)
+            sock = socket.create_connection(("127.0.0.1", voter.port))
+            waiting.append(stack.enter_context(context.wrap_socket(sock, do_handshake_on_connect=False)))
+            waiting[-1].setblocking(False)
+        end_s = time.monotonic() + TIMEOUT_S
+        connected_in_polls: list[int] = []
+        while sum(connected_in_polls) < 70:
+            assert time.monotonic() < end_s
+            for sock in list(waiting):
+                with contextlib.suppress(ssl.SSLWantReadError):
+                    sock.do_handshake()
+                    waiting.remove(sock)
+            connected_in_polls.append(len(voter.poll(0)))
+    assert max(connected_in_polls) <= 8

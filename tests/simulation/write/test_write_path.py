@@ -44,7 +44,7 @@ def test_storms_keep_acknowledged_results(first: int) -> None:
         assert total.repeated >= SEEDS_PER_TEST // 4
 
 
-REPLAY = "from tests.simulation.write.storm import WriteStorm; storm = WriteStorm(8); storm.run(); print(storm.trace())"
+REPLAY = "from tests.simulation.write.storm import WriteStorm; storm = WriteStorm(9); storm.run(); print(storm.trace())"
 
 
 def test_seed_replays_exactly_in_another_process() -> None:

@@ -17,12 +17,11 @@ def test_results_are_returned_before_the_halt() -> None:
     woken = threading.Semaphore(0)
     apply_thread = ApplyThread(state_machine, woken.release)
     apply_thread.submit([Entry(index, 1, index, "n1", (b"x",)) for index in range(1, 6)])
-    for _ in range(3):
-        assert woken.acquire(timeout=5)
+    apply_thread.close()
+    assert woken.acquire(blocking=False)
     assert [entry.index for entry, _ in apply_thread.take_results()] == [1, 2]
     with pytest.raises(ApplyHalted, match="told to"):
         apply_thread.take_results()
-    apply_thread.close()
 
 
 def test_failed_checkpoint_is_reported_with_its_error() -> None:
@@ -34,9 +33,28 @@ def test_failed_checkpoint_is_reported_with_its_error() -> None:
     apply_thread = ApplyThread(FullDisk(), woken.release)
     apply_thread.checkpoint()
     apply_thread.submit([Entry(1, 1, 1, "n1", (b"x",))])
-    for _ in range(2):
+    results = []
+    while len(results) < 2:
         assert woken.acquire(timeout=5)
-    checkpoint, (entry, _) = apply_thread.take_results()
+        results += apply_thread.take_results()
+    checkpoint, (entry, _) = results
     assert checkpoint == CheckpointDone(0, "OSError: [Errno 28] No space left on device")
     assert entry.index == 1
     apply_thread.close()
+
+
+def test_entries_that_wait_together_wake_the_node_once() -> None:
+    all_submitted, woken = threading.Event(), threading.Semaphore(0)
+
+    class Waiting(RecordingStateMachine):
+        def apply(self, entry):
+            all_submitted.wait()
+            return super().apply(entry)
+
+    apply_thread = ApplyThread(Waiting(), woken.release)
+    apply_thread.submit([Entry(index, 1, index, "n1", (b"x",)) for index in range(1, 6)])
+    all_submitted.set()
+    assert woken.acquire(timeout=5)
+    assert len(apply_thread.take_results()) == 5
+    apply_thread.close()
+    assert not woken.acquire(blocking=False)

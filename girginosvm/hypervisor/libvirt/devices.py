@@ -28,6 +28,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import (
     source_path,
 )
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_domain, require_managed
+from girginosvm.hypervisor.libvirt.tuning_xml import assign_io_thread, io_threads
 from girginosvm.hypervisor.storage import lvm_growth, qemu_img
 from girginosvm.hypervisor.storage.directory_pool import disk_size
 from girginosvm.hypervisor.windows.sata import require_sata_disks_stay
@@ -132,6 +133,8 @@ def _avoid_cpus(connection: Any, vm: str, cpus: frozenset[int]) -> None:
     if tuple(domain.emulatorPinInfo(_LIVE)) != allowed:
         for vcpu in range(int(root.findtext("vcpu", "0"))):  # also empty sockets, for vCPUs that are added later
             domain.pinVcpuFlags(vcpu, allowed, _LIVE)
+        for thread in io_threads(root):
+            domain.pinIOThread(thread, allowed, _LIVE)
         domain.pinEmulator(allowed, _LIVE)
 
 
@@ -159,6 +162,8 @@ def _update(connection: Any, spec: DomainSpec) -> None:
     for key in sorted(wanted.keys() - present.keys()):
         if wanted[key].find("target[@bus='sata']") is not None:  # QEMU adds it only at a start
             continue
+        if wanted[key].tag == "disk":  # the guest may have fewer I/O threads than its next start will have
+            assign_io_thread(wanted[key], ET.fromstring(domain.XMLDesc(0)))
         try:
             domain.attachDeviceFlags(_text(wanted[key]), _LIVE)
         except libvirt.libvirtError as error:

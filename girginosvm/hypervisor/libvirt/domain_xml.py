@@ -28,7 +28,7 @@ from girginosvm.core.host.host_types import (
 )
 from girginosvm.hypervisor.growth.size_xml import add_headroom, parse_memory, parse_vcpu
 from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_processor
-from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, set_host_tuning
+from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, add_io_threads, add_nic_queues, set_host_tuning
 from girginosvm.hypervisor.windows.platform_xml import add_windows_platform, parse_os
 from girginosvm.hypervisor.windows.sata import add_sata_ports
 
@@ -147,6 +147,8 @@ def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int
     _add(root, "vcpu", str(spec.vcpu), placement="static")
     _add_platform(root, spec)
     _add_devices(_add(root, "devices"), spec)
+    add_io_threads(root, spec.vcpu)
+    add_nic_queues(root, spec.vcpu)
     if spec.tuning is not None:
         add_guest_tuning(root, spec.tuning, spec.vcpu, spec.memory_bytes)
         set_host_tuning(root, spec.tuning)
@@ -212,6 +214,8 @@ def _add_devices(devices: ET.Element, spec: DomainSpec) -> None:
     _add(screen, "listen", type="socket", socket=spec.vnc_socket)
     _add(_add(devices, "video"), "model", type="vga")
     balloon = _add(devices, "memballoon", model="virtio")
+    if spec.tuning is None:  # a VM with dedicated cores keeps its memory, which is on their NUMA node
+        balloon.set("freePageReporting", "on")
     _add(balloon, "stats", period=10)
     entropy = _add(devices, "rng", model="virtio")
     _add(entropy, "backend", "/dev/urandom", model="random")

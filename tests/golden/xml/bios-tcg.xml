@@ -30,7 +30,7 @@
   </pm>
   <devices>
     <disk type="file" device="disk">
-      <driver name="qemu" type="qcow2" discard="unmap" detect_zeroes="unmap" />
+      <driver name="qemu" type="qcow2" discard="unmap" detect_zeroes="unmap" iothread="1" />
       <source file="/srv/pool/web01.qcow2" />
       <target dev="vda" bus="virtio" />
       <serial>root</serial>
@@ -59,6 +59,7 @@
       <source bridge="br-vsw" />
       <target dev="gvm0192f0c1a" />
       <model type="virtio" />
+      <driver queues="4" />
     </interface>
     <serial type="unix">
       <source mode="bind" path="/run/vm/web01.serial" />
@@ -75,7 +76,7 @@
     <video>
       <model type="vga" />
     </video>
-    <memballoon model="virtio">
+    <memballoon model="virtio" freePageReporting="on">
       <stats period="10" />
     </memballoon>
     <rng model="virtio">
@@ -83,4 +84,5 @@
     </rng>
     <panic model="isa" />
   </devices>
+  <iothreads>1</iothreads>
 </domain>

@@ -30,7 +30,7 @@
   </pm>
   <devices>
     <disk type="block" device="disk">
-      <driver name="qemu" type="raw" discard="unmap" detect_zeroes="unmap" cache="none" io="native" error_policy="stop" rerror_policy="stop" />
+      <driver name="qemu" type="raw" discard="unmap" detect_zeroes="unmap" cache="none" io="native" error_policy="stop" rerror_policy="stop" iothread="1" />
       <source dev="/dev/drbd5" />
       <target dev="vda" bus="virtio" />
       <serial>root</serial>
@@ -52,6 +52,7 @@
       <source bridge="br-vsw" />
       <target dev="gvm0192f0c1a" />
       <model type="virtio" />
+      <driver queues="4" />
     </interface>
     <serial type="unix">
       <source mode="bind" path="/run/vm/web01.serial" />
@@ -68,7 +69,7 @@
     <video>
       <model type="vga" />
     </video>
-    <memballoon model="virtio">
+    <memballoon model="virtio" freePageReporting="on">
       <stats period="10" />
     </memballoon>
     <rng model="virtio">
@@ -76,4 +77,5 @@
     </rng>
     <panic model="isa" />
   </devices>
+  <iothreads>1</iothreads>
 </domain>

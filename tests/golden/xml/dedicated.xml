@@ -42,7 +42,7 @@
   </pm>
   <devices>
     <disk type="file" device="disk">
-      <driver name="qemu" type="qcow2" discard="unmap" detect_zeroes="unmap" io="io_uring" />
+      <driver name="qemu" type="qcow2" discard="unmap" detect_zeroes="unmap" iothread="1" io="io_uring" />
       <source file="/srv/pool/web01.qcow2" />
       <target dev="vda" bus="virtio" />
       <serial>root</serial>
@@ -72,7 +72,7 @@
       <target dev="gvm0192f0c1b" />
       <model type="virtio" />
       <mtu size="9000" />
-      <driver rx_queue_size="1024" />
+      <driver queues="4" rx_queue_size="1024" />
     </interface>
     <serial type="unix">
       <source mode="bind" path="/run/vm/web01.serial" />
@@ -100,6 +100,7 @@
       <backend type="emulator" version="2.0" />
     </tpm>
   </devices>
+  <iothreads>1</iothreads>
   <memoryBacking>
     <hugepages>
       <page size="1048576" unit="KiB" />
@@ -112,6 +113,7 @@
     <vcpupin vcpu="2" cpuset="5" />
     <vcpupin vcpu="3" cpuset="13" />
     <emulatorpin cpuset="4,5,12,13" />
+    <iothreadpin iothread="1" cpuset="4,5,12,13" />
   </cputune>
   <numatune>
     <memory mode="strict" nodeset="1" />

@@ -31,7 +31,7 @@
   </pm>
   <devices>
     <disk type="file" device="disk">
-      <driver name="qemu" type="qcow2" discard="unmap" detect_zeroes="unmap" />
+      <driver name="qemu" type="qcow2" discard="unmap" detect_zeroes="unmap" iothread="1" />
       <source file="/srv/pool/web01.qcow2" />
       <target dev="vda" bus="virtio" />
       <serial>root</serial>
@@ -75,6 +75,7 @@
         <inbound average="12500" />
         <outbound average="12500" />
       </bandwidth>
+      <driver queues="4" />
     </interface>
     <serial type="unix">
       <source mode="bind" path="/run/vm/web01.serial" />
@@ -91,7 +92,7 @@
     <video>
       <model type="vga" />
     </video>
-    <memballoon model="virtio">
+    <memballoon model="virtio" freePageReporting="on">
       <stats period="10" />
     </memballoon>
     <rng model="virtio">
@@ -99,4 +100,5 @@
     </rng>
     <panic model="isa" />
   </devices>
+  <iothreads>1</iothreads>
 </domain>

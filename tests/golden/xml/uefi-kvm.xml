@@ -35,7 +35,7 @@
   </pm>
   <devices>
     <disk type="file" device="disk">
-      <driver name="qemu" type="qcow2" discard="unmap" detect_zeroes="unmap" />
+      <driver name="qemu" type="qcow2" discard="unmap" detect_zeroes="unmap" iothread="1" />
       <source file="/srv/pool/web01.qcow2" />
       <target dev="vda" bus="virtio" />
       <serial>root</serial>
@@ -65,6 +65,7 @@
       <target dev="gvm0192f0c1b" />
       <model type="virtio" />
       <mtu size="9000" />
+      <driver queues="4" />
     </interface>
     <serial type="unix">
       <source mode="bind" path="/run/vm/web01.serial" />
@@ -81,7 +82,7 @@
     <video>
       <model type="vga" />
     </video>
-    <memballoon model="virtio">
+    <memballoon model="virtio" freePageReporting="on">
       <stats period="10" />
     </memballoon>
     <rng model="virtio">
@@ -89,4 +90,5 @@
     </rng>
     <panic model="isa" />
   </devices>
+  <iothreads>1</iothreads>
 </domain>

@@ -98,6 +98,23 @@ def test_disk_element_can_name_a_block_device_and_a_file_again() -> None:
     assert ET.tostring(element, encoding="unicode") == disk_xml(file)
 
 
+@pytest.mark.parametrize(
+    ("vcpu", "threads", "queues"), [(1, "11111", None), (2, "12121", "2"), (8, "12341", "8"), (64, "12341", "16")]
+)
+def test_io_threads_and_queues_follow_the_vcpus_up_to_a_limit(vcpu: int, threads: str, queues: str | None) -> None:
+    disks = tuple(DiskSpec(f"/srv/{letter}", "raw", f"vd{letter}") for letter in "acdef")
+    root = ET.fromstring(domain_xml(msgspec.structs.replace(BIOS, vcpu=vcpu, disks=(*disks, BIOS.disks[1]))))
+    assert [driver.get("iothread") for driver in root.iterfind("devices/disk/driver")] == [*threads, None]
+    assert root.findtext("iothreads") == max(threads)
+    assert next((driver.get("queues") for driver in root.iterfind("devices/interface/driver")), None) == queues
+
+
+def test_sata_and_e1000e_get_no_io_threads_and_no_queues() -> None:
+    disks = (msgspec.structs.replace(BIOS.disks[0], bus="sata"), BIOS.disks[1])
+    text = domain_xml(msgspec.structs.replace(SPECS["dedicated"], disks=disks, nic_model="e1000e"))
+    assert ("iothread" in text, "queue" in text) == (False, False)
+
+
 def test_libvirt_schema_refuses_invalid_xml() -> None:
     assert not _is_valid(domain_xml(BIOS).replace("discard=", "dispose="))
 

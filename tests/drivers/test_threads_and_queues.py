@@ -27,7 +27,14 @@ from tests.drivers.test_warm_standbys import qemu, standbys_of, vm_spec  # noqa:
 
 pytestmark = pytest.mark.host
 
+MIN_QEMU = "girginosvm.hypervisor.libvirt.domains._IO_THREADS_FROM_QEMU"
 LAST_CPU = max(os.sched_getaffinity(0))
+
+
+@pytest.fixture(autouse=True)
+def any_qemu_has_io_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These guests do not write, so the tests also run outside of the target system."""
+    monkeypatch.setattr(MIN_QEMU, 0)
 
 
 def ask(qemu: QemuDriver, spec: DomainSpec, command: str, **arguments: str) -> Any:
@@ -75,10 +82,9 @@ async def start(qemu: QemuDriver, spec: DomainSpec) -> None:
 
 
 async def start_as_release_0_2(qemu: QemuDriver, spec: DomainSpec) -> None:
-    root = ET.fromstring(domain_xml(spec))
-    root.remove(root.find("iothreads"))
+    root = ET.fromstring(domain_xml(spec, has_io_threads=False))
     for element in root.iter():
-        for name in ("iothread", "queues", "freePageReporting"):
+        for name in ("queues", "freePageReporting"):
             element.attrib.pop(name, None)
 
     def create(connection: Any) -> None:
@@ -137,3 +143,14 @@ async def test_warm_standby_with_dedicated_cores_has_its_io_threads_there(qemu: 
     disks = {"root": ("iothread1", 2), "data": ("iothread2", 2)}
     assert in_force(qemu, spec) == {**disks, "taps": [2, 2], "reports free pages": False}
     assert io_thread_cpus(qemu, spec) == [f"{1 << LAST_CPU:x}"] * 2
+
+
+async def test_old_qemu_gets_no_io_threads(qemu: QemuDriver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(MIN_QEMU, await qemu.connection.call("asking", lambda connection: connection.getVersion()) + 1)
+    cold, warm = qemu.spec(), vm_spec(qemu)
+    await qemu.domains.define(cold)
+    await standbys_of(qemu).ensure(WarmStandbySpec(warm))
+    assert await standbys_of(qemu).activate(WarmStandbySpec(warm))
+    assert ask(qemu, warm, "query-iothreads") == []
+    for spec in (cold, warm):
+        assert "iothread" not in qemu.host.run("virsh", "dumpxml", "--inactive", spec.id).stdout

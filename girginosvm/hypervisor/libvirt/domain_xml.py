@@ -127,7 +127,9 @@ def read_metadata(element: ET.Element) -> DomainMetadata:
     return DomainMetadata(generation, epoch, reboots, addresses, int(element.get("ended") or 0))
 
 
-def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int = 0) -> str:
+def domain_xml(
+    spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int = 0, has_io_threads: bool = True
+) -> str:
     """Return the persistent definition.
 
     When a domain is defined again, ``reboots`` and ``name`` keep its reboot count and the name of an adopted domain.
@@ -147,7 +149,8 @@ def domain_xml(spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int
     _add(root, "vcpu", str(spec.vcpu), placement="static")
     _add_platform(root, spec)
     _add_devices(_add(root, "devices"), spec)
-    add_io_threads(root, spec.vcpu)
+    if has_io_threads:
+        add_io_threads(root, spec.vcpu)
     add_nic_queues(root, spec.vcpu)
     if spec.tuning is not None:
         add_guest_tuning(root, spec.tuning, spec.vcpu, spec.memory_bytes)

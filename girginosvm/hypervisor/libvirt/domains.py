@@ -51,6 +51,7 @@ _START_TIMEOUT_S: Final = 120
 # libvirt waits 5 s for the guest agent's first answer, then up to 60 s for one that stops answering.
 _GUEST_REQUEST_TIMEOUT_S: Final = 40
 _CALL_TIMEOUT_S: Final = 30
+_IO_THREADS_FROM_QEMU: Final = 9_000_000  # 9.0, as libvirt writes it
 
 
 class LibvirtDomains:
@@ -195,10 +196,17 @@ def _define(connection: Any, spec: DomainSpec) -> None:
             _undefine(connection, spec.id, spec.generation, keep_tpm=True, keep_variables=False)
             previous = ""
     kind = "test" if connection.getType() == "TEST" else ""
-    definition = domain_xml(spec, name=name, kind=kind, reboots=reboots)
+    definition = domain_xml(spec, name=name, kind=kind, reboots=reboots, has_io_threads=supports_io_threads(connection))
     domain = connection.defineXML(keep_firmware(definition, previous) if previous else definition)
     if domain.isActive():  # so that both definitions show the same generation
         write_metadata(domain, metadata_for(spec, reboots), libvirt.VIR_DOMAIN_AFFECT_LIVE)
+
+
+def supports_io_threads(connection: Any) -> bool:
+    """Return whether guests of this host may have I/O threads.
+
+    QEMU 7.2 accepts them, but then crashes in the backup of a guest that writes. Only the version can show that."""
+    return bool(connection.getVersion() >= _IO_THREADS_FROM_QEMU)
 
 
 def _needs_new_variables(definition: str, spec: DomainSpec) -> bool:

@@ -11,6 +11,7 @@ import asyncio
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
+from xml.etree import ElementTree as ET
 
 import libvirt
 import msgspec
@@ -27,7 +28,7 @@ from girginosvm.hypervisor.firmware.firmware_xml import VariableFile, find_varia
 from girginosvm.hypervisor.guest_uptime import record_start
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import domain_xml, metadata_for, sockets_and_logs
-from girginosvm.hypervisor.libvirt.domains import create_directories, end_warm_standby
+from girginosvm.hypervisor.libvirt.domains import create_directories, end_warm_standby, supports_io_threads
 from girginosvm.hypervisor.libvirt.firmware import replace_variables
 from girginosvm.hypervisor.libvirt.managed_domains import (
     look_up_domain,
@@ -36,6 +37,7 @@ from girginosvm.hypervisor.libvirt.managed_domains import (
 )
 from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
 from girginosvm.hypervisor.libvirt.processors import record_origin
+from girginosvm.hypervisor.libvirt.tuning_xml import io_threads
 from girginosvm.hypervisor.warm_standby.standby_xml import (
     MARK_KEY,
     Mark,
@@ -140,7 +142,8 @@ class LibvirtWarmStandbys:
             domain.attachDeviceFlags(disk, _LIVE)
         domain.reset(0)  # QEMU gives the firmware its list of boot devices only then
         previous = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE)
-        definition = domain_xml(keep_processor(spec.domain, previous), reboots=reboots)
+        has_io_threads = bool(io_threads(ET.fromstring(previous)))
+        definition = domain_xml(keep_processor(spec.domain, previous), reboots=reboots, has_io_threads=has_io_threads)
         connection.defineXML(keep_firmware(definition, previous))
         write_metadata(domain, metadata_for(spec.domain, reboots), _LIVE)
         domain.setMetadata(_ELEMENT, None, None, WARM_STANDBY_URI, _LIVE)
@@ -154,7 +157,8 @@ def _define(connection: Any, spec: WarmStandbySpec) -> tuple[tuple[str, ...], Va
     end_warm_standby(connection, spec.domain.id)
     if (domain := look_up_domain(connection, spec.domain.id)) is not None:
         raise _domain_exists(domain)
-    domain = connection.defineXML(with_mark(domain_xml(msgspec.structs.replace(spec.domain, generation=0))))
+    vm = msgspec.structs.replace(spec.domain, generation=0)
+    domain = connection.defineXML(with_mark(domain_xml(vm, has_io_threads=supports_io_threads(connection))))
     definition, disks = split_disks(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
     connection.defineXML(definition)
     return disks, find_variable_file(definition)

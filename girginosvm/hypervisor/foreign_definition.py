@@ -15,11 +15,12 @@ from girginosvm.hypervisor.windows.platform_xml import parse_os
 # What an ordinary VM has too, or what is compared in detail below. Every other element is named as lost.
 _KEPT: Final = (
     *("name", "uuid", "title", "metadata", "memory", "currentMemory", "vcpu", "os", "features", "cpu", "clock", "pm"),
-    *("on_poweroff", "on_reboot", "on_crash", "resource", "devices", "cpu/model"),
+    *("on_poweroff", "on_reboot", "on_crash", "resource", "devices", "cpu/model", "iothreads"),
     *(f"features/{tag}" for tag in ("acpi", "apic", "pae", "smm", "vmport")),
     *(f"devices/{tag}" for tag in ("emulator", "controller", "interface", "console", "memballoon", "rng", "panic")),
     *(f"devices/input[@type='{kind}']" for kind in ("tablet", "mouse", "keyboard")),
     *(f"devices/interface/{tag}" for tag in ("mac", "source", "target", "model", "address", "alias")),
+    "devices/interface/driver[@queues]",
     "devices/disk",
     "features/hyperv",
     "devices/tpm",
@@ -29,7 +30,7 @@ _KEPT: Final = (
     "devices/watchdog[@model='itco']",
     "devices/channel/target[@name='org.qemu.guest_agent.0']/..",
 )
-_COMPARED: Final = ("*", "features/*", "cpu/*", "devices/*", "devices/interface/*")
+_COMPARED: Final = ("*", "features/*", "cpu/*", "devices/*", "devices/interface/*", "devices/interface/driver/*")
 _DISK_SETTINGS: Final = ("serial", "wwn", "iotune", "blockio")
 # A copy of the disk would not have the same data, or the guest could not boot or would lose its keys.
 _UNSUPPORTED: Final = (

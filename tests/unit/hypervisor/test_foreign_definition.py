@@ -17,7 +17,11 @@ def domain(devices: str = "", *, boot: str = "", others: str = "") -> ET.Element
 
 
 def test_plain_domain_loses_nothing() -> None:
-    root = domain("<serial/><rng/>", boot="<nvram>/var/lib/libvirt/qemu/nvram/old_VARS.fd</nvram>")
+    root = domain(
+        "<serial/><rng/><interface><model type='virtio'/><driver queues='2'/></interface>",
+        boot="<nvram>/var/lib/libvirt/qemu/nvram/old_VARS.fd</nvram>",
+        others="<iothreads>1</iothreads>",
+    )
     assert [*find_losses(root), *find_obstacles(root, **FLAGS)] == []
 
 

@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 from aiohttp import web
+from multidict import CIMultiDict
 
 from girginosvm import __version__
 from girginosvm.core.errors import InternalError, Invalid, Problem
@@ -20,10 +21,11 @@ from girginosvm.core.registry import Registry
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.http import consoles, credentials, openapi, problems, streams
 from girginosvm.http.backend import Backend
+from girginosvm.http.etags import etag
 from girginosvm.http.events import EventHub
 from girginosvm.http.pages import documentation, problem_pages, static
 from girginosvm.http.rejected_requests import RejectionLog
-from girginosvm.http.routes import Handler, Routes, etag, route_not_found
+from girginosvm.http.routes import Handler, Routes, route_not_found
 
 
 def create_app(
@@ -90,6 +92,7 @@ def error_middleware(
 ) -> Any:
     """Return the middleware that turns every error into a problem response. It sends what ``replace`` returns."""
     rejections = RejectionLog(log, address_of=address_of)
+    security_headers = CIMultiDict(static.SECURITY_HEADERS)
 
     def respond(request: web.Request, problem: Problem) -> web.Response:
         return problems.problem_response(replace(problem), instance=request.rel_url.raw_path)
@@ -119,7 +122,7 @@ def error_middleware(
         except Exception as error:
             response = respond(request, _internal_error(request, error, log))
         if not response.prepared:
-            response.headers.update(static.SECURITY_HEADERS)
+            response.headers.update(security_headers)
             response.headers.setdefault("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'")
         return response
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Mapping
+from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -11,9 +12,10 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, Precondition, Query
 from girginosvm.core.host.consoles import Channel, ConsoleKind
+from girginosvm.http.etags import TaggedJson, tagged_json
 
 
-class Result(msgspec.Struct, frozen=True, kw_only=True):
+class Result(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The result of a request.
 
     ``value`` is a struct or plain data, which is encoded as JSON; None is an empty body. The result is at least as new
@@ -25,6 +27,11 @@ class Result(msgspec.Struct, frozen=True, kw_only=True):
     index: int = 0
     replayed: bool = False
     status: int = 0
+
+    @cached_property
+    def json(self) -> TaggedJson:
+        """The value as JSON with its ETag. Equal queries share a result until the next commit, and so share this."""
+        return tagged_json(self.value)
 
 
 class Caller(msgspec.Struct, frozen=True, kw_only=True):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 import typing
@@ -42,9 +43,19 @@ class ReadOptions(Request, frozen=True, kw_only=True):
     fields: Annotated[str, field("Only these fields, separated by commas.", max_length=500)] = ""
 
 
+_NO_READ_OPTIONS: Final = ReadOptions()
+
+
+@functools.cache
 def read_option_names(kind: type[Query]) -> tuple[str, ...]:
     """Return the parameters that ``kind`` does not define itself."""
     return tuple(name for name in ReadOptions.__struct_fields__ if name not in kind.__struct_fields__)
+
+
+def take_read_options(kind: type[Query], parameters: dict[str, str]) -> ReadOptions:
+    """Remove the options of a read from the parameters of its query string, and return them."""
+    given = {name: parameters.pop(name) for name in read_option_names(kind) if name in parameters}
+    return decode_request(ReadOptions, {}, given, from_text=True) if given else _NO_READ_OPTIONS
 
 
 def decode_body(kind: type[R], path: Mapping[str, str], content: bytes) -> R:
@@ -107,8 +118,8 @@ def _check_duplicate_names(content: bytes) -> None:
     duplicates: list[list[str]] = []  # names by object; the outermost object is the last one
 
     def record_duplicates(pairs: list[tuple[str, Any]]) -> None:
-        names = Counter(name for name, _ in pairs)
-        duplicates.append([name for name, count in names.items() if count > 1] if len(names) < len(pairs) else [])
+        names = Counter(name for name, _ in pairs) if len(dict(pairs)) < len(pairs) else {}
+        duplicates.append([name for name, count in names.items() if count > 1])
 
     json.loads(content, object_pairs_hook=record_duplicates, parse_int=str)
     errors = [_named_field_error(name, phrase("occurs twice")) for name in duplicates.pop()]

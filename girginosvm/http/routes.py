@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import re
 import typing
 from collections.abc import Awaitable, Callable, Mapping
@@ -33,7 +32,7 @@ from girginosvm.core.registry import Registry
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.http import credentials, decode, request_body
 from girginosvm.http.backend import Backend, Caller, Result
-from girginosvm.http.decode import ReadOptions, read_option_names
+from girginosvm.http.etags import client_has, tagged_json
 from girginosvm.http.large_responses import send_compressed_json
 from girginosvm.http.limits import ConcurrencyLimit
 from girginosvm.http.listener import mark_authenticated
@@ -92,12 +91,7 @@ class Routes:
     async def _query(self, kind: type[Query], request: web.Request) -> web.StreamResponse:
         caller = await self._authenticate(request, kind)
         parameters = decode.parse_query(request.query)
-        options = decode.decode_request(
-            ReadOptions,
-            {},
-            {name: parameters.pop(name) for name in read_option_names(kind) if name in parameters},
-            from_text=True,
-        )
+        options = decode.take_read_options(kind, parameters)
         query = decode.decode_request(kind, request.match_info, parameters, from_text=True)
         run = partial(self._backend.query, query, _actor(caller), min_index=_min_index(request), fresh=options.fresh)
         if isinstance(query, StreamedQuery):
@@ -187,7 +181,7 @@ class Routes:
         expected = [tag.strip() for tag in header.split(",")]
 
         def check(value: Any) -> None:
-            current = etag(msgspec.json.encode(value))
+            current = tagged_json(value).tag
             if current not in expected:
                 raise PreconditionFailed(
                     "etag-mismatch",
@@ -223,16 +217,6 @@ class Routes:
         return response
 
 
-def etag(data: bytes) -> str:
-    """Return a strong ETag for these bytes."""
-    return f'"{hashlib.blake2b(data, digest_size=16).hexdigest()}"'
-
-
-def client_has(request: web.Request, tag: str) -> bool:
-    """Return whether the client already has the content with this ETag (``If-None-Match``, weak comparison)."""
-    return tag in [known.strip().removeprefix("W/") for known in request.headers.get("If-None-Match", "").split(",")]
-
-
 def _result_headers(result: Result, leader_age_ms: int | None) -> dict[str, str]:
     headers = {"X-Applied-Index": str(result.index), "Cache-Control": "no-store"}
     if leader_age_ms is not None:
@@ -253,15 +237,15 @@ def json_response(
     headers = _result_headers(result, leader_age_ms)
     if value is None:
         return web.Response(status=204, headers=headers)
-    data = msgspec.json.encode(value)
     if request.method in ("GET", "HEAD"):
-        headers["ETag"] = etag(data)
+        data, headers["ETag"] = result.json if value is result.value else tagged_json(value)
         headers["Cache-Control"] = "private, no-cache"
         if client_has(request, headers["ETag"]):
             return web.Response(status=304, headers=headers)
-    return web.Response(
-        body=data, status=result.status or status, content_type="application/json", charset="utf-8", headers=headers
-    )
+    else:
+        data = msgspec.json.encode(value)
+    headers["Content-Type"] = "application/json; charset=utf-8"
+    return web.Response(body=data, status=result.status or status, headers=headers)
 
 
 def select_fields(value: Any, wanted: str, response_type: Any) -> Any:
@@ -296,16 +280,18 @@ def _actor(caller: Caller) -> Actor:
     return caller.actor
 
 
-def _single_header(request: web.Request, name: str, default: str = "") -> str:
+def _single_header(request: web.Request, name: str) -> str:
     """Return the value of a header. Raises Invalid ``header-invalid`` if it is given with several different ones."""
-    first, *others = request.headers.getall(name, [default])
+    first, *others = request.headers.getall(name)
     if any(other != first for other in others):
         raise invalid_header(name, phrase("occurs twice"))
     return first
 
 
 def _min_index(request: web.Request) -> int:
-    text = _single_header(request, "X-Min-Index", "0")
+    if "X-Min-Index" not in request.headers:
+        return 0
+    text = _single_header(request, "X-Min-Index")
     if not re.fullmatch(r"[0-9]{1,18}", text):
         raise invalid_header("X-Min-Index", phrase("must be a log index"))
     return int(text)
@@ -317,6 +303,8 @@ def change_reason(request: web.Request) -> str:
     Non-ASCII characters are sent as UTF-8, or percent-encoded by clients that can only send ASCII (browsers). Text that
     is ASCII after decoding is not decoded.
     """
+    if "X-Why" not in request.headers:
+        return ""
     text = _single_header(request, "X-Why")
     with contextlib.suppress(UnicodeDecodeError):
         decoded = unquote(text, errors="strict")

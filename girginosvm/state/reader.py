@@ -156,11 +156,12 @@ class ReaderPool:
         self._inline_deadline_s = time.monotonic() + MAX_INLINE_READ_S
         try:
             # The version changes with every commit of another connection (SQLite, PRAGMA data_version). This connection
-            # commits nothing.
-            version = self._inline_connection.pragma("data_version") if cache_key is not None else 0
-            if cache_key is not None and version == self._cache_version and cache_key in self._cache:
-                cached: T = self._cache[cache_key]
-                return cached
+            # commits nothing. Unlike ``Connection.pragma``, ``execute`` keeps the statement prepared.
+            version = self._inline_connection.execute("PRAGMA data_version").get if cache_key is not None else 0
+            if cache_key is not None and version == self._cache_version:
+                cached: T | None = self._cache.get(cache_key)
+                if cached is not None:
+                    return cached
             result = self._run_in_transaction(self._inline_connection, fetch)
         except (apsw.InterruptError, apsw.BusyError):
             return await self.read(fetch, deadline_s=deadline_s)

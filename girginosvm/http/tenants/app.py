@@ -13,7 +13,8 @@ from girginosvm.core.registry import Registry
 from girginosvm.core.tenant_actions import TenantListQuery, TenantRequest, TenantStreamingRequest
 from girginosvm.http import decode, request_body
 from girginosvm.http.app import error_middleware, generated_json
-from girginosvm.http.routes import client_has, etag, idempotency_key, select_fields
+from girginosvm.http.etags import client_has, etag
+from girginosvm.http.routes import idempotency_key, select_fields
 from girginosvm.http.tenants import credentials, openapi
 from girginosvm.http.tenants.backend import TenantBackend, TenantResult
 from girginosvm.http.tenants.streams import TenantStreams

@@ -12,13 +12,13 @@ import hashlib
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, NamedTuple
 
 import msgspec
 
 from girginosvm.core.action import ListParameters
 from girginosvm.core.errors import Invalid, field_error
-from girginosvm.core.parsing.conditions import parse_condition
+from girginosvm.core.parsing.conditions import Condition, parse_condition
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
@@ -29,8 +29,31 @@ MAX_FILTER_CHARACTERS: Final = 1000
 _Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]  # SQLite's range
 _BOOLEANS: Final = {"true": "1", "false": "0", "yes": "1", "no": "0"}  # as they are stored
 _NUMBER: Final = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
+_LIKE_WILDCARD: Final = re.compile(r"[%_\\]")
 # Another condition inside a value: the user has not separated them with a comma.
 _SECOND_CONDITION: Final = re.compile(r"(?:;|&|\s)\s*(\w+)\s*(?:!=|>=|<=|=|~|<|>)")
+
+
+class ListFields(NamedTuple):
+    """The fields of a list, as ``fetch_page`` describes them. ``numbers``: those that are known to be integers."""
+
+    columns: dict[str, str]
+    indexed: frozenset[str]
+    word_lists: frozenset[str]
+    numbers: frozenset[str] = frozenset()
+
+
+class SqlCondition(NamedTuple):
+    """One condition of a filter as SQL.
+
+    ``is_range``: its rows are side by side in an index of the field. ``is_equality``: they all have the same value.
+    """
+
+    field: str
+    sql: str
+    params: tuple[Any, ...]
+    is_range: bool = False
+    is_equality: bool = False
 
 
 def _list_error(pointer: str, detail: Message | str) -> Invalid:
@@ -58,29 +81,21 @@ def fetch_page(
 
     Invalid ``list-invalid`` names the wrong parameter.
     """
-    if len(request.filter) > MAX_FILTER_CHARACTERS or not _is_text(request.filter):
-        raise _list_error(
-            "/filter",
-            phrase(
-                "the filter must be text of at most {max_filter_characters} characters",
-                max_filter_characters=MAX_FILTER_CHARACTERS,
-            ),
-        )
 
     @functools.cache
     def has_numbers(column: str) -> bool:
         query = f"SELECT 1 FROM ({sql}) WHERE typeof({column}) IN ('integer', 'real') LIMIT 1"
         return bool(reader.all(query, sql_params))
 
-    where, params = _conditions(request.filter, columns, indexed_fields, word_list_fields, has_numbers)
-    sort = request.sort.strip().lower()
-    descending, field = sort.startswith("-"), sort.removeprefix("-")
+    conditions = filter_conditions(request, ListFields(columns, indexed_fields, word_list_fields), has_numbers)
+    where, params = [each.sql for each in conditions], [value for each in conditions for value in each.params]
+    field, descending = sort_order(request, columns)
     key = _sort_column(field, columns, indexed_fields)
     if field in numbered_fields:
         key = f"{IN_ORDER}({key})"
     if request.cursor:
         where.append(f"({key}, id) {'<' if descending else '>'} (?, ?)")
-        params += _decode_cursor(request.cursor, request)
+        params += decode_cursor(request)
     order = "DESC" if descending else "ASC"
     rows = reader.all(
         f"SELECT *, {key} AS page_key FROM ({sql}) {'WHERE ' + ' AND '.join(where) if where else ''} "
@@ -109,74 +124,92 @@ def load_page(
     return [to_record(kind, row) for row in rows], cursor
 
 
-def _sort_column(field: str, columns: dict[str, str], indexed_fields: frozenset[str]) -> str:
-    if field and field not in columns:
+def _require_field(field: str, columns: dict[str, str], pointer: str) -> None:
+    if field not in columns:
         raise _list_error(
-            "/sort",
+            pointer,
             phrase(
                 "unknown field {field}; available: {columns}", field=repr(field), columns=", ".join(sorted(columns))
             ),
         )
-    if field in ("", "created_at"):  # the order of creation is the order of the log
+
+
+def sort_order(request: ListParameters, columns: dict[str, str]) -> tuple[str, bool]:
+    """Return the field to sort by, and whether the order is descending. Without a field it is the order of creation."""
+    sort = request.sort.strip().lower()
+    field = sort.removeprefix("-")
+    if field:
+        _require_field(field, columns, "/sort")
+    return "" if field == "created_at" else field, sort.startswith("-")
+
+
+def _sort_column(field: str, columns: dict[str, str], indexed_fields: frozenset[str]) -> str:
+    if not field:  # the order of creation is the order of the log
         return "created_index"
     # An index can only be used for the column itself. Other columns may be NULL.
     return columns[field] if field in indexed_fields else f"ifnull({columns[field]}, '')"
 
 
-def _conditions(
-    text: str,
-    columns: dict[str, str],
-    indexed_fields: frozenset[str],
-    word_list_fields: frozenset[str],
-    has_numbers: Callable[[str], bool],
-) -> tuple[list[str], list[Any]]:
-    """The filter as SQL conditions and their parameters."""
-    where: list[str] = []
-    params: list[Any] = []
-    for condition in filter(None, text.split(",")):
-        parsed = parse_condition(condition)
-        if parsed is None:
-            detail = phrase(
-                "invalid condition {condition}; use field=value, field~part or field>=number", condition=repr(condition)
-            )
-            raise _list_error("/filter", detail)
-        field, operator, value = parsed
-        if (second := _SECOND_CONDITION.search(value)) and second[1].lower() in columns:
-            raise _list_error(
-                "/filter", phrase("separate conditions with commas, not as in {condition}", condition=repr(condition))
-            )
-        if field not in columns:
-            raise _list_error(
-                "/filter",
-                phrase(
-                    "unknown field {field}; available: {columns}", field=repr(field), columns=", ".join(sorted(columns))
-                ),
-            )
-        column = columns[field]
-        stored_value = _parse_time_ms(field, value) if column.endswith("_ms") else value
-        if operator == "~":
-            where.append(f"instr(lower({column}), lower(?)) > 0")
-            params.append(value)
-        elif operator in ("=", "!=") and field in word_list_fields and value:
-            where.append(f"instr(' ' || {column} || ' ', ' ' || ? || ' ') {'>' if operator == '=' else '='} 0")
-            params.append(value)
-        elif operator == "=" and field in indexed_fields:
-            where.append(f"{column} = ?")
-            params.append(stored_value)
-        elif operator in ("=", "!=") and value.lower() in _BOOLEANS and has_numbers(column):
-            where.append(f"CAST({column} AS TEXT) {'NOT ' if operator == '!=' else ''}IN (?, ?)")
-            params += [value, _BOOLEANS[value.lower()]]
-        elif operator in ("=", "!="):
-            where.append(f"CAST({column} AS TEXT) {operator} ?")
-            params.append(str(stored_value))
-        elif has_numbers(column):
-            # SQLite sorts every number before every text, so rows with text are left out.
-            where.append(f"(typeof({column}) <> 'text' AND {column} {operator} ?)")
-            params.append(_parse_number(field, stored_value))
-        else:
-            where.append(f"{column} {operator} ?")
-            params.append(str(stored_value))
-    return where, params
+def filter_conditions(
+    request: ListParameters, fields: ListFields, has_numbers: Callable[[str], bool] = lambda column: False
+) -> list[SqlCondition]:
+    """Return the filter as SQL. Raises Invalid ``list-invalid``.
+
+    ``has_numbers`` tells whether a column contains numbers, although its field is not among ``fields.numbers``.
+    """
+    if len(request.filter) > MAX_FILTER_CHARACTERS or not _is_text(request.filter):
+        raise _list_error(
+            "/filter",
+            phrase(
+                "the filter must be text of at most {max_filter_characters} characters",
+                max_filter_characters=MAX_FILTER_CHARACTERS,
+            ),
+        )
+    texts = filter(None, request.filter.split(","))
+    return [_to_sql(_parse_condition(text, fields.columns), fields, has_numbers) for text in texts]
+
+
+def _parse_condition(text: str, columns: dict[str, str]) -> Condition:
+    parsed = parse_condition(text)
+    if parsed is None:
+        detail = phrase(
+            "invalid condition {condition}; use field=value, field~part or field>=number", condition=repr(text)
+        )
+        raise _list_error("/filter", detail)
+    if (second := _SECOND_CONDITION.search(parsed.value)) and second[1].lower() in columns:
+        raise _list_error(
+            "/filter", phrase("separate conditions with commas, not as in {condition}", condition=repr(text))
+        )
+    _require_field(parsed.field, columns, "/filter")
+    return parsed
+
+
+def _to_sql(condition: Condition, fields: ListFields, has_numbers: Callable[[str], bool]) -> SqlCondition:
+    field, operator, value = condition
+    column, is_number = fields.columns[field], field in fields.numbers
+    stored = _parse_time_ms(field, value) if column.endswith("_ms") else value
+    if operator == "~":  # LIKE ignores the case of ASCII letters
+        pattern = "%" + _LIKE_WILDCARD.sub(r"\\\g<0>", value) + "%"
+        return SqlCondition(field, f"{column} LIKE ? ESCAPE '\\'", (pattern,))
+    if operator in ("=", "!=") and field in fields.word_lists and value:
+        # The first comparison only saves time: it rules most rows out without building a text.
+        has_word = f"(instr({column}, ?) > 0 AND instr(' ' || {column} || ' ', ?) > 0)"
+        return SqlCondition(field, has_word if operator == "=" else f"NOT {has_word}", (value, f" {value} "))
+    if operator == "=" and field in fields.indexed:
+        wanted = _BOOLEANS.get(value.lower(), stored) if is_number else stored
+        return SqlCondition(field, f"{column} = ?", (wanted,), is_range=True, is_equality=True)
+    if operator in ("=", "!="):
+        if value.lower() in _BOOLEANS and (is_number or has_numbers(column)):
+            sql = f"CAST({column} AS TEXT) {'NOT ' if operator == '!=' else ''}IN (?, ?)"
+            return SqlCondition(field, sql, (value, _BOOLEANS[value.lower()]))
+        return SqlCondition(field, f"CAST({column} AS TEXT) {operator} ?", (str(stored),))
+    if is_number:
+        return SqlCondition(field, f"{column} {operator} ?", (_parse_number(field, stored),), is_range=True)
+    if has_numbers(column):
+        # SQLite sorts every number before every text, so rows with text are left out.
+        sql = f"(typeof({column}) <> 'text' AND {column} {operator} ?)"
+        return SqlCondition(field, sql, (_parse_number(field, stored),))
+    return SqlCondition(field, f"{column} {operator} ?", (str(stored),), is_range=True)
 
 
 def _parse_number(field: str, value: int | str) -> int | float:
@@ -226,7 +259,9 @@ def _encode_cursor(key: Any, row_id: str, request: ListParameters) -> str:
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
-def _decode_cursor(cursor: str, request: ListParameters) -> tuple[Any, str]:
+def decode_cursor(request: ListParameters) -> tuple[Any, str]:
+    """Return the sort key and the id of the last row on the page before. Raises Invalid ``list-invalid``."""
+    cursor = request.cursor
     try:
         data = base64.b64decode(cursor + "=" * (-len(cursor) % 4), altchars=b"-_", validate=True)
         key, row_id, digest = msgspec.json.decode(data, type=tuple[_Integer | str, str, str])

@@ -165,14 +165,14 @@ def open_reader(path: Path) -> apsw.Connection:
     db.set_busy_timeout(1000)
     for pragma in ("query_only=on", "trusted_schema=off", "cache_size=-8000"):
         db.execute(f"pragma {pragma}").fetchall()
-    db.create_scalar_function(IN_ORDER, _pad_numbers, 1, deterministic=True)
+    db.create_scalar_function(IN_ORDER, pad_numbers, 1, deterministic=True)
     db.create_scalar_function(SHOWN_TEXT, _shown_text, 2, deterministic=True)
     _use_stable_query_plans(db)
     return db
 
 
-def _pad_numbers(*arguments: Any) -> str:
-    """The text with leading zeros in its numbers, so that 10.0.0.9 is sorted before 10.0.0.10."""
+def pad_numbers(*arguments: Any) -> str:
+    """Return a text with leading zeros in its numbers, so that 10.0.0.9 is sorted before 10.0.0.10."""
     return _NUMBER.sub(lambda match: match[0].zfill(_NUMBER_WIDTH), str(arguments[0]))
 
 

@@ -1,4 +1,4 @@
-"""100,000 VMs in the database: pages, one more create, and the latency of the event stream.
+"""100,000 VMs in the database: the inventory, one more create, and the latency of the event stream.
 
 The first VM is created by its command. The others are copies of its rows, on a node that does not exist, since only
 reading is measured.
@@ -6,17 +6,15 @@ reading is measured.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import http.client
 import json
 import statistics
 import time
 
-from girginosvm.features.vm.queries import ListVms
 from girginosvm.state import sqlite
-from girginosvm.state.reader import ReaderPool
 from tests.benchmarks.result_table import print_row
+from tests.support.fleet import refresh_vm_list
 from tests.support.node_processes import Node, UnixConnection
 
 VM_COUNT = 100_000
@@ -66,39 +64,10 @@ def copy_vm_rows(node: Node, first: int = 1, last: int = VM_COUNT, **expressions
                 )
             # Otherwise the next command would complete these rows, for all copies at once.
             db.execute("DELETE FROM usage_change; UPDATE vm_owner SET since_index = 1 WHERE since_index = 0")
+            refresh_vm_list(db)
         db.execute("pragma wal_checkpoint(truncate)").fetchall()
     finally:
         db.close()
-
-
-def measure_pages(node: Node) -> None:
-    readers = ReaderPool(node.root / "var/lib/girginosvm/db/state.db")
-
-    async def median_ms(query: ListVms) -> float:
-        durations_ms = []
-        for _ in range(11):
-            began = time.perf_counter()
-            page = await readers.read(query.fetch)
-            durations_ms.append((time.perf_counter() - began) * 1000)
-            assert len(page.items) == 50, f"{query}: {len(page.items)}"
-        return statistics.median(durations_ms)
-
-    queries_by_name = {
-        "default order": ListVms(),
-        "by name": ListVms(sort="name"),
-        "by state": ListVms(sort="-state"),
-        "only running": ListVms(filter="state=running"),
-        "name contains 999": ListVms(filter="name~999"),
-    }
-    try:
-        for name, query in queries_by_name.items():
-            print_row(
-                f"{VM_COUNT:,} VMs: page of 50, {name}",
-                f"{asyncio.run(median_ms(query)):,.1f} ms",
-                "query and conversion, without HTTP",
-            )
-    finally:
-        readers.close()
 
 
 def measure_inventory(node: Node) -> None:
@@ -155,7 +124,6 @@ def measure(node: Node) -> Node:
     copy_vm_rows(node)
     print_row(f"{VM_COUNT:,} VMs: fill the database", f"{time.perf_counter() - began:,.1f} s", "rows copied by SQL")
     restarted_node = Node(node.root, GIRGINOSVM_TOKEN="bench-token-of-this-run-and-no-other").ready()
-    measure_pages(restarted_node)
     measure_inventory(restarted_node)
     measure_event_latency(restarted_node)
     measure_creates(restarted_node)

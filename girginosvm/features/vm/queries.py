@@ -10,7 +10,6 @@ from girginosvm.core.errors import Conflict, ErrorInfo, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.customer.service import OF_CUSTOMER
 from girginosvm.features.customer.vm_external_ids import find_by_external_id
 from girginosvm.features.image import service as images
 from girginosvm.features.network.records import interfaces_of
@@ -27,52 +26,12 @@ from girginosvm.features.vm.records import has_delete_protection
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.suspensions import describe_suspension
+from girginosvm.features.vm_list.search import WORD_LISTS, find_candidates
+from girginosvm.features.vm_list.source import ALL_VMS, CHOSEN_VMS, PUBLIC_STATE, UNMANAGED_VMS, json_list
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record, to_record
 
-# This expression gives the public state of a VM, from its desired and its reported state. Its parameter lists the
-# unresponsive nodes. Their VMs keep the last reported state, because newer requests have not reached them.
-PUBLIC_STATE: Final = """CASE
-  WHEN found.generation > 0 AND found.state <> 'gone' AND vm.node IN (SELECT value FROM json_each(?)) THEN found.state
-  WHEN vm.doomed <> '' THEN 'destroying'
-  WHEN found.state IS NULL OR found.generation = 0 THEN
-    CASE WHEN found.problem_code <> '' THEN 'failed' ELSE 'building' END
-  WHEN vm.power = 'on' AND found.state IN ('stopped', 'crashed') AND found.problem_code <> '' THEN 'failed'
-  WHEN vm.power = 'on' AND found.state = 'stopped' AND
-    NOT (found.reason = 'shutdown' AND found.generation = vm.generation) THEN 'starting'
-  WHEN vm.power = 'off' AND found.state = 'running' THEN 'stopping'
-  WHEN vm.power = 'off' AND found.state = 'crashed' THEN 'stopped'
-  ELSE found.state END"""
-_COLUMNS: Final = f"""vm.id, vm.created_index, vm.name, vm.project, {PUBLIC_STATE} AS state,
-  ifnull(found.reason, '') AS reason, vm.power AS desired, node.name AS node_name, vm.node, vm.vcpu, vm.memory_bytes,
-  ifnull((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = vm.id), 0) AS disk_bytes,
-  ifnull((SELECT group_concat(address, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id AND address <> ''), '')
-    || ifnull((SELECT ' ' || group_concat(text, ' ') FROM vm_nic JOIN lease USING (mac)
-      WHERE vm_nic.vm = vm.id AND text <> vm_nic.address), '')
-    || ifnull((SELECT ' ' || group_concat(text, ' ') FROM lease6 WHERE lease6.vm = vm.id), '') AS addresses,
-  ifnull((SELECT group_concat(mac, ' ') FROM vm_nic WHERE vm_nic.vm = vm.id), '') AS macs,
-  ifnull((SELECT group_concat(network.name, ' ' ORDER BY vm_nic.n) FROM vm_nic
-    JOIN network ON network.id = vm_nic.network WHERE vm_nic.vm = vm.id), '') AS network,
-  replace(replace(trim(vm.tags, '[]'), '"', ''), ',', ' ') AS tags, vm.external_id,
-  ifnull((SELECT image.name FROM image WHERE image.id = vm.image), vm.image_name) AS image,
-  vm.firmware, ifnull(found.acceleration, '') AS acceleration,
-  ifnull(found.agent, 0) AS agent, found.state AS found_state, vm.doomed, vm.stop_mode, vm.stop_by_ms, vm.reboot_force,
-  vm.reboots > ifnull(found.reboots, 0) AS reboots, CASE WHEN vm.generation > ifnull(found.generation, 0) THEN
-    (SELECT max(created_at_ms) FROM operation WHERE subject_id = vm.id AND operation.generation = vm.generation)
-  END AS asked_at_ms, vm.generation > ifnull(found.generation, 0) AS due, 1 AS ours,
-  vm.generation, ifnull(found.problem_code, '') AS problem_code,
-  ifnull(found.problem, '') AS problem, vm.created_at_ms,
-  ifnull((SELECT json_extract(options, '$.plan') FROM vm_option WHERE vm_option.vm = vm.id), '') AS plan,
-  EXISTS (SELECT 1 FROM vm_restart WHERE vm_restart.vm = vm.id) AS restart_needed,
-  ifnull((SELECT c.name FROM project p JOIN customer c ON c.id = p.customer WHERE p.name = vm.project), '') AS customer,
-  EXISTS (SELECT 1 FROM vm_suspension s WHERE s.vm = vm.id) AS suspended"""
-_MANAGED: Final = f"""SELECT {_COLUMNS} FROM vm
-  LEFT JOIN vm_found found ON found.vm = vm.id LEFT JOIN node ON node.id = vm.node"""
-_UNMANAGED: Final = """SELECT f.id, f.created_index, f.name, '' , 'foreign', f.state, '', node.name, f.node, f.vcpu,
-  f.memory_bytes, 0, '', '', '', '', '', '', f.firmware, '', 0,
-  '', '', '', 0, 0, 0, NULL, 0, 0, 0, '', '', NULL, '', 0, '', 0
-  FROM vm_foreign f LEFT JOIN node ON node.id = f.node WHERE NOT EXISTS (SELECT 1 FROM vm WHERE vm.id = f.id)"""
 COLUMNS: Final = {
     name: name
     for name in (
@@ -106,12 +65,9 @@ COLUMNS: Final = {
     "delete_protection": "EXISTS (SELECT 1 FROM vm_delete_protection p WHERE p.vm = id)",
 }
 
-INDEXED: Final = frozenset({"name"})
-SEVERAL: Final = frozenset({"addresses", "macs", "network", "tags"})
-
 
 class _ListedVm(Record, frozen=True, kw_only=True, rename={"deletion": "doomed", "observed_state": "found_state"}):
-    """A row of ``_MANAGED`` or ``_UNMANAGED``. Addresses, networks and tags are separated by blanks."""
+    """A row of ``ALL_VMS`` or ``UNMANAGED_VMS``. Addresses, networks and tags are separated by blanks."""
 
     id: str
     name: str
@@ -170,10 +126,12 @@ class _Overlay(msgspec.Struct, frozen=True):
     duplicates: dict[str, ErrorInfo]
 
 
-def _overlay(reader: Reader) -> _Overlay:
+def _overlay(reader: Reader, stale_nodes: frozenset[str], vms: list[str]) -> _Overlay:
     rows = reader.all(
         "SELECT f.id, node.name, f.node FROM vm_foreign f CROSS JOIN vm ON vm.id = f.id AND vm.node <> f.node "
-        "LEFT JOIN node ON node.id = f.node WHERE f.state IN ('running', 'paused') ORDER BY f.node, f.id"
+        "LEFT JOIN node ON node.id = f.node WHERE f.state IN ('running', 'paused') "
+        "AND f.id IN (SELECT value FROM json_each(?)) ORDER BY f.node, f.id",
+        (json_list(vms),),
     )
     duplicates = {
         row["id"]: ErrorInfo(
@@ -183,11 +141,7 @@ def _overlay(reader: Reader) -> _Overlay:
         )
         for row in rows
     }
-    return _Overlay(nodes.stale_nodes(reader), duplicates)
-
-
-def _json_list(texts: frozenset[str]) -> str:
-    return msgspec.json.encode(sorted(texts)).decode()
+    return _Overlay(stale_nodes, duplicates)
 
 
 def _restart_fields(reader: Reader, row: _ListedVm) -> dict[str, Any]:
@@ -205,7 +159,7 @@ def _restart_fields(reader: Reader, row: _ListedVm) -> dict[str, Any]:
 
 
 def _vm_fields(reader: Reader, row: _ListedVm, overlay: _Overlay) -> dict[str, Any]:
-    """The fields of a ``Vm`` from a row of ``_MANAGED`` or ``_UNMANAGED``."""
+    """The fields of a ``Vm`` from a row of ``ALL_VMS`` or ``UNMANAGED_VMS``."""
     return {
         "id": row.id,
         "name": row.name,
@@ -314,25 +268,34 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
     customer: Annotated[str, field("Only the VMs of this customer.", resource="customer", max_length=127)] = ""
 
     def fetch(self, reader: Reader) -> Vms:
-        sql = f"{_MANAGED} UNION ALL {_UNMANAGED}" if self.foreign else _MANAGED
-        if self.customer:
-            sql = f"{_MANAGED} WHERE vm.{OF_CUSTOMER}"
-        elif reader.role is Role.BILLING:
-            sql = f"{_MANAGED} WHERE vm.project IN (SELECT name FROM project WHERE customer IS NOT NULL)"
-        overlay = _overlay(reader)
+        stale_nodes = nodes.stale_nodes(reader)
+        sql, params = self._rows_to_choose_from(reader, sorted(stale_nodes))
         rows, cursor = fetch_page(
             reader,
             sql,
             COLUMNS,
             self,
-            indexed_fields=INDEXED,
-            word_list_fields=SEVERAL,
+            indexed_fields=frozenset({"name"}),
+            word_list_fields=WORD_LISTS,
             numbered_fields=frozenset({"addresses"}),
-            sql_params=(_json_list(overlay.stale_nodes), *filter(None, [self.customer])),
+            sql_params=(json_list(sorted(stale_nodes)), *params),
         )
+        overlay = _overlay(reader, stale_nodes, [row["id"] for row in rows])
         listed = (to_record(_ListedVm, row) for row in rows)
         items = [Vm(**_vm_fields(reader, row, overlay), networks=row.network.split()) for row in listed]
         return Vms(items, cursor, reader.applied_index)
+
+    def _rows_to_choose_from(self, reader: Reader, stale_nodes: list[str]) -> tuple[str, tuple[str, ...]]:
+        """Return the SQL for the VMs that can be on the page, and its parameters after the first.
+
+        Below feature level 3 there are neither indexes nor customers, so these are all VMs, or none.
+        """
+        only_of_customers = bool(self.customer) or reader.role is Role.BILLING
+        unmanaged = f" UNION ALL {UNMANAGED_VMS}" if self.foreign and not only_of_customers else ""
+        if not reader.has_table("vm_list"):
+            return f"{ALL_VMS} WHERE false" if only_of_customers else ALL_VMS + unmanaged, ()
+        vms = find_candidates(reader, self, stale_nodes, customer=self.customer, only_of_customers=only_of_customers)
+        return CHOSEN_VMS + unmanaged, (json_list(vms),)
 
 
 @action("GET /v1/vms/{vm}", cli="vm show", permission="vm.read", summary="Show a VM", response=VmDetail)
@@ -350,9 +313,9 @@ class ShowVm(Query, frozen=True, kw_only=True):
     vm: VmRef
 
     def fetch(self, reader: Reader) -> VmDetail:
-        overlay = _overlay(reader)
+        overlay = _overlay(reader, nodes.stale_nodes(reader), [self.vm])
         row = reader.load_one(
-            _ListedVm, f"SELECT * FROM ({_MANAGED}) WHERE id = ?", (_json_list(overlay.stale_nodes), self.vm)
+            _ListedVm, f"{ALL_VMS} WHERE vm.id = ?", (json_list(sorted(overlay.stale_nodes)), self.vm)
         )
         if row is None:
             raise NotFound("vm-missing", phrase("there is no VM {vm}", vm=self.vm))

@@ -8,6 +8,7 @@ from pathlib import Path
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.snapshot.changed_disks import disks_inside
 from tests.support.fake_network import answered_addresses
+from tests.support.fleet import outdated_vms
 from tests.support.usage_records import check_usage
 
 # A thin snapshot or reflink reserves the data of its disk, and that takes no space on a fake host.
@@ -32,6 +33,8 @@ def find_violations(cluster):
     violations += [f"nodes: {vm.name} is on no node" for vm in cluster.vms() if vm.node not in names]
     violations += _check_leases(cluster)
     check_usage(cluster.engine.reader)
+    if cluster.engine.reader.has_table("vm_list"):
+        violations += [f"lists: the row of {vm} is outdated" for vm in outdated_vms(cluster.engine.reader)]
     violations += [f"pools: {pool.problem}" for pool in cluster.list("ListPools") if pool.problem]
     violations += [f"volumes: {d.path} is not deleted" for d in cluster.list("ListDisks") if d.state == "deleting"]
     changes = cluster.engine.rows("SELECT * FROM disk_change")

@@ -1,7 +1,8 @@
-"""Common sort orders and searches have an index, so that a list of 100,000 VMs costs no more than one page."""
+"""Common sort orders and searches have an index, also below the feature level that has one for every field."""
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable
 from typing import Any
 
@@ -19,14 +20,18 @@ from tests.support.feature_engine import Engine
 class PlanReader(Reader):
     """Notes SQLite's plan of every statement."""
 
-    def __init__(self, db: Any) -> None:
-        super().__init__(db)
+    def __init__(self, engine: Engine) -> None:
+        super().__init__(engine.reader_db, engine.machine.later_tables)
         self.plan: list[str] = []
 
     def all(self, sql: str, params: Iterable[Any] = ()) -> list[dict[str, Any]]:
         bound = tuple(params)
-        self.plan += [row["detail"] for row in super().all(f"EXPLAIN QUERY PLAN {sql}", bound)]
-        return super().all(sql, bound)
+        executed: list[str] = []  # below the newest level, with a WITH clause for the later tables
+        self._db.exec_trace = lambda _cursor, text, _values: executed.append(text) is None
+        rows = super().all(sql, bound)
+        self._db.exec_trace = None
+        self.plan += [row["detail"] for row in super().all(f"EXPLAIN QUERY PLAN {executed[-1]}", bound)]
+        return rows
 
 
 NAMES = ["web", "db", "app", "mail", "dns", "cache", "log"]
@@ -34,6 +39,10 @@ NAMES = ["web", "db", "app", "mail", "dns", "cache", "log"]
 
 @pytest.fixture
 def engine_with_vms(engine: Engine) -> Engine:
+    return add_vms(engine)
+
+
+def add_vms(engine: Engine) -> Engine:
     image = engine.furnish()
     network, pool = network_id(engine.reader, "default") or "", pool_id(engine.reader, "default") or ""
     for name in NAMES:
@@ -55,16 +64,17 @@ def engine_with_vms(engine: Engine) -> Engine:
     ],
     ids=str,
 )
-def test_page_is_read_in_index_order(engine_with_vms: Engine, query: Any, index: str) -> None:
-    reader = PlanReader(engine_with_vms.reader_db)
-    query.fetch(reader)
+def test_page_is_read_in_index_order_below_level_3(query: Any, index: str) -> None:
+    with contextlib.closing(Engine(level=2)) as engine:
+        reader = PlanReader(add_vms(engine))
+        query.fetch(reader)
     assert any(index in line for line in reader.plan), reader.plan
     if not query.filter.startswith("name="):  # one row needs no order
         assert not [line for line in reader.plan if "TEMP B-TREE FOR ORDER BY" in line], reader.plan
 
 
 def test_vm_is_found_by_name_without_a_scan(engine_with_vms: Engine) -> None:
-    reader = PlanReader(engine_with_vms.reader_db)
+    reader = PlanReader(engine_with_vms)
     assert find_id(reader, "web") is not None
     assert any("vm_by_name" in line for line in reader.plan)
     assert not [line for line in reader.plan if line.startswith("SCAN")]

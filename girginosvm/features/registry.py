@@ -91,6 +91,7 @@ FEATURES: Final = (
     "identity_provider",
     "self_service",
     "node_log",
+    "vm_list",  # after every feature whose `after_command` changes VMs
 )
 
 REGISTRY: Final = Registry((import_module(f"girginosvm.features.{name}").MANIFEST for name in FEATURES), is_tested=True)

@@ -41,6 +41,7 @@ from tests.benchmarks import (
     vm_boot,
     vm_changes,
     vm_login,
+    vm_pages,
     warm_standby,
     write_stages,
 )
@@ -108,6 +109,8 @@ def main() -> int:
             panel.measure(folder / "panel")
         if "portal" in selected:
             portal.measure(folder / "portal")
+        if "crowd" in selected:
+            vm_pages.measure(folder / "pages")
         if {"start", "lists", "crowd"} & set(selected):
             measure_on_node(folder / "node", selected)
         for name, module in (

@@ -153,6 +153,16 @@ CREATE TABLE cluster_restore (
   first_minor INTEGER NOT NULL
 ) STRICT;
 CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER list_customer_added AFTER INSERT ON customer BEGIN
+  INSERT INTO vm_list_change VALUES ('customer', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_customer_changed AFTER UPDATE OF id, name ON customer BEGIN
+  INSERT INTO vm_list_change VALUES ('customer', old.id, old.name) ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('customer', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_customer_deleted AFTER DELETE ON customer BEGIN
+  INSERT INTO vm_list_change VALUES ('customer', old.id, old.name) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER suspension_customer_changed AFTER UPDATE OF suspended_at_ms ON customer BEGIN
   INSERT INTO suspension_check SELECT vm.id FROM project p JOIN vm ON vm.project = p.name WHERE p.customer = new.id
     ON CONFLICT DO NOTHING;
@@ -316,6 +326,16 @@ CREATE TABLE identity_provider (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, sealed_secret TEXT NOT NULL, revision INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER list_image_added AFTER INSERT ON image BEGIN
+  INSERT INTO vm_list_change VALUES ('image', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_image_changed AFTER UPDATE OF id, name ON image BEGIN
+  INSERT INTO vm_list_change VALUES ('image', old.id, old.name) ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('image', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_image_deleted AFTER DELETE ON image BEGIN
+  INSERT INTO vm_list_change VALUES ('image', old.id, old.name) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE image (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, version TEXT NOT NULL,
   sha256 TEXT NOT NULL, size_bytes INTEGER NOT NULL, virtual_bytes INTEGER NOT NULL, format TEXT NOT NULL,
@@ -342,6 +362,16 @@ CREATE TABLE join_token (
 CREATE TRIGGER lease_added AFTER INSERT ON lease BEGIN
   DELETE FROM released_address WHERE network = new.network AND version = 4 AND number = new.address;
 END;
+CREATE TRIGGER list_lease_added AFTER INSERT ON lease BEGIN
+  INSERT INTO vm_list_change SELECT 'vm', vm, '' FROM vm_nic WHERE mac = new.mac ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_lease_changed AFTER UPDATE OF mac, text, position ON lease BEGIN
+  INSERT INTO vm_list_change SELECT 'vm', vm, '' FROM vm_nic WHERE mac = old.mac ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change SELECT 'vm', vm, '' FROM vm_nic WHERE mac = new.mac ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_lease_deleted AFTER DELETE ON lease BEGIN
+  INSERT INTO vm_list_change SELECT 'vm', vm, '' FROM vm_nic WHERE mac = old.mac ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER reverse_name_released AFTER DELETE ON lease BEGIN
   DELETE FROM reverse_name WHERE vm = old.vm AND lease = old.text
     AND (SELECT kind FROM network WHERE id = old.network) <> 'vpc';
@@ -362,8 +392,19 @@ CREATE TABLE lease (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease_order ON lease (address, mac);
 CREATE INDEX lease_vm ON lease (vm, nic);
+CREATE INDEX vm_list_leased_address ON lease (text);
 CREATE TRIGGER lease6_added AFTER INSERT ON lease6 BEGIN
   DELETE FROM released_address WHERE network = new.network AND version = 6 AND number = new.number;
+END;
+CREATE TRIGGER list_lease6_added AFTER INSERT ON lease6 BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_lease6_changed AFTER UPDATE OF vm, nic, mac, text, position ON lease6 BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_lease6_deleted AFTER DELETE ON lease6 BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER reverse_name_released6 AFTER DELETE ON lease6 BEGIN
   DELETE FROM reverse_name WHERE vm = old.vm AND lease = old.text;
@@ -409,6 +450,16 @@ CREATE TABLE module (name TEXT PRIMARY KEY, enabled INTEGER NOT NULL, licence TE
 CREATE TABLE module_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), public_key TEXT NOT NULL, since_ms INTEGER NOT NULL
 ) STRICT;
+CREATE TRIGGER list_network_added AFTER INSERT ON network BEGIN
+  INSERT INTO vm_list_change VALUES ('network', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_network_changed AFTER UPDATE OF id, name ON network BEGIN
+  INSERT INTO vm_list_change VALUES ('network', old.id, old.name) ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('network', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_network_deleted AFTER DELETE ON network BEGIN
+  INSERT INTO vm_list_change VALUES ('network', old.id, old.name) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER network_gone AFTER DELETE ON network BEGIN
   DELETE FROM network_problem WHERE network = old.id;
   DELETE FROM reservation WHERE network = old.id;
@@ -439,6 +490,16 @@ CREATE TABLE network_gap (gap_ms INTEGER PRIMARY KEY, node TEXT NOT NULL, at_ms 
 CREATE TABLE network_problem (
   network TEXT NOT NULL, node TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL, PRIMARY KEY (network, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER list_node_added AFTER INSERT ON node BEGIN
+  INSERT INTO vm_list_change VALUES ('node', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_node_changed AFTER UPDATE OF id, name ON node BEGIN
+  INSERT INTO vm_list_change VALUES ('node', old.id, old.name) ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('node', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_node_deleted AFTER DELETE ON node BEGIN
+  INSERT INTO vm_list_change VALUES ('node', old.id, old.name) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE node (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, hostname TEXT NOT NULL,
   cpus INTEGER NOT NULL, cpu_model TEXT NOT NULL, memory_bytes INTEGER NOT NULL, reserve_bytes INTEGER NOT NULL,
@@ -591,6 +652,16 @@ CREATE TABLE portal_found (
   node TEXT PRIMARY KEY, state TEXT NOT NULL, bind TEXT NOT NULL, fingerprint TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE processor_default (one INTEGER PRIMARY KEY CHECK (one = 1), cpu_model TEXT NOT NULL) STRICT;
+CREATE TRIGGER list_project_added AFTER INSERT ON project BEGIN
+  INSERT INTO vm_list_change SELECT 'vm', id, '' FROM vm WHERE project = new.name ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_project_changed AFTER UPDATE OF name, customer ON project BEGIN
+  INSERT INTO vm_list_change SELECT 'vm', id, '' FROM vm WHERE project = old.name ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change SELECT 'vm', id, '' FROM vm WHERE project = new.name ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_project_deleted AFTER DELETE ON project BEGIN
+  INSERT INTO vm_list_change SELECT 'vm', id, '' FROM vm WHERE project = old.name ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER owner_project_moved AFTER UPDATE OF customer ON project WHEN new.customer IS NOT old.customer BEGIN
   DELETE FROM vm_owner WHERE vm IN (SELECT id FROM vm WHERE project = new.name);
   INSERT INTO vm_owner (vm, customer) SELECT id, new.customer FROM vm
@@ -1047,6 +1118,17 @@ CREATE TRIGGER former_node_reached AFTER UPDATE OF node ON vm WHEN new.node <> o
   DELETE FROM former_node WHERE vm = new.id AND node = new.node
     AND NOT EXISTS (SELECT 1 FROM vm_home WHERE vm = new.id AND node <> new.node);
 END;
+CREATE TRIGGER list_vm_added AFTER INSERT ON vm BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_changed AFTER UPDATE OF id, created_index, created_at_ms, name, project, node, generation, power, doomed, vcpu, memory_bytes,
+  firmware, image, image_name, tags, external_id ON vm BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.id, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.id, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_deleted AFTER DELETE ON vm BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.id, '') ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER migration_ended_with_vm AFTER DELETE ON vm BEGIN
   DELETE FROM vm_migration WHERE vm = old.id;
 END;
@@ -1196,11 +1278,31 @@ CREATE INDEX vm_backup_repository ON vm_backup (destination, repository);
 CREATE INDEX vm_backup_time ON vm_backup (taken_at_ms, id);
 CREATE INDEX vm_backup_vm ON vm_backup (vm, taken_at_ms, id);
 CREATE TABLE vm_crash (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER list_vm_delete_protection_added AFTER INSERT ON vm_delete_protection BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_delete_protection_changed AFTER UPDATE OF vm ON vm_delete_protection BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_delete_protection_deleted AFTER DELETE ON vm_delete_protection BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_delete_protection (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_deletion (
   vm TEXT PRIMARY KEY, project TEXT NOT NULL, at_ms INTEGER NOT NULL, purge_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_deletion_time ON vm_deletion (at_ms);
+CREATE TRIGGER list_vm_disk_added AFTER INSERT ON vm_disk BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_disk_changed AFTER UPDATE OF vm, size_bytes ON vm_disk BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_disk_deleted AFTER DELETE ON vm_disk BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER usage_vm_disk_added AFTER INSERT ON vm_disk WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
 END;
@@ -1249,6 +1351,16 @@ END;
 CREATE TRIGGER ha_started AFTER INSERT ON vm_found WHEN new.state = 'running' BEGIN
   UPDATE ha_vm SET start_moves = 0 WHERE vm = new.vm AND start_moves > 0;
 END;
+CREATE TRIGGER list_vm_found_added AFTER INSERT ON vm_found BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_found_changed AFTER UPDATE OF vm, state, reason, generation, acceleration, agent, problem_code ON vm_found BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_found_deleted AFTER DELETE ON vm_found BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER usage_vm_found_added AFTER INSERT ON vm_found WHEN (new.state IN ('running', 'paused')) IS NOT
   (SELECT running FROM usage_interval WHERE object = new.vm AND until_ms = 253402300800000) BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
@@ -1274,6 +1386,45 @@ CREATE TABLE vm_home (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT R
 CREATE TABLE vm_leftover (
   node TEXT NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, generation INTEGER NOT NULL, disks TEXT NOT NULL,
   moved INTEGER NOT NULL, PRIMARY KEY (node, vm)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_list (
+  id TEXT PRIMARY KEY, id_start TEXT NOT NULL, created_index INTEGER NOT NULL, created_at_ms INTEGER NOT NULL,
+  vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL, disk_gb INTEGER NOT NULL, agent INTEGER NOT NULL,
+  suspended INTEGER NOT NULL, restart_needed INTEGER NOT NULL, delete_protection INTEGER NOT NULL,
+  state TEXT NOT NULL, last_state TEXT NOT NULL, reason TEXT NOT NULL, desired TEXT NOT NULL, firmware TEXT NOT NULL,
+  acceleration TEXT NOT NULL, name TEXT NOT NULL, project_name TEXT NOT NULL, customer_name TEXT NOT NULL,
+  node_name TEXT NOT NULL, image_name TEXT NOT NULL, plan TEXT NOT NULL, networks TEXT NOT NULL, tags TEXT NOT NULL,
+  external_id TEXT NOT NULL, macs TEXT NOT NULL, addresses TEXT NOT NULL, address_order TEXT NOT NULL
+) STRICT;
+CREATE INDEX vm_list_acceleration ON vm_list (acceleration, id_start, created_index);
+CREATE INDEX vm_list_address_order ON vm_list (address_order, id_start, created_index);
+CREATE INDEX vm_list_addresses ON vm_list (addresses, id_start, created_index);
+CREATE INDEX vm_list_agent ON vm_list (agent, id_start, created_index);
+CREATE INDEX vm_list_created_at_ms ON vm_list (created_at_ms, id_start, created_index);
+CREATE INDEX vm_list_created_index ON vm_list (created_index, id_start);
+CREATE INDEX vm_list_customer_name ON vm_list (customer_name, id_start, created_index);
+CREATE INDEX vm_list_delete_protection ON vm_list (delete_protection, id_start, created_index);
+CREATE INDEX vm_list_desired ON vm_list (desired, id_start, created_index);
+CREATE INDEX vm_list_disk_gb ON vm_list (disk_gb, id_start, created_index);
+CREATE INDEX vm_list_external_id ON vm_list (external_id, id_start, created_index);
+CREATE INDEX vm_list_firmware ON vm_list (firmware, id_start, created_index);
+CREATE INDEX vm_list_image_name ON vm_list (image_name, id_start, created_index);
+CREATE INDEX vm_list_macs ON vm_list (macs, id_start, created_index);
+CREATE INDEX vm_list_memory_mb ON vm_list (memory_mb, id_start, created_index);
+CREATE INDEX vm_list_name ON vm_list (name, id_start, created_index);
+CREATE INDEX vm_list_networks ON vm_list (networks, id_start, created_index);
+CREATE INDEX vm_list_node_name ON vm_list (node_name, id_start, created_index);
+CREATE INDEX vm_list_plan ON vm_list (plan, id_start, created_index);
+CREATE INDEX vm_list_project_name ON vm_list (project_name, id_start, created_index);
+CREATE INDEX vm_list_reason ON vm_list (reason, id_start, created_index);
+CREATE INDEX vm_list_restart_needed ON vm_list (restart_needed, id_start, created_index);
+CREATE INDEX vm_list_state ON vm_list (state, id_start, created_index);
+CREATE INDEX vm_list_suspended ON vm_list (suspended, id_start, created_index);
+CREATE INDEX vm_list_tags ON vm_list (tags, id_start, created_index);
+CREATE INDEX vm_list_unsettled ON vm_list (node_name) WHERE last_state <> state;
+CREATE INDEX vm_list_vcpu ON vm_list (vcpu, id_start, created_index);
+CREATE TABLE vm_list_change (
+  kind TEXT NOT NULL, id TEXT NOT NULL, name_before TEXT NOT NULL, PRIMARY KEY (kind, id)
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER handover_ended AFTER DELETE ON vm_migration BEGIN
   DELETE FROM vm_handover WHERE vm = old.vm;
@@ -1351,6 +1502,16 @@ CREATE TABLE vm_migration_file (
   vm TEXT NOT NULL, path TEXT NOT NULL, new_path TEXT NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL,
   size_bytes INTEGER NOT NULL, image TEXT NOT NULL, PRIMARY KEY (vm, path)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER list_vm_nic_added AFTER INSERT ON vm_nic BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_nic_changed AFTER UPDATE OF vm, n, network, mac, address ON vm_nic BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_nic_deleted AFTER DELETE ON vm_nic BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER port_forward_nic_deleted AFTER DELETE ON vm_nic BEGIN
   DELETE FROM port_forward WHERE vm = old.vm AND nic = old.n;
 END;
@@ -1358,7 +1519,18 @@ CREATE TABLE vm_nic (
   vm TEXT NOT NULL, n INTEGER NOT NULL, network TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, address TEXT NOT NULL,
   tap TEXT NOT NULL, bridge TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, n)
 ) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_list_primary_address ON vm_nic (address);
 CREATE INDEX vm_nic_network ON vm_nic (network);
+CREATE TRIGGER list_vm_option_added AFTER INSERT ON vm_option BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_option_changed AFTER UPDATE OF vm, options ON vm_option BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_option_deleted AFTER DELETE ON vm_option BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER usage_vm_option_added AFTER INSERT ON vm_option WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
 END;
@@ -1414,6 +1586,16 @@ CREATE INDEX vm_pinning_node ON vm_pinning (node);
 CREATE TABLE vm_processor (
   vm TEXT PRIMARY KEY, cpu_model TEXT NOT NULL, machine_type TEXT NOT NULL, observed TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER list_vm_restart_added AFTER INSERT ON vm_restart BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_restart_changed AFTER UPDATE OF vm ON vm_restart BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_restart_deleted AFTER DELETE ON vm_restart BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_restart (vm TEXT PRIMARY KEY, lacks TEXT NOT NULL, guest TEXT NOT NULL DEFAULT '') STRICT, WITHOUT ROWID;
 CREATE TRIGGER surplus_booked AFTER INSERT ON vm_surplus BEGIN
   UPDATE node_load SET memory_bytes = memory_bytes + new.memory_bytes, vcpus = vcpus + new.vcpu WHERE node = new.node;
@@ -1434,6 +1616,16 @@ END;
 CREATE TABLE vm_surplus (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER list_vm_suspension_added AFTER INSERT ON vm_suspension BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_suspension_changed AFTER UPDATE OF vm ON vm_suspension BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+  INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER list_vm_suspension_deleted AFTER DELETE ON vm_suspension BEGIN
+  INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE vm_suspension (
   vm TEXT PRIMARY KEY, is_own INTEGER NOT NULL, reason TEXT NOT NULL, at_ms INTEGER NOT NULL, resumes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;

@@ -5,8 +5,8 @@ Passwords and tokens in clear text are only handled here and in ``sign_in``. The
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import Final
+from collections.abc import Awaitable, Callable, Hashable
+from typing import Final, NamedTuple, Protocol, TypeVar
 
 from girginosvm.core import access
 from girginosvm.core.access import Actor
@@ -38,7 +38,6 @@ from girginosvm.features.auth.records import Account, find_account_by_id
 from girginosvm.features.auth.second_factor import requests as factor_requests
 from girginosvm.features.auth.second_factor import service as second_factors
 from girginosvm.features.auth.tokens import digest
-from girginosvm.features.context import ReadFn
 from girginosvm.features.identity_provider import requests as provider_requests
 from girginosvm.http.backend import Caller, Result
 from girginosvm.state.reader import Reader
@@ -60,8 +59,29 @@ REQUESTS: Final = (
     provider_requests.StartProviderSignIn,
     provider_requests.FinishProviderSignIn,
 )
+T = TypeVar("T")
 _API_TOKEN_BYTES: Final = 32
 _FIRST_PASSWORD_BYTES: Final = 15
+
+
+class CachingReadFn(Protocol):
+    """Reads from the database of this node."""
+
+    def __call__(self, fetch: Callable[[Reader], T], /, *, cache_key: Hashable = None) -> Awaitable[T]:
+        """Return the result of ``fetch``. With a ``cache_key`` it may be reused until the next commit."""
+
+
+class _FoundOwner(NamedTuple):
+    owner: tokens.TokenOwner
+    must_enable_second_factor: bool
+    log_time_ms: int
+
+
+def _found(reader: Reader, owner: tokens.TokenOwner | None) -> _FoundOwner:
+    if owner is None:
+        raise tokens.invalid_token()
+    must_set_up = owner.kind == "session" and second_factors.must_set_up(reader, owner.id)
+    return _FoundOwner(owner, must_set_up, reader.log_time_ms)
 
 
 class AuthService:
@@ -74,7 +94,7 @@ class AuthService:
     def __init__(
         self,
         *,
-        query_database: ReadFn,
+        query_database: CachingReadFn,
         propose: Propose,
         decrypt: Callable[[str], str],
         clock: Clock,
@@ -104,16 +124,7 @@ class AuthService:
 
     async def authenticate(self, token: str, address: str) -> Caller:
         """See ``Backend.authenticate``."""
-        token_hash = digest(token)
-
-        def find(reader: Reader) -> tuple[tokens.TokenOwner, bool]:
-            owner = tokens.find_token_owner(reader, token_hash, self._context.now_ms(reader))
-            owner = owner or self._passwords.find_read_only_session(reader, token_hash)
-            if owner is None:
-                raise tokens.invalid_token()
-            return owner, owner.kind == "session" and second_factors.must_set_up(reader, owner.id)
-
-        owner, must_enable_second_factor = await self._query_database(find)
+        owner, must_enable_second_factor, _ = await self._find_owner(digest(token))
         return Caller(
             actor=Actor(owner.kind, owner.id, owner.name, owner.role, address),
             token=token,
@@ -122,6 +133,27 @@ class AuthService:
             must_enable_second_factor=must_enable_second_factor,
             is_isolated=self._is_outdated is not None and await self._is_outdated(),
         )
+
+    async def _find_owner(self, token_hash: str) -> _FoundOwner:
+        """Return the owner of a valid token. Raises Unauthenticated.
+
+        What the database says is reused until its next commit, such as a revocation. The expiry is checked each time.
+        """
+
+        def find_stored(reader: Reader) -> _FoundOwner:
+            return _found(reader, tokens.find_token_owner(reader, token_hash, self._context.now_ms(reader)))
+
+        def find_read_only(reader: Reader) -> _FoundOwner:
+            return _found(reader, self._passwords.find_read_only_session(reader, token_hash))
+
+        try:
+            found = await self._query_database(find_stored, cache_key=(_FoundOwner, token_hash))
+        except Unauthenticated:
+            return await self._query_database(find_read_only)
+        expires_at_ms = found.owner.expires_at_ms
+        if expires_at_ms is not None and expires_at_ms <= self._context.log_clock.now_ms(found.log_time_ms):
+            raise tokens.invalid_token()
+        return found
 
     async def handle(
         self, request: AgentRequest, caller: Caller, *, idempotency_key: str = "", reason: str = ""

@@ -50,6 +50,7 @@ from girginosvm.features.image.responses import MirrorImage, MirrorImages
 from girginosvm.features.membership.service import check_token_still_valid, membership_of
 from girginosvm.features.node.queries import ShowHealth
 from girginosvm.features.operation.queries import ShowOperation
+from girginosvm.features.operation.responses import Operation, Operations
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.update import bundles
 from girginosvm.features.update.handlers import keep_upload
@@ -177,6 +178,8 @@ class ApiBackend:
         if min_index > self._applied_index.index:
             await self._applied_index.wait_for(min_index, wait_s=_MIN_INDEX_WAIT_S)
         result = await self._executor.query(query, actor)
+        if not isinstance(result.value, Operation | Operations):
+            return result
         await self._progress.refresh(result.value, actor)
         return msgspec.structs.replace(result, value=self._progress.add_to(result.value))
 

@@ -15,10 +15,10 @@ from girginosvm.features.self_service.ownership import shown_name
 from girginosvm.features.self_service.responses import Disk, Interface, Vm, VmDetail, VmState
 from girginosvm.features.snapshot.commands import supports_snapshots
 from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.vm.queries import PUBLIC_STATE
 from girginosvm.features.vm.records import disks_of
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.suspensions import describe_suspension
+from girginosvm.features.vm_list.source import PUBLIC_STATE
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 

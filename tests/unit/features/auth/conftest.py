@@ -51,7 +51,7 @@ class SignIn:
     def monotonic_ms(self) -> int:
         return 1_800_000_000_500 + self.engine.ahead_ms
 
-    async def read(self, fetch: Callable[[Any], Any]) -> Any:
+    async def read(self, fetch: Callable[[Any], Any], *, cache_key: object = None) -> Any:
         return fetch(self.engine.reader)
 
     async def propose(self, command: Command, actor: Actor, **_: object) -> Result:

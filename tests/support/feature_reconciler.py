@@ -16,6 +16,7 @@ from girginosvm.core.peers import Peers
 from girginosvm.daemon.agent.controllers import Controller, Reconciler
 from girginosvm.features.context import NodeContext
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.watches import EVERYTHING
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support.feature_engine import NODE, Engine
@@ -129,6 +130,8 @@ class ReconcilerHarness:
 
 
 class _CollectingQueue(dict):
+    changes = EVERYTHING
+
     def __init__(self) -> None:
         self.item_errors: dict[str, str] = {}
 

@@ -216,6 +216,7 @@ class Agent:
             hub,
             self._applied_index,
             self._readers,
+            node=self._identity.member,
             is_same_member=self._is_same_member,
             controllers=self._controllers,
             log_clock=self._dependencies.log_clock,
@@ -329,11 +330,10 @@ class Agent:
         return certificates
 
     async def _watch_domain_events(self, context: NodeContext) -> None:
-        """Trigger the VM reconciler on every libvirt event, and the network reconciler, as taps change with the VMs."""
+        """Pass the events of libvirt on to the reconcilers."""
         async for event in context.host.domains.events():
             self._log.debug("host.event", vm=event.id, detail=event.detail)
-            for feature in ("vm", "network", "arpguard", "warm_standby"):
-                self._controllers.trigger(feature)
+            self._controllers.notify_domain(event.id)
 
     async def _watch_host_shutdown(self, context: NodeContext) -> None:
         """Trigger the reconcilers that act differently while the host shuts its guests down, at its begin and end."""

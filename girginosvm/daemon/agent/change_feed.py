@@ -6,11 +6,14 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from girginosvm.core.clock import LogClock
+from girginosvm.core.errors import Unavailable
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.controllers import ControllerManager
+from girginosvm.daemon.agent.own_changes import OwnChanges, own_changes
 from girginosvm.http.events import AppliedChange, EventHub
 from girginosvm.raft.subscriptions import TablesChanged
 from girginosvm.state.reader import ReaderPool
+from girginosvm.state.sqlite import SqliteError
 
 
 class ChangeFeed:
@@ -26,6 +29,7 @@ class ChangeFeed:
         applied_index: AppliedIndex,
         readers: ReaderPool,
         *,
+        node: str,
         is_same_member: Callable[[], bool],
         controllers: ControllerManager,
         log_clock: LogClock,
@@ -34,6 +38,7 @@ class ChangeFeed:
         self._hub = hub
         self._applied_index = applied_index
         self._readers = readers
+        self._node = node
         self._is_same_member = is_same_member
         self._controllers = controllers
         self._log_clock = log_clock
@@ -48,27 +53,38 @@ class ChangeFeed:
             while not self._changes.empty():
                 changes.append(self._changes.get_nowait())
             if None not in changes:
-                tables = await self._publish([change for change in changes if change is not None])
+                await self._publish([change for change in changes if change is not None])
             elif self._is_same_member():
-                tables = await self._reload()
+                await self._reload()
             else:
                 return
-            self._controllers.notify(tables)
 
-    async def _reload(self) -> frozenset[str]:
-        """Continue from the state of the database. Returns no tables, which means that all may have changed."""
+    async def _reload(self) -> None:
+        """Continue from the state of the database, in which anything may have changed."""
         incarnation, index = await self._readers.read(lambda reader: (reader.incarnation, reader.applied_index))
         if index > self._hub.index or incarnation != self._hub.incarnation:
             self._hub.reset(incarnation, index)
         await self._applied_index.advance(index)
-        return frozenset()
+        self._controllers.notify(())
 
-    async def _publish(self, changes: Sequence[TablesChanged]) -> frozenset[str]:
-        """Publish the changes and return the changed tables; {"none"} if there are none."""
+    async def _publish(self, changes: Sequence[TablesChanged]) -> None:
         self._log_clock.record_timestamp(changes[-1].timestamp_ms)
         await self._applied_index.advance(changes[-1].index)
         tables: set[str] = set()
         for change in changes:
             self._hub.publish(AppliedChange(change.index, change.tables))
             tables.update(change.tables)
-        return frozenset(tables) or frozenset({"none"})
+        if self._controllers.is_watching(tables):
+            self._controllers.notify(tables, await self._own_changes(changes))
+
+    async def _own_changes(self, changes: Sequence[TablesChanged]) -> OwnChanges | None:
+        """Return None if it is not known which VMs have changed."""
+        entries = [change.vms for change in changes if change.vms is not None]
+        if len(entries) < len(changes):
+            return None
+        if not any(entry.vms for entry in entries):
+            return OwnChanges()
+        try:
+            return await self._readers.read_inline(lambda reader: own_changes(reader, self._node, entries))
+        except (Unavailable, SqliteError):  # the reconcilers report why the database cannot be read
+            return None

@@ -11,7 +11,9 @@ from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import Problem, is_disk_full
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Registry
+from girginosvm.daemon.agent.own_changes import OwnChanges
 from girginosvm.features.context import NodeContext
+from girginosvm.features.watches import PendingChanges, VmWatch
 from girginosvm.features.work_queue import WorkQueue
 
 _BACKOFF_MIN_S: Final = 1.0
@@ -20,6 +22,13 @@ _BACKOFF_MAX_S: Final = 60.0
 _PAUSE_FACTOR: Final = 3
 _MAX_PAUSE_S: Final = 0.25
 _MAX_SHOWN_ERRORS: Final = 5
+_TIMER_PRECISION_S: Final = 0.001
+# A routine pass waits for so long, in such steps, while others run. Those of shorter intervals never wait.
+_MAX_TURN_WAIT_S: Final = 2.0
+_TURN_CHECK_S: Final = 0.05
+_MIN_ROUTINE_INTERVAL_S: Final = 10.0
+# Those that act on the events of a domain. Taps come and go with the domains.
+_DOMAIN_FOLLOWERS: Final = frozenset({"vm", "network", "arpguard", "warm_standby"})
 
 
 class Reconciler(Protocol):
@@ -31,13 +40,13 @@ class Reconciler(Protocol):
         ...
 
     @property
-    def watched_tables(self) -> tuple[str, ...]:
+    def watched_tables(self) -> tuple[str | VmWatch, ...]:
         """Tables whose changes start a pass."""
         ...
 
     @property
     def resync_s(self) -> float:
-        """Seconds between passes when nothing changes."""
+        """The most seconds between two passes that read everything."""
         ...
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
@@ -47,12 +56,22 @@ class Reconciler(Protocol):
 
 
 class Controller:
-    """Runs one reconciler until it is cancelled. After a failed pass the next one is the retry."""
+    """Runs one reconciler until it is cancelled. After a failed pass the next one is the retry.
 
-    def __init__(self, reconciler: Reconciler, log: Logger) -> None:
+    ``running`` is shared with the other controllers, and has those that are in a pass.
+    """
+
+    def __init__(self, reconciler: Reconciler, log: Logger, running: set[Controller] | None = None) -> None:
+        self._running = set() if running is None else running
         self.reconciler = reconciler
         self._log = log.bind(reconciler=reconciler.name)
-        self._tables = frozenset(reconciler.watched_tables)
+        self._tables = frozenset(each for each in reconciler.watched_tables if isinstance(each, str))
+        self._vm_watches = tuple(each for each in reconciler.watched_tables if isinstance(each, VmWatch))
+        self.all_tables = self._tables.union(watch.table for watch in self._vm_watches)
+        self._pending = PendingChanges()
+        self._watches_all_vms = False
+        self._has_ignored_changes = False  # of other nodes' VMs, since the last pass began
+        self._resync_at_s = 0.0
         self._triggered = asyncio.Event()
         self._hurried = asyncio.Event()
         self._failures = 0
@@ -65,18 +84,33 @@ class Controller:
         details = dict.fromkeys(self._unreported_errors.values())
         return [detail for detail in (self.last_error, *list(details)[:_MAX_SHOWN_ERRORS]) if detail]
 
-    def notify(self, tables: Collection[str]) -> None:
-        """Start a pass if one of its tables has changed. No tables: any of them may have."""
-        if not tables or not self._tables.isdisjoint(tables):
+    def notify(self, tables: Collection[str], own: OwnChanges | None = None) -> None:
+        """Start a pass if something that it watches has changed. No tables: any of them may have. Without ``own``, any
+        VM may have."""
+        if not tables or not (self.all_tables if own is None else self._tables).isdisjoint(tables):
             self.trigger()
+        elif own is not None and any(_has_changed(watch, tables, own) for watch in self._vm_watches):
+            if self._watches_all_vms:
+                self.trigger()
+            else:
+                self._has_ignored_changes = True
+            if own.vms:
+                self._pending.add_vms(own.vms, has_new_rows=True)
+                self._triggered.set()
+
+    def notify_domain(self, vm: str) -> None:
+        """Start a pass because the domain of a VM has changed."""
+        self._pending.add_vms((vm,), has_new_rows=False)
+        self._triggered.set()
 
     def trigger(self) -> None:
-        """Start a pass soon."""
+        """Start a pass that reads everything soon."""
+        self._pending.add_everything()
         self._triggered.set()
 
     def hurry(self) -> None:
-        """Start a pass as soon as the present one has ended, without the pause."""
-        self._triggered.set()
+        """Start such a pass as soon as the present one has ended, without the pause."""
+        self.trigger()
         self._hurried.set()
 
     async def run(self) -> None:
@@ -87,13 +121,13 @@ class Controller:
         """
         clock = asyncio.get_running_loop().time
         async with asyncio.TaskGroup() as group:
-            queue = WorkQueue(group, self.trigger, self._log)
+            queue = WorkQueue(group, self._triggered.set, self._log, pending=self._pending)
             self._unreported_errors = queue.unreported_errors
             while True:
                 self._triggered.clear()
                 self._hurried.clear()
                 started_s = clock()
-                wait_s = await self._reconcile_once(queue)
+                wait_s = await self._run_pass(queue)
                 ended_s = clock()
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(wait_s):
@@ -102,6 +136,39 @@ class Controller:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout_at(ended_s + min(_PAUSE_FACTOR * (ended_s - started_s), _MAX_PAUSE_S)):
                         await self._hurried.wait()
+                if wait_s >= self._resync_at_s - ended_s - _TIMER_PRECISION_S:  # it has asked for no earlier pass
+                    await self._wait_for_turn()
+
+    async def _wait_for_turn(self) -> None:
+        """Let routine passes follow each other. Their intervals often end together, and several threads that compute
+        at once leave the event loop little of the interpreter lock. A change ends the wait."""
+        if self.reconciler.resync_s < _MIN_ROUTINE_INTERVAL_S:
+            return
+        for _ in range(round(_MAX_TURN_WAIT_S / _TURN_CHECK_S)):
+            if self._triggered.is_set() or not self._running:
+                return
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_TURN_CHECK_S):
+                    await self._triggered.wait()
+
+    async def _run_pass(self, queue: WorkQueue) -> float:
+        """Tell the reconciler what has changed, and run it. Returns the seconds until the next pass."""
+        clock = asyncio.get_running_loop().time
+        if self._failures or not self._vm_watches or clock() >= self._resync_at_s - _TIMER_PRECISION_S:
+            self._pending.add_everything()
+        queue.changes, self._has_ignored_changes = self._pending.take(), False
+        self._running.add(self)
+        try:
+            wait_s = await self._reconcile_once(queue)
+        finally:
+            self._running.discard(self)
+        self._watches_all_vms = queue.watches_all_vms
+        if self._watches_all_vms and self._has_ignored_changes:  # it has only now begun to depend on them
+            self.trigger()
+        if queue.changes.vms is None:
+            self._resync_at_s = clock() + self.reconciler.resync_s
+            return wait_s
+        return min(wait_s, self._resync_at_s - clock())
 
     async def _reconcile_once(self, queue: WorkQueue) -> float:
         queue.item_errors.clear()
@@ -128,6 +195,10 @@ class Controller:
         return retry_delay_s(self._failures, first_s=_BACKOFF_MIN_S, max_s=_BACKOFF_MAX_S)
 
 
+def _has_changed(watch: VmWatch, tables: Collection[str], own: OwnChanges) -> bool:
+    return watch.table in tables and not (watch.columns and watch.columns.isdisjoint(own.columns))
+
+
 class ControllerManager:
     """All controllers of a running agent."""
 
@@ -135,17 +206,34 @@ class ControllerManager:
         self._log = log
         self._controllers: list[Controller] = []
         self._tasks: list[asyncio.Task[None]] = []
+        self._tables: set[str] = set()
+        self._running: set[Controller] = set()
 
     def start(self, group: asyncio.TaskGroup, reconcilers: Iterable[Reconciler]) -> None:
         """Start a controller for each reconciler, besides those that run already."""
-        controllers = [Controller(reconciler, self._log) for reconciler in reconcilers]
+        controllers = [Controller(reconciler, self._log, self._running) for reconciler in reconcilers]
         self._controllers += controllers
+        self._tables.update(*(controller.all_tables for controller in controllers))
         self._tasks += [group.create_task(controller.run()) for controller in controllers]
 
-    def notify(self, tables: Collection[str]) -> None:
-        """Tell all controllers which tables have changed; see ``Controller.notify``."""
+    def is_watching(self, tables: Collection[str]) -> bool:
+        """Return whether a change of these tables may start a pass."""
+        return not self._tables.isdisjoint(tables)
+
+    def notify(self, tables: Collection[str], own: OwnChanges | None = None) -> None:
+        """Tell all controllers what has changed; see ``Controller.notify``."""
         for controller in self._controllers:
-            controller.notify(tables)
+            controller.notify(tables, own)
+
+    def notify_domain(self, vm: str) -> None:
+        """Tell those that follow domains that the one of a VM has changed. Without a VM, any of them may have."""
+        for controller in self._controllers:
+            if controller.reconciler.name not in _DOMAIN_FOLLOWERS:
+                continue
+            if vm:
+                controller.notify_domain(vm)
+            else:
+                controller.trigger()
 
     def trigger(self, feature: str) -> None:
         """Start a pass of a feature's reconcilers soon."""

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import os
 import socket
 import sys
 from pathlib import Path
+from typing import Final
 
 from girginosvm.core import failpoints, settings
 from girginosvm.core.errors import Problem, find_problem
@@ -23,6 +25,13 @@ from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import service_manager, supervisor
 from girginosvm.daemon.agent.agent import RESTART, Agent, port_error
 from girginosvm.daemon.process import acquire_agent_lock, raise_open_file_limit
+
+# A request gives up the interpreter lock at each system call and each row of SQLite, and then waits this long for a
+# thread that computes. With the default of 5 ms, those waits add up to more than 100 ms.
+_SWITCH_INTERVAL_S: Final = 0.0002
+# A collection stops all threads for as long as it visits objects. So young objects are collected in small portions, and
+# all objects only after ten million new ones.
+_GC_THRESHOLDS: Final = (2_000, 5, 1_000)
 
 
 def main(argv: list[str]) -> int:
@@ -60,6 +69,8 @@ def main(argv: list[str]) -> int:
             return asyncio.run(_supervise(arguments, config, log))
         failpoints.enable_failpoints("agent")
         raise_open_file_limit()
+        sys.setswitchinterval(_SWITCH_INTERVAL_S)
+        gc.set_threshold(*_GC_THRESHOLDS)
         acquire_agent_lock(config.runtime_path("agent.lock"))
         while True:
             agent = Agent(config, log.bind(process="agent"))

@@ -11,6 +11,7 @@ from girginosvm.features.arpguard.commands import MAX_VIOLATIONS, ReportViolatio
 from girginosvm.features.arpguard.records import all_pins, reported_violations
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.load_desired import expected_interfaces
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -19,7 +20,7 @@ class ArpGuardReconciler:
     """Writes the pins into the kernel, for the ports that their bridges have and for those that VMs will get."""
 
     name = "arpguard"
-    watched_tables = ("pin", "network", "vm_nic", "vm_migration", "vm_foreign")
+    watched_tables = ("pin", "network", "vm_foreign", *own_vms("vm_nic", "vm_migration"))
     resync_s = 15.0
 
     def __init__(self, context: NodeContext) -> None:

@@ -6,6 +6,7 @@ from functools import partial
 
 from girginosvm.features.clone_move.commands import AdvanceClone, due_clones
 from girginosvm.features.context import NodeContext
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 
 
@@ -13,7 +14,7 @@ class CloneMoveReconciler:
     """Proposes ``AdvanceClone``, which decides what happens."""
 
     name = "clone-move"
-    watched_tables = ("clone_target", "vm_found")
+    watched_tables = ("clone_target", *own_vms("vm_found"))
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

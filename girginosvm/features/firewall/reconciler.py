@@ -19,9 +19,11 @@ from girginosvm.features.firewall.effective_rules import EffectiveRules, Expansi
 from girginosvm.features.firewall.records import NO_FIREWALL, StoredFirewall
 from girginosvm.features.firewall.rules import OPEN
 from girginosvm.features.firewall.tracking import load_tracking
+from girginosvm.features.large_inputs import compute
 from girginosvm.features.network.dhcp.guests import services_of
 from girginosvm.features.network.load_desired import expected_interfaces
 from girginosvm.features.network.records import Interface
+from girginosvm.features.watches import own_vm_columns, own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -51,6 +53,7 @@ class _Desired(msgspec.Struct, frozen=True):
     interfaces: list[Interface]
     now_ms: int
     tracking: TrackingSpec
+    has_group_members: bool
 
 
 def _halves(vms: list[str]) -> list[list[str]]:
@@ -62,18 +65,18 @@ class FirewallReconciler:
 
     name = "firewall"
     watched_tables = (
-        "firewall",
         "security_group",
         "enforced_group",
         "project",
         "network",
-        "vm",
-        "vm_nic",
-        "vm_migration",
-        "replica",
         "member",
         "center",
         "replication_address",
+        "lease_history",
+        own_vm_columns("node", "project"),
+        *own_vms(
+            "firewall", "security_group_use", "connection_reset", "vm_nic", "lease", "lease6", "vm_migration", "replica"
+        ),
     )
     resync_s = 15.0
 
@@ -90,8 +93,11 @@ class FirewallReconciler:
         queue.keep_running("events", self._follow_events)
         is_reporting = "report" in queue.active()
         desired: _Desired = await self._context.read(self._load)
+        queue.watches_all_vms = desired.has_group_members
         held = _taps_outside_leases(desired.interfaces, await self._context.host.leases.observe())
-        filters = {spec: vm for spec, vm in desired.filters.items() if spec.tap not in held}
+        filters = (
+            {spec: vm for spec, vm in desired.filters.items() if spec.tap not in held} if held else desired.filters
+        )
         problems = await self._apply(msgspec.structs.replace(desired, filters=filters))
         problems = await self._track(desired, queue) | problems
         reports = [
@@ -128,7 +134,7 @@ class FirewallReconciler:
         problem of each such VM."""
         driver, problems = self._context.host.filter, {}
         active = await driver.observe()
-        if active == tuple(desired.filters) and self._is_written:
+        if await compute(len(active), lambda: active == tuple(desired.filters)) and self._is_written:
             return {}
         self._is_written = False  # a write may fail after the filters are in force
         try:
@@ -213,7 +219,7 @@ class FirewallReconciler:
         self._expansions.forget_unused()
         with_firewall = {spec.tap for spec in filters if spec.firewall}
         tracking = load_tracking(reader, self._context, nics, with_firewall, self._released_from_ms)
-        return _Desired(filters, firewalls, nics, now_ms, tracking)
+        return _Desired(filters, firewalls, nics, now_ms, tracking, effective.has_read_members)
 
 
 def _taps_outside_leases(nics: list[Interface], leases: dict[str, ObservedLease]) -> set[str]:

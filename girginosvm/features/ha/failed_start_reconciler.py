@@ -9,6 +9,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.ha.failed_starts import RETRY_FOR_MS, MoveAfterFailedStart, failed_starts
 from girginosvm.features.migration.start import address_conflict, has_target, standby_of
 from girginosvm.features.vm.service import get_vm
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -19,7 +20,7 @@ class FailedStartReconciler:
     """Measures how long each VM has failed to start. It asks only when the standby node can take the VM."""
 
     name = "failed-starts"
-    watched_tables = ("vm_found", "replica_found", "network_problem", "ha_policy", "ha_vm")
+    watched_tables = ("network_problem", "ha_policy", *own_vms("vm_found", "replica_found", "ha_vm"))
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

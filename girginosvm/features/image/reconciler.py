@@ -15,6 +15,7 @@ from girginosvm.features.image import service
 from girginosvm.features.image.commands import ReportImage
 from girginosvm.features.image.file_users import delete_unused
 from girginosvm.features.image.records import Image
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -43,7 +44,7 @@ class ImageReconciler:
     """
 
     name = "image"
-    watched_tables = ("image", "image_copy", "image_gone", "vm_disk")
+    watched_tables = ("image", "image_copy", "image_gone", *own_vms("vm_disk"))
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:

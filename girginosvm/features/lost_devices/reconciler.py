@@ -9,6 +9,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.lost_devices.commands import MoveAfterLostDevice, ReportLostUplinks
 from girginosvm.features.lost_devices.losses import Loss, losses, lost_uplinks, watched_bridges
 from girginosvm.features.migration.evacuation import MAX_PARALLEL, can_move_to_standby
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -21,7 +22,7 @@ class LostDeviceReconciler:
     """Measures how long each loss has lasted. It asks only when the standby node can take the VM."""
 
     name = "lost_devices"
-    watched_tables = ("replica", "replica_found", "lost_uplink", "ha_policy", "ha_vm")
+    watched_tables = ("lost_uplink", "ha_policy", *own_vms("replica", "replica_found", "ha_vm"))
     resync_s = 15.0
 
     def __init__(self, context: NodeContext) -> None:

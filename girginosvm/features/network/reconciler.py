@@ -4,18 +4,26 @@ from __future__ import annotations
 
 import contextlib
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PowerState
-from girginosvm.core.host.network_types import PORT_FORWARDS, ObservedBridge, TapSpec
+from girginosvm.core.host.network_types import (
+    PORT_FORWARDS,
+    ForwardingSpec,
+    ManagementEndpoints,
+    ObservedBridge,
+    TapSpec,
+)
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network import plan as plans
 from girginosvm.features.network.commands import ReportNetwork
 from girginosvm.features.network.load_desired import DesiredNetworks, load_management, load_networks
+from girginosvm.features.watches import own_vm_columns, own_vms
 from girginosvm.features.work_queue import WorkQueue
+from girginosvm.state.reader import Reader
 
 # How often the host's own networks are checked for conflicts while no bridge has to be created. A host may have very
 # many routes.
@@ -26,22 +34,36 @@ _HOST_BRIDGE_WAIT_MS: Final = 300_000
 _LEASE_CHECK_S: Final = 0.25
 
 
+class _Rows(NamedTuple):
+    """All that a round reads from the database. ``adopted`` has the IDs of this node's adopted VMs."""
+
+    desired: DesiredNetworks
+    management: ManagementEndpoints
+    adopted: frozenset[str]
+
+    @property
+    def has_other_nodes_vms(self) -> bool:
+        """Whether VMs of any node are a part of it, or would be as soon as they are in one of the networks."""
+        routing = self.desired.routing
+        is_spread = any(network.kind in ("routed", "vpc") for network in routing.networks)
+        return is_spread or routing.forwarding != ForwardingSpec() or bool(self.management.api_taps)
+
+
 class NetworkReconciler:
     """The host is read when the desired state or one of its devices has changed, and otherwise every 15 s."""
 
     name = "network"
     watched_tables = (
         "network",
-        "vm",
-        "vm_nic",
         "member",
-        "vm_migration",
-        "replica",
+        "node",
         "center",
         "replication_address",
         "api_access",
         "port_forward",
         "project",
+        own_vm_columns("node", "adopted"),
+        *own_vms("vm_nic", "lease", "lease6", "vm_migration", "replica"),
     )
     resync_s = 15.0
 
@@ -52,20 +74,25 @@ class NetworkReconciler:
         self._next_conflict_check_ms = 0
         self._reached: DesiredNetworks | None = None
         self._next_check_ms = 0
+        self._rows: _Rows | None = None
         self._has_host_changed = False
         self._host_bridges: dict[str, int] = {}  # when each was last seen
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. A network that fails does not stop the others."""
-        queue.keep_running("events", self._follow_events)
-        desired = await self._load()
+        queue.keep_running("events", partial(self._follow_events, queue))
+        if self._rows is None or queue.changes.has_new_rows:
+            self._rows = await self._context.read(self._load)
+        rows = self._rows
+        queue.watches_all_vms = rows.has_other_nodes_vms
+        desired = await self._for_present_guests(rows.desired)
         leases = await self._context.host.leases.observe()
-        routing = plans.routing_within_leases(desired.routing, desired.taps, leases.values())
-        wait_s = await self._apply(msgspec.structs.replace(desired, routing=routing), queue)
+        routing = plans.routing_within_leases(desired.routing, desired.taps if leases else (), leases.values())
+        wait_s = await self._apply(msgspec.structs.replace(desired, routing=routing), rows, queue)
         return wait_s if routing == desired.routing else _LEASE_CHECK_S
 
-    async def _apply(self, desired: DesiredNetworks, queue: WorkQueue) -> float | None:
-        was_repaired, now_ms = await self._protect_management(), self._context.clock.monotonic_ms()
+    async def _apply(self, desired: DesiredNetworks, rows: _Rows, queue: WorkQueue) -> float | None:
+        was_repaired, now_ms = await self._protect_management(rows), self._context.clock.monotonic_ms()
         if desired == self._reached and not (was_repaired or self._has_host_changed) and now_ms < self._next_check_ms:
             return (self._next_check_ms - now_ms) / 1000
         self._reached, self._has_host_changed = None, False
@@ -80,16 +107,20 @@ class NetworkReconciler:
         self._next_check_ms = now_ms + int(self.resync_s * 1000)
         return None
 
-    async def _load(self) -> DesiredNetworks:
-        desired: DesiredNetworks = await self._context.read(partial(load_networks, context=self._context))
+    def _load(self, reader: Reader) -> _Rows:
+        return _Rows(load_networks(reader, self._context), *load_management(reader, self._context))
+
+    async def _for_present_guests(self, desired: DesiredNetworks) -> DesiredNetworks:
+        if all(network.kind != "routed" for network in desired.routing.networks):
+            return desired
         existing = await self._context.host.routing.existing_taps(tuple(spec.tap for spec in desired.taps))
         macs = frozenset(spec.mac for spec in desired.taps if spec.tap in existing)
         return msgspec.structs.replace(desired, routing=plans.routing_for_guests(desired.routing, macs))
 
-    async def _follow_events(self) -> None:
+    async def _follow_events(self, queue: WorkQueue) -> None:
         async for _ in self._context.host.routing.events():
             self._has_host_changed = True
-            self._context.trigger("network")
+            queue.note_host_change()
 
     async def _repair_taps(self, taps: tuple[TapSpec, ...]) -> bool:
         """Undo what other programs have done to the taps of running VMs. Returns whether all are right now.
@@ -159,20 +190,21 @@ class NetworkReconciler:
         for network, bridge in desired.networks.items():
             problem = problems.get(bridge, "")[:500]
             if problem != desired.reported_problems.get(network, ""):
+                self._rows = None  # they lack this report
                 with queue.isolate(f"bridge {bridge}"):
                     await self._context.propose(
                         ReportNetwork(network=network, node=self._context.node, problem=problem)
                     )
 
-    async def _protect_management(self) -> bool:
+    async def _protect_management(self, rows: _Rows) -> bool:
         """Keep guests from reaching the management ports of all nodes. libvirt names the interfaces of adopted VMs at
         each start, so their names are read from the running domains. Returns whether the rules were written."""
-        management, adopted = await self._context.read(partial(load_management, context=self._context))
+        management, adopted = rows.management, rows.adopted
         if adopted:
             with contextlib.suppress(HostError):  # without libvirt no VM starts
-                domains = await self._context.host.domains.observe()
-                taps = {nic.tap for domain in domains if domain.id in adopted for nic in domain.nics if nic.tap}
-                if any(domain.id in adopted and domain.power is PowerState.UNKNOWN for domain in domains):
+                domains = await self._context.host.domains.observe(adopted)
+                taps = {nic.tap for domain in domains for nic in domain.nics if nic.tap}
+                if any(domain.power is PowerState.UNKNOWN for domain in domains):
                     taps.update(self._taps)  # such a domain is listed without its interfaces
                 self._taps = tuple(sorted(taps))
         # A member with a new address, or one that has joined while this node was away, must be able to connect.

@@ -8,6 +8,7 @@ from typing import Final
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node.capabilities import PINNING_IS_USED
 from girginosvm.features.pinning.service import decode_pinning
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -27,7 +28,7 @@ class PinningReconciler:
     """
 
     name = "pinning"
-    watched_tables = ("vm_pinning", "vm_found")
+    watched_tables = own_vms("vm_pinning", "vm_found")
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:

@@ -26,6 +26,7 @@ from girginosvm.features.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replica.records import ObservedCopy
 from girginosvm.features.replica.reports import ReportReplica
 from girginosvm.features.replica.step_executor import run_step
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 
 # Progress of a synchronization is reported in steps, since each report is an entry of the log.
@@ -55,21 +56,13 @@ class ReplicaReconciler:
 
     name = "replica"
     watched_tables = (
-        "replica",
-        "replica_set",
-        "replica_disk",
-        "replica_replaced",
-        "replica_address",
-        "disk_change",
-        "vm",
-        "vm_nic",
-        "vm_migration",
         "member",
         "member_vote",
         "node_away",
         "ha_policy",
-        "ha_vm",
         "cluster_restore",
+        *own_vms("replica", "replica_set", "replica_disk", "replica_replaced", "replica_address", "disk_change"),
+        *own_vms("vm", "vm_nic", "vm_migration", "ha_vm"),
     )
     resync_s = 30.0
 

@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.features.context import NodeContext
 from girginosvm.features.restore_pause import is_paused
 from girginosvm.features.schedule.commands import RunSchedule
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -22,7 +23,7 @@ class ScheduleReconciler:
     """
 
     name = "schedule"
-    watched_tables = ("schedule", "placement", "cluster_restore")
+    watched_tables = ("cluster_restore", *own_vms("schedule", "placement"))
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

@@ -15,11 +15,13 @@ from girginosvm.core.host.pool_types import POOL_AWAY_CODES, PoolHistory, accept
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
+from girginosvm.features.large_inputs import compute
 from girginosvm.features.storage.acceptance import MAX_LOST, ReportAcceptance
 from girginosvm.features.storage.bookings import Bookings, load_bookings
 from girginosvm.features.storage.commands import ReportDisk, ReportPool
 from girginosvm.features.storage.local_pools import LocalPool, load_pools
 from girginosvm.features.storage.records import RetainedDisk, find_pool
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -52,7 +54,12 @@ class StorageReconciler:
     """Creates the pools' directories, removes what a crash has left in them, and reports their space."""
 
     name = "storage"
-    watched_tables = ("pool", "pool_acceptance", "disk_kept", "vm_disk", "vm_migration", "replica", "snapshot")
+    watched_tables = (
+        "pool",
+        "pool_acceptance",
+        "disk_kept",
+        *own_vms("vm_disk", "vm_migration", "replica", "snapshot"),
+    )
     resync_s = 20.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -167,7 +174,8 @@ class StorageReconciler:
                     self._context.log.info("storage.leftover-deleted", path=leftover)
                 self._cleaned.add(path)
             # Volumes are measured first, so that what a guest writes in between does not count as free.
-            allocated = bookings.occupied_bytes(await volumes.observe(path)) if bookings else 0
+            found = await volumes.observe(path) if bookings else ()
+            allocated = await compute(len(found), partial(bookings.occupied_bytes, found)) if bookings else 0
             return allocated, await volumes.facts(path)
 
         allocated, code = 0, ""

@@ -13,6 +13,7 @@ from girginosvm.core.errors import NoQuorum, OutcomeUnknown, PreconditionFailed,
 from girginosvm.features.context import NodeContext
 from girginosvm.features.tpm.service import POSTPONED
 from girginosvm.features.tpm.transfer import WatchedTpm, next_report, watched_tpms
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 
 _POLL_S: Final = 0.5
@@ -26,7 +27,7 @@ class TpmReconciler:
     """Polls the TPM of each replicated VM in a task of its own, since libvirt has no event for a change."""
 
     name = "tpm"
-    watched_tables = ("replica_set", "vm_option", "vm_migration", "vm_tpm")
+    watched_tables = own_vms("replica_set", "vm_option", "vm_migration", "vm_tpm")
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.features.context import NodeContext
 from girginosvm.features.uefi.transfer import WatchedVm, as_postponed, next_report, watched_vms
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 
 _POLL_S: Final = 2.0
@@ -19,7 +20,7 @@ class UefiReconciler:
     """Polls the variables of replicated and migrating VMs, since libvirt has no event for a change."""
 
     name = "uefi"
-    watched_tables = ("replica_set", "vm_migration", "vm_uefi")
+    watched_tables = own_vms("replica_set", "vm_migration", "vm_uefi")
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

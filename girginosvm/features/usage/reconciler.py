@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 from typing import Final
 
 from girginosvm.core.errors import Conflict, NoQuorum, Unavailable
 from girginosvm.features.context import NodeContext
+from girginosvm.features.large_inputs import compute
 from girginosvm.features.usage.commands import MAX_VMS_IN_REPORT, AdjustThrottle, ReportTraffic
 from girginosvm.features.usage.meter import TrafficMeter
 from girginosvm.features.usage.traffic import due_speed_mbit_s
@@ -43,7 +45,8 @@ class TrafficReconciler:
             return
         now_ms = self._context.clock.monotonic_ms()
         with queue.isolate("counters"):
-            self._meter.observe(await self._context.host.usage.read(), free_taps, now_ms)
+            counters = await self._context.host.usage.read()
+            await compute(len(counters), partial(self._meter.observe, counters, free_taps, now_ms))
         if now_ms - self._reported_ms >= REPORT_INTERVAL_MS:
             await self._report()
             self._reported_ms = now_ms

@@ -16,6 +16,7 @@ from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.warm_standby.load_desired import Candidate, WarmStandbyRows, load_warm_standbys
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 
 # A warm standby outlasts the protection of its VM by this time. Each absence of a voter ends that of all VMs.
@@ -41,16 +42,10 @@ class WarmStandbyReconciler:
 
     name = "warm_standby"
     watched_tables = (
-        "replica",
-        "replica_set",
-        "vm",
-        "vm_disk",
-        "vm_nic",
-        "vm_option",
-        "vm_uefi",
-        "vm_migration",
-        "vm_leftover",
         "network",
+        *own_vms(
+            "replica", "replica_set", "vm", "vm_disk", "vm_nic", "vm_option", "vm_uefi", "vm_migration", "vm_leftover"
+        ),
     )
     resync_s = 30.0
 
@@ -64,7 +59,9 @@ class WarmStandbyReconciler:
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one, or None to wait for a change."""
         context, active = self._context, queue.active()  # first: what is observed may be older than the end of a task
-        rows: WarmStandbyRows = await context.read(partial(load_warm_standbys, context=context))
+        rows: WarmStandbyRows = await context.read(
+            partial(load_warm_standbys, context=context, known=tuple(self._states))
+        )
         if self._has_observed and not (rows.candidates or self._states):
             return None
         if not self._has_observed:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from ipaddress import IPv4Interface
 from pathlib import Path
 
@@ -72,7 +72,7 @@ class FakeVolumes:
     def _pool_of(self, volume: str) -> str:
         return str(self._state.section("thin_volumes").get(volume, Path(volume).parent))
 
-    async def observe(self, path: str) -> tuple[ObservedVolume, ...]:
+    async def observe(self, path: str, only: Collection[str] | None = None) -> tuple[ObservedVolume, ...]:
         await self._state.apply_faults("volumes.observe")
         await self._known.require(path)
         group, thin_pool = lvm_names(path)
@@ -82,15 +82,16 @@ class FakeVolumes:
             return ()
         allocated = self._state.section("allocated")
         thin_volumes = self._state.section("thin_volumes") if group else {}
+        sizes = self._state.section("volumes")
         return tuple(
             ObservedVolume(
                 name,
-                size,
+                sizes[name],
                 allocated.get(name, 0) if thin_volumes.get(name, path) == path else 0,
                 "raw" if group else name.rpartition(".")[2],
             )
-            for name, size in sorted(self._state.section("volumes").items())
-            if (thin_volumes.get(name) if thin_pool else str(Path(name).parent)) == path
+            for name in sorted(sizes if only is None else sizes.keys() & only)
+            if (thin_volumes.get(name) if thin_pool else os.path.dirname(name)) == path
         )
 
     async def ensure(self, spec: VolumeSpec) -> None:

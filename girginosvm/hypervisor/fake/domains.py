@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from pathlib import Path
 from typing import Any, Final
 
@@ -105,10 +105,11 @@ class FakeDomains:
         self.guests = GuestStates(state)
         self.backup_jobs = BackupJobs(state)
 
-    async def observe(self) -> tuple[ObservedDomain, ...]:
-        """Return all domains, ordered by id."""
+    async def observe(self, only: Collection[str] | None = None) -> tuple[ObservedDomain, ...]:
+        """See ``Domains``."""
         await self._state.apply_faults("domains.observe")
-        records = [record for vm, record in self._state.section("domains").items() if vm != DRILL_VM]
+        stored = self._state.section("domains")
+        records = [stored[vm] for vm in (stored if only is None else stored.keys() & only) if vm != DRILL_VM]
         return tuple(sorted((_decode(record).observed() for record in records), key=lambda domain: domain.id))
 
     async def define(self, spec: DomainSpec) -> None:

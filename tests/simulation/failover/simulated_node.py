@@ -13,6 +13,7 @@ from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.controllers import ControllerManager
+from girginosvm.daemon.agent.own_changes import own_changes
 from girginosvm.features.context import NodeContext
 from girginosvm.features.firewall.reconciler import FirewallReconciler
 from girginosvm.features.ha.failed_start_reconciler import FailedStartReconciler
@@ -178,7 +179,9 @@ class SimulatedNode:
         if self.cluster.is_cut(f"{self.id} log"):
             return
         for entry in self.cluster.engine.log[self._database.applied_index() :]:
-            self._controllers.notify(self._database.apply(entry).changed_tables or ("none",))
+            result = self._database.apply(entry)
+            own = result.changed_vms and own_changes(Reader(self._reader), self.id, [result.changed_vms])
+            self._controllers.notify(result.changed_tables or ("none",), own)
 
     def domain(self, vm):
         """The VM's record in the fake libvirt, if its guest runs."""
@@ -236,9 +239,8 @@ class SimulatedNode:
         )
         async with asyncio.TaskGroup() as group:
             controllers.start(group, [create(context) for create in RECONCILERS])
-            async for _ in self.domains.events():
-                for name in ("vm", "network", "warm_standby"):
-                    controllers.trigger(name)
+            async for event in self.domains.events():
+                controllers.notify_domain(event.id)
 
     async def _read(self, fetch):
         result = fetch(Reader(self._reader))

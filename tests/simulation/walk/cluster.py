@@ -15,6 +15,7 @@ import msgspec
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.settings import Settings
+from girginosvm.daemon.agent.own_changes import own_changes
 from girginosvm.daemon.agent.wiring import register_preflight_checks
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.secrets import Keyring
@@ -29,15 +30,15 @@ _LEADER = Actor(kind="node", id="node:witness", name="witness", role=Role.ADMIN)
 
 
 class _Engine(Engine):
-    """Tells ``on_change`` which tables an entry has changed."""
+    """Tells ``on_change`` which tables and VMs an entry has changed."""
 
-    def on_change(self, tables):
+    def on_change(self, tables, vms):
         pass
 
     def _apply(self, entry):
         result = super()._apply(entry)
         if result.changed_tables:
-            self.on_change(result.changed_tables)
+            self.on_change(result.changed_tables, result.changed_vms)
         return result
 
 
@@ -138,10 +139,10 @@ class Cluster:
         self.engine.ahead_ms = max(0, self._world.monotonic_ms() - len(self.engine.log))
         return self.engine.append(data, node)
 
-    def _notify(self, tables):
+    def _notify(self, tables, vms):
         self._answers.clear()
         for node in self.nodes:
-            node.controllers.notify(tables)
+            node.controllers.notify(tables, vms and own_changes(self.engine.reader, node.id, [vms]))
 
     async def _report_reachability(self):
         unreachable = set()

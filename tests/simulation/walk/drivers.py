@@ -49,11 +49,11 @@ class HostState(MemoryState):
 class Domains(FakeDomains):
     """Calls ``on_event`` instead of being polled for events."""
 
-    def on_event(self):
+    def on_event(self, vm):
         pass
 
     def _emit(self, vm, what):
-        self.on_event()
+        self.on_event(vm)
 
 
 class Volumes(FakeVolumes):

@@ -126,8 +126,7 @@ class Node:
         reporter = Reporter(self.propose)
         reporter.start(self.cluster.engine.reader.applied_index)
         context = self.context = self.create_context(reporter.report)
-        followers = ("vm", "network", "arpguard", "warm_standby")
-        self.host.domains.on_event = lambda: [controllers.trigger(name) for name in followers]
+        self.host.domains.on_event = controllers.notify_domain
         async with asyncio.TaskGroup() as group:
             for without_quorum in (True, False):
                 reconcilers = feature_reconcilers(REGISTRY, context, without_quorum=without_quorum)

@@ -9,6 +9,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import DhcpEvent, DhcpSettings, RouterAdvertisement
 from girginosvm.features.context import NodeContext
 from girginosvm.features.network.dhcp.guests import load_guests
+from girginosvm.features.watches import own_vm_columns, own_vms
 from girginosvm.features.work_queue import WorkQueue
 
 _PERIOD_MS: Final = 200_000  # of router advertisements, and of equal lines in the log
@@ -18,7 +19,11 @@ class DhcpReconciler:
     """The server answers from memory, so no request of a guest reaches the database."""
 
     name = "dhcp"
-    watched_tables = ("network", "vm", "vm_nic", "lease6", "vm_migration", "replica")
+    watched_tables = (
+        "network",
+        own_vm_columns("node", "name"),
+        *own_vms("vm_nic", "lease", "lease6", "vm_migration", "replica"),
+    )
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:

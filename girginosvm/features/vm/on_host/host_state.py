@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Collection
 from functools import partial
 
 import msgspec
@@ -12,6 +13,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.host.pool_space import is_full
+from girginosvm.features.large_inputs import compute
 from girginosvm.features.vm.desired_state import DesiredNic, DesiredVm
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.hypervisor.drivers import Host
@@ -34,27 +36,31 @@ def pools_in_use(vm: DesiredVm, domain: ObservedDomain) -> set[str]:
     return {pools.get(disk.path) or os.path.dirname(disk.path) for disk in domain.disks if not disk.read_only}
 
 
-async def observe_host(host: Host, vms: tuple[DesiredVm, ...], queue: WorkQueue) -> HostState:
-    """Observe the host once for all of these VMs."""
-    domains = {domain.id: domain for domain in await host.domains.observe()}
+async def observe_host(
+    host: Host, vms: tuple[DesiredVm, ...], queue: WorkQueue, only: Collection[str] | None = None
+) -> HostState:
+    """Observe the host once for all of these VMs. With ``only``, domains with other IDs and volumes of other VMs are
+    left out."""
+    domains = {domain.id: domain for domain in await host.domains.observe(only)}
     volumes: set[str] = set()
-    replicated = {vm.id: [disk.path for disk in vm.disks if disk.is_replicated] for vm in vms}
+    replicated, files = await compute(len(vms), partial(_disk_paths, vms))
     for domain in domains.values():  # only the primary can open a DRBD disk, so a running guest proves that role
         paths = replicated.get(domain.id, ())
-        if domain.power is PowerState.RUNNING and {disk.path for disk in domain.disks}.issuperset(paths):
+        if paths and domain.power is PowerState.RUNNING and {disk.path for disk in domain.disks}.issuperset(paths):
             volumes.update(replicated.pop(domain.id, ()))
-    if any(replicated.values()):
+    if replicated:
         with contextlib.suppress(HostError):  # VMs wait for their disks, and their reconciler reports the reason
             # No guest starts without an up-to-date copy. One that is paused keeps its disks, and says why it waits.
             paused = {domain.id for domain in domains.values() if domain.power is PowerState.PAUSED}
             primaries = [replica for replica in await host.replicas.observe() if replica.primary]
             writable = {replica.vm for replica in primaries if replica.is_usable or replica.vm in paused}
             volumes |= {path for vm, paths in replicated.items() if vm in writable for path in paths}
-    files = {disk.path for vm in vms for disk in vm.disks if not disk.is_replicated}
     unreadable: set[str] = set()
-    for directory in sorted({os.path.dirname(path) for path in files}):
+    for directory, paths in sorted(files.items()):
         try:
-            found = await queue.ask_pool(directory, partial(host.volumes.observe, directory))
+            found = await queue.ask_pool(
+                directory, partial(host.volumes.observe, directory, None if only is None else paths)
+            )
             volumes |= {volume.path for volume in found}
         except HostError:  # the step that needs a volume there reports the reason
             unreadable.add(directory)
@@ -62,9 +68,22 @@ async def observe_host(host: Host, vms: tuple[DesiredVm, ...], queue: WorkQueue)
     filtered_taps: frozenset[str] = frozenset()
     with contextlib.suppress(HostError):  # VMs wait for their network, and its reconciler reports the reason
         bridges = frozenset(bridge.name for bridge in await host.bridges.observe() if bridge.up)
-        filtered_taps = current_taps(vms, await host.filter.observe())
+        filtered_taps = await compute(len(vms), partial(current_taps, vms, await host.filter.observe()))
     full_pools = await _full_pools(host, vms, domains, queue)
     return HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools, frozenset(unreadable))
+
+
+def _disk_paths(vms: tuple[DesiredVm, ...]) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
+    """Return the paths of replicated disks by VM, and those of the other disks by directory."""
+    replicated: dict[str, list[str]] = {}
+    files: dict[str, list[str]] = {}
+    for vm in vms:
+        for disk in vm.disks:
+            if disk.is_replicated:
+                replicated.setdefault(vm.id, []).append(disk.path)
+            else:
+                files.setdefault(os.path.dirname(disk.path), []).append(disk.path)
+    return replicated, files
 
 
 async def _full_pools(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections import defaultdict
+from collections.abc import Collection
 from itertools import groupby
 from typing import Any, Final, TypeVar
 
@@ -32,6 +33,7 @@ _D = TypeVar("_D", bound=Disk)
 _ROW_ERRORS: Final = (NotFound, LookupError, ValueError, msgspec.MsgspecError)
 _ON_THIS_NODE: Final = "vm.node = ?"
 _ONE_VM: Final = "vm.id = ?"
+_SOME_VMS: Final = "vm.id IN (SELECT value FROM json_each(?))"
 _ARRIVING: Final = "vm.id IN (SELECT vm FROM vm_migration WHERE target = ?)"
 _STANDBY: Final = "vm.id IN (SELECT r.vm FROM replica r JOIN vm v ON v.id = r.vm WHERE r.node = ? AND r.node <> v.node)"
 _LATER_STOP: Final = """SELECT 1 FROM operation
@@ -68,17 +70,28 @@ def desired_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
     return _load(reader, context, _ON_THIS_NODE)
 
 
-def readable_vms(reader: Reader, context: NodeContext) -> tuple[tuple[DesiredVm, ...], dict[str, str]]:
-    """Return the ``desired_vms`` whose rows can be read, and by ID what is wrong with each of the others."""
+def readable_vms(
+    reader: Reader, context: NodeContext, only: Collection[str] | None = None
+) -> tuple[tuple[DesiredVm, ...], dict[str, str]]:
+    """Return the ``desired_vms`` whose rows can be read, and by ID what is wrong with each of the others. With
+    ``only``, VMs with other IDs are left out."""
+    condition, value = _ON_THIS_NODE, context.node
+    if only is not None:
+        nodes = reader.mapping(f"SELECT id, node FROM vm WHERE {_SOME_VMS} ORDER BY id", (_as_json(only),))
+        condition, value = _SOME_VMS, _as_json([vm for vm, node in nodes.items() if node == context.node])
     with contextlib.suppress(*_ROW_ERRORS):
-        return desired_vms(reader, context), {}
+        return _load(reader, context, condition, value), {}
     vms, broken = [], {}
-    for vm, name in reader.mapping("SELECT id, name FROM vm WHERE node = ? ORDER BY id", (context.node,)).items():
+    for vm, name in reader.mapping(f"SELECT id, name FROM vm WHERE {condition} ORDER BY id", (value,)).items():
         try:
             vms.append(desired_vm(reader, context, vm))
         except _ROW_ERRORS as error:
             broken[vm] = f"VM {name}: {error}"
     return tuple(vms), broken
+
+
+def _as_json(ids: Collection[str]) -> str:
+    return msgspec.json.encode(sorted(ids)).decode()
 
 
 def arriving_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:

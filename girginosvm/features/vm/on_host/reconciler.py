@@ -3,12 +3,15 @@
 A round never waits for a VM. It observes the host once, plans the steps of each VM (``plan``) and starts them for
 each one that needs some. Their end starts the next round, and only what that one observes is reported as
 done.
+
+Most rounds are only about the VMs that have changed, and those that wait for something. One in 30 s is about all.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import deque
 from collections.abc import Iterator
 from functools import partial
 from typing import Final
@@ -24,15 +27,17 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.uefi.transfer import report_last_variables
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
-from girginosvm.features.vm.on_host import task_plan
+from girginosvm.features.vm.on_host import task_plan, unmanaged
 from girginosvm.features.vm.on_host.host_state import HostState, observe_host, pools_in_use
 from girginosvm.features.vm.on_host.load_desired import desired_generation, moving_vms, readable_vms
 from girginosvm.features.vm.on_host.report_diff import build_report, has_changed
-from girginosvm.features.vm.on_host.serial_log import remove_orphaned_logs, rotate
+from girginosvm.features.vm.on_host.seed_checks import SeedChecks
+from girginosvm.features.vm.on_host.serial_log import remove_orphaned_logs, rotate, rotation_candidates
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.on_host.task_executor import TaskExecutor
-from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportVm, split_report
+from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportVm
 from girginosvm.features.vm.tasks import decode_task
+from girginosvm.features.watches import Changes, own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -44,11 +49,11 @@ _FIRST_REPORT_TIMEOUT_S: Final = 3.0
 # A waiting VM is planned again after at most, and at least, so many seconds.
 _MAX_WAIT_S: Final = 5.0
 _MIN_WAIT_S: Final = 0.2
-_UNMANAGED: Final = "unmanaged"
+_VMS_PER_TURN: Final = 10  # so many are planned in less than a millisecond, before other tasks get their turn
 _ENDS_GUEST: Final = (plans.Shutdown, plans.PowerOff, plans.Reboot, plans.Undefine, plans.RemoveFiles)
 
 
-class _LocalState(msgspec.Struct):
+class _LocalState(msgspec.Struct, gc=False):
     """What only this process knows about a VM. A restart loses it, and the steps that it records are repeated."""
 
     shutdown_generation: int = 0  # the generation in which the guest was asked to shut down
@@ -82,20 +87,22 @@ def _seed_inputs(vm: DesiredVm) -> object:
     return vm.options.instance, vm.options.os, vm.name, bool(vm.password_hash), nics
 
 
+def _only_lacks_seed(vm: DesiredVm, domain: ObservedDomain | None, steps: tuple[plans.Step, ...]) -> bool:
+    """Whether a guest runs as desired and as reported, and nothing is planned but its seed."""
+    is_running = domain is not None and domain.power == PowerState.RUNNING == vm.reported_state
+    is_settled = is_running and vm.reported_generation == vm.generation and vm.task is None
+    return is_settled and [type(step) for step in steps] == [plans.EnsureSeed, plans.Done]
+
+
 class VmReconciler:
-    """Reconciles the VMs of this node. Every round reads the desired and the observed state again."""
+    """Reconciles the VMs of this node. Every round reads the desired and the observed state of its VMs again."""
 
     name = "vm"
     watched_tables = (
-        "vm",
-        "vm_disk",
-        "vm_nic",
         "network",
         "pool",
         "image_copy",
-        "vm_migration",
-        "vm_leftover",
-        "vm_task",
+        *own_vms("vm", "vm_disk", "vm_nic", "vm_migration", "vm_leftover", "vm_task"),
     )
     resync_s = 30.0
 
@@ -107,34 +114,65 @@ class VmReconciler:
         self._generations: dict[str, int] = {}
         self._deleted: frozenset[str] = frozenset()
         self._local_states: dict[str, _LocalState] = {}
-        self._reported_unmanaged = b""
+        self._unsettled: set[str] = set()  # the VMs that the last round could not finish with
+        self._seed_checks = SeedChecks()
+        self._unmanaged = unmanaged.UnmanagedReporter(context)
         self._next_log_rotation_ms = 0
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one, or None to wait for a change."""
         active = queue.active()  # read first: what is observed of these VMs may be older than the end of their task
+        only = self._select(queue.changes, active)
         (vms, broken), log_time_ms, (leaving, others) = await self._context.read(
             lambda reader: (
-                readable_vms(reader, self._context),
+                readable_vms(reader, self._context, only),
                 reader.log_time_ms,
                 moving_vms(reader, self._context.node),
             )
         )
         self._context.log_clock.record_timestamp(log_time_ms)
         queue.item_errors.update(broken)
-        host = await self._observe(vms, queue)
-        self._report_unmanaged({*others, *broken, *(vm.id for vm in vms)}, host, queue)
-        if self._context.clock.monotonic_ms() >= self._next_log_rotation_ms:
+        host = await self._observe(vms, queue, only)
+        known = {*others, *broken, *(vm.id for vm in vms)}
+        self._unmanaged.update([domain for domain in host.domains.values() if domain.id not in known], only, queue)
+        if only is None and self._context.clock.monotonic_ms() >= self._next_log_rotation_ms:
             copies = [] if self._next_log_rotation_ms else await self._context.read(self._load_copies)
             await asyncio.to_thread(self._rotate_serial_logs, vms, {*host.domains, *copies})
             self._next_log_rotation_ms = self._context.clock.monotonic_ms() + _LOG_ROTATION_MS
-        self._generations = {vm.id: vm.generation for vm in vms}
-        self._deleted = frozenset(vm.id for vm in vms if vm.deletion)
-        self._task_executor.forget_ended(vms)
-        for deleted in self._local_states.keys() - self._generations.keys() - active:
-            del self._local_states[deleted]
-        waits = [self._reconcile_vm(vm, host, queue, active, is_leaving=vm.id in leaving) for vm in vms]
-        return min((wait_s for wait_s in waits if wait_s is not None), default=None)
+        self._remember(vms, only, active)
+        self._unsettled = {vm.id for vm in vms if vm.task is not None}
+        waits_s = [_MAX_WAIT_S] if self._seed_checks.waiting else []
+        remaining = deque(vms)
+        del vms  # each VM is freed in its turn: all at once would block the event loop
+        while remaining:
+            vm = remaining.popleft()
+            if (wait_s := self._reconcile_vm(vm, host, queue, active, is_leaving=vm.id in leaving)) is not None:
+                self._unsettled.add(vm.id)
+                waits_s.append(wait_s)
+            if remaining and len(remaining) % _VMS_PER_TURN == 0:
+                await asyncio.sleep(0)
+        return min(waits_s, default=None)
+
+    def _select(self, changes: Changes, active: frozenset[str]) -> frozenset[str] | None:
+        """Return the IDs that a round is about, or None for all. The subjects of a VM's work begin with its ID."""
+        unchecked = self._seed_checks.next_vms(active)
+        if changes.vms is None:
+            return None
+        ended = (subject.partition(" ")[0] for subject in changes.ended - {unmanaged.SUBJECT})
+        return changes.vms.union(ended, self._unsettled, unchecked) - {""}
+
+    def _remember(self, vms: tuple[DesiredVm, ...], only: frozenset[str] | None, active: frozenset[str]) -> None:
+        """Keep what running work has to know of these VMs, and forget those that are no longer here."""
+        generations = {vm.id: vm.generation for vm in vms}
+        selected = {*self._generations, *self._local_states} if only is None else only
+        for gone in selected - generations.keys():
+            self._generations.pop(gone, None)
+            if gone not in active:
+                self._local_states.pop(gone, None)
+        self._generations.update(generations)
+        self._seed_checks.forget(selected)
+        self._deleted = (self._deleted - selected).union(vm.id for vm in vms if vm.deletion)
+        self._task_executor.forget_ended(vms)  # each round has all VMs that have or had a task
 
     def _reconcile_vm(
         self, vm: DesiredVm, host: HostState, queue: WorkQueue, active: frozenset[str], *, is_leaving: bool
@@ -160,27 +198,12 @@ class VmReconciler:
             self._context.log.error("vm.bug", vm=vm.name, detail=repr(error))
             return None
 
-    async def _observe(self, vms: tuple[DesiredVm, ...], queue: WorkQueue) -> HostState:
+    async def _observe(self, vms: tuple[DesiredVm, ...], queue: WorkQueue, only: frozenset[str] | None) -> HostState:
         host = self._context.host
         if not self._acceleration_known:
             self._step_executor.acceleration = (await host.facts.observe()).acceleration
             self._acceleration_known = True
-        return await observe_host(host, vms, queue)
-
-    def _report_unmanaged(self, known: set[str] | frozenset[str], host: HostState, queue: WorkQueue) -> None:
-        """Report the domains that the cluster does not have on this node, with girginosvm's metadata or without. They
-        are listed, and never started or stopped."""
-        domains = tuple(domain for domain in host.domains.values() if domain.id not in known)
-        encoded = msgspec.msgpack.encode(domains)
-        has_news = encoded != self._reported_unmanaged and (domains or self._reported_unmanaged)
-        if has_news and _UNMANAGED not in queue.active():
-            queue.submit(_UNMANAGED, partial(self._send_unmanaged, domains, encoded))
-
-    async def _send_unmanaged(self, domains: tuple[ObservedDomain, ...], encoded: bytes) -> None:
-        level = await self._context.read(lambda reader: reader.level)
-        for report in split_report(self._context.node, domains, level=level):
-            await self._context.propose(report)
-        self._reported_unmanaged = encoded
+        return await observe_host(host, vms, queue, only)
 
     def _load_copies(self, reader: Reader) -> list[str]:
         """Return the VMs that may have a warm standby here, which has opened their serial log."""
@@ -190,7 +213,8 @@ class VmReconciler:
         if not self._next_log_rotation_ms:  # logs of deleted VMs that earlier releases, or a crash, have left
             with contextlib.suppress(OSError):
                 remove_orphaned_logs(self._context.serial_log_path("").parent, {*others, *(vm.id for vm in vms)})
-        for vm in vms:
+        candidates = rotation_candidates(self._context.serial_log_path("").parent)
+        for vm in (vm for vm in vms if vm.id in candidates):
             with contextlib.suppress(OSError):  # one log that cannot be rotated must not stop the work on VMs
                 if rotate(self._context.serial_log_path(vm.id)):
                     self._context.log.info("serial.rotated", vm=vm.name)
@@ -281,7 +305,9 @@ class VmReconciler:
         steps = plans.plan(msgspec.structs.replace(vm, reported_generation=generation), observed)
         last = steps[-1]
         problem = self._overdue(vm, last, observed.now_ms)
-        if len(steps) > 1:
+        if state.seed is None and _only_lacks_seed(vm, observed.domain, steps):
+            self._seed_checks.submit(vm.id, partial(self._run_steps, vm, observed.domain, steps), queue)
+        elif len(steps) > 1:
             run = partial(self._run_steps, vm, observed.domain, steps)
             queue.submit(vm.id, run if vm.task is None else partial(self._task_executor.run_beside, vm, run))
         elif isinstance(last, plans.Wait):

@@ -59,6 +59,18 @@ def remove_orphaned_logs(directory: Path, keep: Collection[str]) -> list[str]:
     return orphaned
 
 
+def rotation_candidates(directory: Path) -> set[str]:
+    """Return the IDs of the VMs for whose logs ``rotate`` may have something to do. One listing finds them all."""
+    vms = set()
+    with contextlib.suppress(OSError), os.scandir(directory) as entries:
+        for entry in entries:
+            vm, _, suffix = entry.name.partition(".")
+            with contextlib.suppress(OSError):
+                if suffix == "log.2" or (suffix == "log" and entry.stat().st_size > MAX_BYTES):
+                    vms.add(vm)
+    return vms
+
+
 def rotate(log: Path, *, max_bytes: int = MAX_BYTES) -> bool:
     """Truncate a log that is larger than ``max_bytes``, and return whether it was truncated.
 

@@ -3,8 +3,11 @@
 import asyncio
 import contextlib
 
+from girginosvm.core.errors import Conflict
 from girginosvm.core.logger import Logger
-from girginosvm.daemon.agent.controllers import Controller
+from girginosvm.daemon.agent.controllers import Controller, ControllerManager
+from girginosvm.daemon.agent.own_changes import OwnChanges
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from tests.simulation.simulated_node import VirtualTimeLoop
 
@@ -60,3 +63,63 @@ def test_urgent_pass_skips_the_pause_once() -> None:
 
 def test_change_after_a_pause_starts_a_pass_at_once() -> None:
     assert run_times([0.5], until=1.0) == [0.0, 0.5]
+
+
+class VmWatcher(SlowReconciler):
+    """Records which VMs each pass was about. ``watches_all_vms`` and ``fails`` apply to the passes that follow."""
+
+    watched_tables = own_vms("vm")
+    watches_all_vms = fails = False
+
+    def __init__(self) -> None:
+        super().__init__(1.0)
+        self.selections: list[frozenset[str] | None] = []
+
+    async def reconcile(self, queue: WorkQueue) -> None:
+        self.selections.append(queue.changes.vms)
+        await super().reconcile(queue)
+        queue.watches_all_vms = self.watches_all_vms
+        if self.fails:
+            self.fails = False
+            raise Conflict("test", "the pass has failed")
+
+
+def run_manager(reconcilers: list[SlowReconciler], changes: dict[float, str], until: float) -> None:
+    """At each of the times, a VM of this node changes; an empty ID stands for one of another node."""
+    loop, manager = VirtualTimeLoop(), ControllerManager(Logger(level="error"))
+
+    async def run() -> None:
+        for at, vm in changes.items():
+            loop.call_at(at, manager.notify, ("vm",), OwnChanges(frozenset(vm.split())))
+        async with asyncio.TaskGroup() as group:
+            manager.start(group, reconcilers)
+            await asyncio.sleep(until)
+            manager.stop()
+
+    loop.run_until_complete(run())
+    loop.close()
+
+
+def test_changes_of_single_vms_do_not_postpone_the_pass_for_all() -> None:
+    run_manager([watcher := VmWatcher()], {10: "a", 15: "", 20: "b"}, until=35)
+    assert watcher.selections == [None, {"a"}, {"b"}, None]
+    assert round(watcher.run_times[-1]) == 31
+
+
+def test_pass_after_a_failed_one_is_about_all_vms() -> None:
+    watcher = VmWatcher()
+    watcher.fails = True
+    run_manager([watcher], {}, until=10)
+    assert watcher.selections == [None, None]
+
+
+def test_change_on_another_node_is_not_lost_while_a_pass_begins_to_depend_on_it() -> None:
+    watcher = VmWatcher()
+    watcher.watches_all_vms = True
+    run_manager([watcher], {0.5: "", 10: ""}, until=20)
+    assert watcher.selections == [None, None, None]
+
+
+def test_routine_passes_follow_each_other_but_a_change_does_not_wait() -> None:
+    run_manager(pair := [SlowReconciler(1.0), SlowReconciler(1.0)], {40: "a"}, until=45)
+    assert sorted([round(at) for at in each.run_times] for each in pair) == [[0, 31, 40], [0, 32, 40]]

@@ -1,0 +1,47 @@
+"""Paces the comparison of cloud-init seeds that follows a start of the agent.
+
+A new process does not know what the seed of any VM was written from. Nobody waits for that of a guest that runs as
+desired, so these are compared one after the other, and do not keep the threads from other work.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
+from itertools import islice
+from typing import Final
+
+from girginosvm.features.work_queue import WorkQueue
+
+MAX_SUBMITTED: Final = 32
+
+
+class SeedChecks:
+    """Gives a few of these checks to the work queue at a time. The other VMs wait for a later round."""
+
+    def __init__(self) -> None:
+        self.waiting: set[str] = set()
+        self._submitted: set[str] = set()
+        self._lock = asyncio.Lock()
+
+    def next_vms(self, active: frozenset[str]) -> list[str]:
+        """Return the waiting VMs for which there is room now. ``active`` are the subjects of the work queue."""
+        self._submitted &= active
+        return list(islice(self.waiting, MAX_SUBMITTED - len(self._submitted)))
+
+    def forget(self, vms: Collection[str]) -> None:
+        """End the wait of VMs that are about to be planned again, or are gone."""
+        self.waiting.difference_update(vms)
+
+    def submit(self, vm: str, check: Callable[[], Awaitable[None]], queue: WorkQueue) -> None:
+        """Start the check of a VM, or let it wait."""
+        if len(self._submitted) >= MAX_SUBMITTED:
+            self.waiting.add(vm)
+        else:
+            self._submitted.add(vm)
+            queue.submit(vm, partial(self._run, check))
+
+    async def _run(self, check: Callable[[], Awaitable[None]]) -> None:
+        async with self._lock:
+            await check()

@@ -1,0 +1,1 @@
+"""What the entries of the log change, for those who follow the database."""

@@ -1,4 +1,4 @@
-"""What measuring the load costs an agent whose host runs 1,000 or 10,000 VMs, beside an agent that does not measure.
+"""The agent of a host with many VMs: what measuring their load and changing one costs, and how requests wait.
 
 The first VM is created by its command. The others are copies of its rows, and of its entries on the fake host. Sampler,
 history files and reconcilers are the real ones; the time that libvirt needs to answer is not included.
@@ -22,13 +22,14 @@ from typing import Any
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.state import sqlite
-from tests.benchmarks.process_usage import cpu_percentages, resident_mib
+from tests.benchmarks.process_usage import CpuTimeMeter, cpu_percentages, resident_mib
 from tests.benchmarks.result_table import median_ms, print_row
 from tests.support.node_processes import REPO, Node, create_qcow2
 
 VM_COUNTS = (1_000, 10_000)
 IDLE_S = 60  # six samples, two of which are stored
 _PROBE_S = 30
+_CHANGES = 20
 _NETWORK = {"name": "wide", "bridge": "wide0", "kind": "nat", "cidr": "10.99.0.0/16", "gateway": "10.99.0.1"}
 _ADDRESS = IPv4Address("10.99.0.10")
 _VM_ID_COLUMNS = {"vm": "id", "vm_disk": "vm", "vm_nic": "vm", "vm_found": "vm"}
@@ -48,7 +49,8 @@ def _copy(template: Any, first: dict[str, Any], number: int) -> Any:
     return json.loads(text)
 
 
-def _create_host(root: Path, count: int) -> None:
+def create_host(root: Path, count: int) -> None:
+    """Create the files of a node with so many running VMs. The first one is named ``original``."""
     root.mkdir(parents=True)
     with Node(root) as node:
         node.ready().upload_image("tiny", create_qcow2(root / "tiny.qcow2"))
@@ -68,7 +70,8 @@ def _create_host(root: Path, count: int) -> None:
                 section.update(_copy(template, first, number))
 
 
-def _start(root: Path, *, sampling: bool) -> Node:
+def start_node(root: Path, *, sampling: bool = True) -> Node:
+    """Start a node from such files."""
     return Node(root, module="tests.benchmarks.load_metrics_agent", SAMPLING="yes" if sampling else "no").ready()
 
 
@@ -93,6 +96,30 @@ def _wait_when_idle_ms(node: Node) -> float:
     return _longest_wait_ms(node, lambda: time.monotonic() > deadline)
 
 
+def _stop_and_start(node: Node) -> None:
+    for _ in range(_CHANGES // 2):
+        for verb, state in (("stop", "stopped"), ("start", "running")):
+            node.call("POST", f"/v1/vms/original/{verb}", {})
+            node.wait_for("/v1/vms/original", lambda vm, state=state: vm["state"] == state)
+
+
+def _measure_changes(node: Node, label: str) -> None:
+    meter = CpuTimeMeter([node.pid("agent")])
+    durations_ms = []
+    for _ in range(3):  # the median leaves out the routine passes that fall into one of them
+        meter.ms = [0.0]
+        meter.begin()
+        _stop_and_start(node)
+        meter.end()
+        durations_ms += meter.ms_per_write(_CHANGES)
+    print_row(f"{label} CPU of the agent for a stop or start", f"{statistics.median(durations_ms):,.0f} ms")
+    with ThreadPoolExecutor(1) as thread:
+        changes = thread.submit(lambda: [_stop_and_start(node) for _ in range(3)])
+        wait_ms = _longest_wait_ms(node, changes.done)
+        changes.result()
+    print_row(f"{label} slowest request during {3 * _CHANGES} stops and starts", f"{wait_ms:,.0f} ms")
+
+
 def _run_command(node: Node, *arguments: str) -> None:
     command = [sys.executable, "-m", "girginosvm", *arguments, "--root", str(node.root)]
     subprocess.run(command, cwd=REPO, check=True, stdout=subprocess.DEVNULL)
@@ -101,6 +128,8 @@ def _run_command(node: Node, *arguments: str) -> None:
 def _compare(count: int, node: Node, plain: Node) -> None:
     node.wait_for(f"/v1/load?count={count}", lambda loads: len(loads["items"]) == count)
     node.wait_until(lambda: len(list(node.root.glob("var/lib/girginosvm/metrics/*"))) > count, "the history files")
+    for each in (node, plain):
+        each.wait_until(lambda root=each.root: len(list(root.glob("var/lib/girginosvm/seeds/*.iso"))) == count, "seeds")
     pids, label = [each.pid("agent") for each in (node, plain)], f"{count:,} running VMs:"
     for what, unit, (ours, other) in (
         ("CPU of the agent", "% of a core", cpu_percentages(pids, IDLE_S)),
@@ -117,15 +146,17 @@ def _compare(count: int, node: Node, plain: Node) -> None:
     show_ms = median_ms(lambda: _run_command(node, "vm", "show", "original"), runs=7)
     print_row(f"{label} vm top", f"{top_ms:,.0f} ms", f"vm show: {show_ms:,.0f} ms")
     for path in ("/metrics", "/v1/load"):
-        wait_ms = statistics.median(_wait_during_ms(node, path) for _ in range(7))
-        print_row(f"{label} slowest request during GET {path}", f"{wait_ms:,.0f} ms")
+        waits_ms = [_wait_during_ms(node, path) for _ in range(7)]
+        note = f"median of 7; at most {max(waits_ms):,.0f} ms"
+        print_row(f"{label} slowest request during GET {path}", f"{statistics.median(waits_ms):,.0f} ms", note)
+    _measure_changes(node, label)
 
 
 def measure(folder: Path) -> None:
     for count in VM_COUNTS:
         root, plain_root = folder / f"{count}", folder / f"{count}-plain"
         for each in (root, plain_root):
-            _create_host(each, count)
-        with _start(root, sampling=True) as node, _start(plain_root, sampling=False) as plain:
+            create_host(each, count)
+        with start_node(root) as node, start_node(plain_root, sampling=False) as plain:
             _compare(count, node, plain)
         shutil.rmtree(folder)

@@ -1,38 +1,76 @@
 """Runs girginosvm for `load_metrics.py`. With ``SAMPLING=no`` the agent does not measure the load.
 
-A fake host reads its whole file twenty times a second, which would cost more than all the rest. Here it decodes the
-file, and the VMs in it, only after a change.
+A fake host reads and writes its whole file on the event loop, which would cost more than all the rest. Here it keeps
+its state in memory, and decodes a domain only after a change. Like the real drivers, it lists volumes and reads
+counters in a thread, and keeps the filters that are in force in memory.
 """
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import functools
+import gc
 import os
 import sys
 
 
-def _cache_fake_host() -> None:
-    from girginosvm.hypervisor.fake import domains
+def _keep_state_in_memory() -> None:
     from girginosvm.hypervisor.fake.state import FakeHostState
 
-    read_parts, observe, observed = FakeHostState._parts, domains.FakeDomains.observe, {}
+    @functools.cache
+    def sections(state):
+        loaded = state.read()
+        gc.freeze()  # libvirt has its records in another process, where the agent's garbage collector does not see them
+        return loaded
 
-    def version(state):
-        status = state.path.stat()
-        return status.st_ino, status.st_mtime_ns
+    @contextlib.contextmanager
+    def edit(state, name):
+        section = dict(state.section(name))  # a thread may be reading the old one
+        yield section
+        sections(state)[name] = section
 
-    @functools.lru_cache(maxsize=1)
-    def parts_of(state, _version):
-        return read_parts(state)
+    FakeHostState.section = lambda state, name: sections(state).get(name, {})
+    FakeHostState.edit = edit
+    FakeHostState._parts = lambda state: {}  # there are no injected faults
 
-    async def observe_once(self):
-        if (key := version(self._state)) not in observed:
-            observed.clear()
-            observed[key] = await observe(self)
-        return observed[key]
 
-    FakeHostState._parts = lambda state: dict(parts_of(state, version(state)))
-    domains.FakeDomains.observe = observe_once
+def _decode_domains_once() -> None:
+    from girginosvm.hypervisor.fake.domains import FakeDomains, _decode
+
+    decoded = {}
+
+    def observed(vm, record):
+        if vm not in decoded or decoded[vm][0] is not record:
+            decoded[vm] = record, _decode(record).observed()
+        return decoded[vm][1]
+
+    async def observe(self, only=None):
+        records = self._state.section("domains")
+        return tuple(observed(vm, records[vm]) for vm in sorted(records if only is None else only) if vm in records)
+
+    FakeDomains.observe = observe
+
+
+def _work_like_real_drivers() -> None:
+    from girginosvm.hypervisor.fake.devices import FakeVolumes
+    from girginosvm.hypervisor.fake.network import FakeFilter
+    from girginosvm.hypervisor.fake.vm_drivers import FakeUsage
+
+    def in_thread(method):
+        async def call(*arguments, **keywords):
+            return await asyncio.to_thread(asyncio.run, method(*arguments, **keywords))
+
+        return call
+
+    async def observe_filters(self):
+        return getattr(self, "active", ())
+
+    async def apply_filters(self, rules):
+        self.active = rules
+
+    FakeVolumes.observe, FakeUsage.read = in_thread(FakeVolumes.observe), in_thread(FakeUsage.read)
+    FakeFilter.observe, FakeFilter.apply = observe_filters, apply_filters
 
 
 def _disable_sampler() -> None:
@@ -44,11 +82,18 @@ def _disable_sampler() -> None:
     Sampler.reconcile = skip
 
 
-if __name__ == "__main__":
+def main() -> int:
+    """Adapt the fake host, and run the command."""
     if sys.argv[1] == "agent":
-        _cache_fake_host()
+        _keep_state_in_memory()
+        _decode_domains_once()
+        _work_like_real_drivers()
         if os.environ["SAMPLING"] == "no":
             _disable_sampler()
-    from girginosvm.__main__ import main
+    from girginosvm.__main__ import main as run
 
+    return run()
+
+
+if __name__ == "__main__":
     sys.exit(main())

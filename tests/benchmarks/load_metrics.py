@@ -125,11 +125,18 @@ def _run_command(node: Node, *arguments: str) -> None:
     subprocess.run(command, cwd=REPO, check=True, stdout=subprocess.DEVNULL)
 
 
+def _wait_for_seeds(node: Node, count: int) -> None:
+    """The agent first writes the cloud-init seeds that the copies lack."""
+    seeds = node.root / "var/lib/girginosvm/seeds"
+    for part in range(count // 10, count + 1, count // 10):
+        node.wait_until(lambda part=part: len(list(seeds.glob("*.iso"))) >= part, f"{part} seeds")
+
+
 def _compare(count: int, node: Node, plain: Node) -> None:
     node.wait_for(f"/v1/load?count={count}", lambda loads: len(loads["items"]) == count)
     node.wait_until(lambda: len(list(node.root.glob("var/lib/girginosvm/metrics/*"))) > count, "the history files")
     for each in (node, plain):
-        each.wait_until(lambda root=each.root: len(list(root.glob("var/lib/girginosvm/seeds/*.iso"))) == count, "seeds")
+        _wait_for_seeds(each, count)
     pids, label = [each.pid("agent") for each in (node, plain)], f"{count:,} running VMs:"
     for what, unit, (ours, other) in (
         ("CPU of the agent", "% of a core", cpu_percentages(pids, IDLE_S)),

@@ -227,7 +227,7 @@ def test_target_ends_the_migration_of_a_source_that_has_failed(is_cancelled, cod
 @each_move
 def test_migration_names_a_libvirt_that_does_not_answer_and_ends(fields, copy):
     async def sequence(run):
-        async def unreachable():
+        async def unreachable(only=None):
             raise HostError("libvirt-unreachable", "libvirt does not run")
 
         await add_data_disk(run)

@@ -14,6 +14,8 @@ from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_REPORTS
 from tests.simulation.walk.exports import EXPORT_COMMANDS
 from tests.simulation.walk.imports import IMPORT_COMMANDS, IMPORT_REPORTS
 from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
+from tests.simulation.walk.sequences import run_sequence, step
+from tests.simulation.walk.test_replicated_disks import prepare
 from tests.simulation.walk.vm_restores import RESTORE_COMMANDS, RESTORE_REPORTS
 from tests.simulation.walk.walk import walk
 
@@ -24,6 +26,19 @@ FIRST = int(os.environ.get("FIRST", CI_SEEDS.start))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", len(CI_SEEDS))))
 
 
+def delete_replicated_vm():
+    """Return what succeeds when a replicated VM is deleted and its disks are kept. Few walks get that far."""
+    succeeded = set()
+
+    async def sequence(run):
+        await prepare(run)
+        await step(run, "DestroyVm", vm="web", force=True)
+        succeeded.update(run.world.succeeded)
+
+    run_sequence(sequence)
+    return succeeded
+
+
 def test_invariants_hold_and_every_action_succeeds():
     """This is one test for all seeds, since no single walk reaches every action."""
     succeeded, events = set(), set()
@@ -31,6 +46,7 @@ def test_invariants_hold_and_every_action_succeeds():
         succeeded |= run.world.succeeded
         events |= run.audit.kinds
     if set(SEEDS) >= set(CI_SEEDS):
+        succeeded |= delete_replicated_vm() & {"ReportKeptCopy"}
         assert {*COMMANDS, *INCIDENTS, *SENT_BY_NODES, "join_host"} - succeeded == set()
         assert RESULTS - events == set()
 

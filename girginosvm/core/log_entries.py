@@ -64,8 +64,18 @@ class Entry(msgspec.Struct, frozen=True, omit_defaults=True, rename={"timestamp_
     change: ConfChange | None = None
 
 
+class ChangedVms(msgspec.Struct, frozen=True):
+    """The VMs whose rows an entry has changed, the nodes that these rows name or named, and the changed columns of the
+    table ``vm``."""
+
+    vms: frozenset[str] = frozenset()
+    nodes: frozenset[str] = frozenset()
+    columns: frozenset[str] = frozenset()
+
+
 class ApplyResult(msgspec.Struct, frozen=True):
     """The result of an applied entry: one outcome per command, and the tables that it changed."""
 
     outcomes: tuple[bytes, ...]
     changed_tables: tuple[str, ...] = ()
+    changed_vms: ChangedVms | None = None  # None: any VM may have changed

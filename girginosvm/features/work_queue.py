@@ -11,6 +11,7 @@ from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.watches import EVERYTHING, PendingChanges
 
 _BACKOFF_MIN_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 60.0
@@ -35,11 +36,17 @@ class WorkQueue:
         log: Logger,
         *,
         backoff_s: float = _BACKOFF_MIN_S,
+        pending: PendingChanges | None = None,
     ) -> None:
         self._group = group
         self._trigger = trigger
         self._log = log
         self._min_backoff_s = backoff_s
+        self._pending = pending or PendingChanges()
+        # What has started the present round.
+        self.changes = EVERYTHING
+        # A round sets this if its result also depends on VMs that do not concern this node.
+        self.watches_all_vms = False
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._backing_off: set[str] = set()
         self._failures: dict[str, int] = {}
@@ -54,6 +61,10 @@ class WorkQueue:
     def active(self) -> frozenset[str]:
         """The subjects whose task is running or backing off."""
         return frozenset(self._tasks)
+
+    def note_host_change(self) -> None:
+        """Start a round because of a change on the host. It may use the rows of the last one again."""
+        self._trigger()
 
     def is_backing_off(self, subject: str) -> bool:
         """Whether the subject's last task failed and its pause is not over."""
@@ -122,6 +133,7 @@ class WorkQueue:
             self._unanswered.remove(path)
         self._patience_s[path] = min(max(MIN_PATIENCE_S, 2 * (clock() - asked_s)), _MAX_PATIENCE_S)
         if answer.cancelled():
+            self._pending.add_everything()
             self._trigger()
 
     async def _run(self, subject: str, work: Callable[[], Awaitable[None]]) -> None:
@@ -138,6 +150,7 @@ class WorkQueue:
 
     def _remove_task(self, subject: str) -> None:
         del self._tasks[subject]
+        self._pending.add_ended(subject)
         self._trigger()
 
     async def _back_off(self, subject: str, code: str, detail: str, *, is_reported: bool = False) -> None:

@@ -8,7 +8,7 @@ method is surrounded by failpoints (``failpoints.py``).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
@@ -56,8 +56,8 @@ FetchInto = Callable[[Path, int], Awaitable[None]]
 class Domains(Protocol):
     """The VMs of this host (libvirt)."""
 
-    async def observe(self) -> tuple[ObservedDomain, ...]:
-        """Return all domains, managed or not, ordered by id. None of them delays the answer.
+    async def observe(self, only: Collection[str] | None = None) -> tuple[ObservedDomain, ...]:
+        """Return all domains, managed or not, or ``only`` those with these ids, ordered by id. None delays the answer.
 
         One whose QEMU hangs has the reason ``NOT_RESPONDING``, and all calls for it but ``power_off`` raise HostError
         ``vm-not-responding``. One that cannot be described has the power state ``UNKNOWN`` and no devices."""
@@ -224,9 +224,10 @@ class Volumes(Protocol):
         ``problem``, not raised."""
         ...
 
-    async def observe(self, path: str) -> tuple[ObservedVolume, ...]:
+    async def observe(self, path: str, only: Collection[str] | None = None) -> tuple[ObservedVolume, ...]:
         """Return all volumes of the pool, ordered by path, without unfinished ones. Those of a volume group include the
-        ones in its thin pools, which use none of its space; other people's logical volumes are left out."""
+        ones in its thin pools, which use none of its space; other people's logical volumes are left out. With
+        ``only``, volumes with other paths are left out, too."""
         ...
 
     async def ensure(self, spec: VolumeSpec) -> None:

@@ -189,7 +189,7 @@ class ClusterNode:
     # Callbacks.
 
     def _on_applied(self, entry: Entry, result: ApplyResult) -> None:
-        change = subscriptions.TablesChanged(entry.index, entry.timestamp_ms, result.changed_tables)
+        change = subscriptions.TablesChanged(entry.index, entry.timestamp_ms, result.changed_tables, result.changed_vms)
         self._queued_callbacks.append(partial(self._subscribers.publish, change))
 
     def _on_snapshot_installed(self) -> None:

@@ -229,7 +229,8 @@ class SingleNode:
                 self._disk_error = ""
                 for proposal, result in zip(batch, applied.outcomes, strict=True):
                     proposal.callback(result)
-                self._subscribers.publish(TablesChanged(entry.index, entry.timestamp_ms, applied.changed_tables))
+                change = TablesChanged(entry.index, entry.timestamp_ms, applied.changed_tables, applied.changed_vms)
+                self._subscribers.publish(change)
                 if entry.index - self._compacted_at >= self._compact_after_entries:
                     self._compacted_at = entry.index
                     await self._run_in_thread(self._compact)

@@ -7,6 +7,8 @@ from typing import Protocol
 
 import msgspec
 
+from girginosvm.core.log_entries import ChangedVms
+
 
 class TablesChanged(msgspec.Struct, frozen=True):
     """An entry was applied and has changed these tables."""
@@ -14,6 +16,7 @@ class TablesChanged(msgspec.Struct, frozen=True):
     index: int
     timestamp_ms: int
     tables: tuple[str, ...]
+    vms: ChangedVms | None = None  # None: any VM may have changed
 
 
 class Subscriber(Protocol):

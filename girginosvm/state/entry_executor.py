@@ -26,11 +26,12 @@ from girginosvm.core.action import Command
 from girginosvm.core.codec import Envelope, Outcome
 from girginosvm.core.errors import Conflict, InternalError, Invalid, PreconditionFailed, Problem
 from girginosvm.core.holdings import Holding
-from girginosvm.core.log_entries import ApplyHalted, Entry, NodeRemoved, UpgradeRequired
+from girginosvm.core.log_entries import ApplyHalted, ChangedVms, Entry, NodeRemoved, UpgradeRequired
 from girginosvm.core.logger import Logger
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state import feature_level, idempotency
+from girginosvm.state.changes.vm_recorder import VmRecorder
 from girginosvm.state.command_hooks import CommandHooks
 from girginosvm.state.event_chain import ChainHead, append_events
 from girginosvm.state.fingerprint import rows_digest
@@ -51,6 +52,7 @@ class ExecutedEntry(NamedTuple):
     chain: bytes
     level: int
     tables: tuple[str, ...]
+    vms: ChangedVms | None
 
 
 class _NeedsSavepoint(Exception):
@@ -81,6 +83,7 @@ class EntryExecutor:
         self._level = 0  # the active one after the last executed command
         self._changed_tables: set[str] = set()
         self._has_feature_tables = False
+        self._vm_recorder = VmRecorder(db)
         db.preupdate_hook(self._on_row_change)
 
     def execute(self, entry: Entry, chain: bytes, level: int) -> ExecutedEntry:
@@ -93,7 +96,8 @@ class EntryExecutor:
             outcomes, chain = self._run_transaction(entry, chain, level, self._execute_directly)
         except _NeedsSavepoint:
             outcomes, chain = self._run_transaction(entry, chain, level, self._execute_in_savepoint)
-        return ExecutedEntry(outcomes, chain, self._level, tuple(sorted(self._changed_tables - _INTERNAL_TABLES)))
+        tables = tuple(sorted(self._changed_tables - _INTERNAL_TABLES))
+        return ExecutedEntry(outcomes, chain, self._level, tables, self._vm_recorder.take())
 
     def recorded_outcome(self, data: bytes, applied_index: int) -> bytes:
         """Return the recorded result of a command in an entry that was applied before."""
@@ -276,3 +280,4 @@ class EntryExecutor:
         table = update.table_name
         self._changed_tables.add(table)
         self._hooks.changed_tables.add(table)
+        self._vm_recorder.record(table, update)

@@ -246,4 +246,4 @@ class SqliteStateMachine:
         self._applied_index, self._last_timestamp_ms = entry.index, entry.timestamp_ms
         self._chain, self.active_level = executed.chain, executed.level
         self._checkpoints.run_if_due()
-        return ApplyResult(executed.outcomes, executed.tables)
+        return ApplyResult(executed.outcomes, executed.tables, executed.vms)

@@ -27,6 +27,7 @@ from tests.benchmarks import (
     large_database,
     list_requests,
     load_metrics,
+    load_metrics_cluster,
     migration,
     panel,
     placement,
@@ -59,6 +60,7 @@ BENCHMARKS = {
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",
     "metrics": "the agent of a host with up to 10,000 running VMs, with and without measuring their load",
+    "agent": "the agent of the leader with 256 nodes and 100,000 VMs: idle, and for each change",
     "alerts": "the rules of alerts with 256 nodes and 100,000 VMs",
     "panel": "the first view of the panel; scrolling through 10,000 VMs",
     "portal": "the list of one customer among 1,000; operators while the tenant portal is overloaded",
@@ -104,6 +106,8 @@ def main() -> int:
             cluster_load.measure(folder / "fleet")
         if "metrics" in selected:
             load_metrics.measure(folder / "metrics")
+        if "agent" in selected:
+            load_metrics_cluster.measure(folder / "agent")
         if "panel" in selected:
             panel.measure(folder / "panel")
         if "portal" in selected:

@@ -58,6 +58,13 @@ async def test_defined_domain_is_observed_as_specified(driver: Driver) -> None:
     assert domain.nics == tuple(ObservedNic(nic.mac, nic.bridge, nic.tap, nic.addresses) for nic in spec.nics)
 
 
+async def test_single_domains_are_observed_like_all(driver: Driver) -> None:
+    spec, unknown = driver.spec(), "00000000-0000-4000-8000-000000000001"
+    await driver.domains.define(spec)
+    assert await driver.domains.observe({spec.id, unknown}) == (await driver.observe(spec.id),)
+    assert await driver.domains.observe({unknown}) == ()
+
+
 async def test_define_updates_only_for_newer_generation(driver: Driver) -> None:
     spec = driver.spec()
     await driver.domains.define(spec)

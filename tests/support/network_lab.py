@@ -119,8 +119,8 @@ class Namespace:
 class _Domains(dict):
     """Stands for libvirt: the domain of each guest of a node, by its id."""
 
-    async def observe(self):
-        return tuple(self.values())
+    async def observe(self, only=None):
+        return tuple(domain for domain in self.values() if only is None or domain.id in only)
 
 
 class NetworkNode(Namespace):

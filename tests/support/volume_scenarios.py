@@ -60,6 +60,8 @@ async def observed_volumes_have_their_size(volumes: Volumes, pool: str) -> None:
     expected = 2 * EXTENT_BYTES if lvm_names(pool)[0] else EXTENT_BYTES + 512
     observed = [(volume.path, volume.size_bytes, volume.format) for volume in await volumes.observe(pool)]
     assert observed == [(disks[0].path, 2 * EXTENT_BYTES, disks[0].format), (disks[1].path, expected, "raw")], observed
+    some = await volumes.observe(pool, {disks[1].path, spec(pool, 2).path})
+    assert [volume.path for volume in some] == [disks[1].path], some
     for disk in disks:
         await volumes.remove(disk.path)
 

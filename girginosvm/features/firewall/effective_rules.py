@@ -62,6 +62,7 @@ class EffectiveRules:
         self._enforced_for = cache(lambda customer: tuple(reader.column(_ENFORCED_GROUPS, (customer,))))
         self._has_enforced = cache(lambda: reader.one("SELECT 1 FROM enforced_group LIMIT 1") is not None)
         self.for_host = cache(self._for_host)
+        self.has_read_members = False  # of a group, which may be on any node
 
     def enforced_groups(self, vm: str) -> tuple[str, ...]:
         """Return the names of the security groups whose rules come before those of a VM, because of its customer."""
@@ -106,6 +107,7 @@ class EffectiveRules:
                 return own
             # The guests of all NAT networks and VPCs arrive here with an address of their node.
             return collapse(own, without=self._node_addresses())
+        self.has_read_members = True
         condition = "vm.id IN (SELECT vm FROM security_group_use WHERE name = ? AND is_member)"
         return tuple(
             address

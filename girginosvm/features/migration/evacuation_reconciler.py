@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway, next_moves, vms_to_move
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 
 # A refusal changes no table, so it is noticed in a round after this time.
@@ -17,7 +18,12 @@ class EvacuationReconciler:
     """Starts the migrations of a node that is being evacuated, a few at a time, and lets its VMs return afterwards."""
 
     name = "evacuation"
-    watched_tables = ("node_cordon", "vm_migration", "vm_found", "vm_home", "vm", "replica_found", "lost_uplink")
+    watched_tables = (
+        "node_cordon",
+        "lost_uplink",
+        "vm_migration",
+        *own_vms("vm_found", "vm_home", "vm", "replica_found"),
+    )
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

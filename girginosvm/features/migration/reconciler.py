@@ -22,10 +22,11 @@ from girginosvm.features.migration.target import MAX_ARRIVALS, Arrival
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.on_host.takeover_files import remove_takeover_files
 from girginosvm.features.vm.records import LeftoverKind
+from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
-_MIGRATIONS: Final = """SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm
+_MIGRATIONS: Final = """SELECT m.*, vm.generation FROM vm_migration m CROSS JOIN vm ON vm.id = m.vm
   WHERE ? IN (source, target) ORDER BY m.created_index, m.vm"""
 
 
@@ -45,7 +46,7 @@ class MigrationReconciler:
     """
 
     name = "migration"
-    watched_tables = ("vm_migration", "vm_leftover", "vm_found", "node_away", "member_gone")
+    watched_tables = ("node_away", "member_gone", *own_vms("vm_migration", "vm_leftover", "vm_found"))
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

@@ -31,6 +31,8 @@ _ALL_ADDRESSES_LEVEL = 3
 _PROBLEM_REPORTS_LEVEL: Final = 2
 # From this feature level on, projects can belong to customers.
 _CUSTOMERS_LEVEL: Final = 3
+_TAPS: Final = """SELECT tap, mac, network.bridge, mtu FROM vm JOIN vm_nic ON vm_nic.vm = vm.id
+JOIN network ON network.id = vm_nic.network WHERE vm.node = ? ORDER BY tap, mac"""
 _FORWARDED_PORTS: Final = f"""
 SELECT protocol, port, vm_port, vm_nic.address, vm.node, network.bridge, network.cidr, network.number AS network
 FROM port_forward f JOIN vm ON vm.id = f.vm JOIN vm_nic ON vm_nic.vm = f.vm AND n = f.nic
@@ -86,8 +88,7 @@ def load_networks(reader: Reader, context: NodeContext) -> DesiredNetworks:
         management, _ = load_management(reader, context)  # its rules decide which guests reach the API
         ports = (*management.api_ports, context.settings.portal_port)
         routing = msgspec.structs.replace(routing, closed_addresses=management.addresses, open_ports=ports)
-    nics = interfaces(reader, "vm.node = ?", context.node)
-    taps = tuple(TapSpec(nic.tap, nic.mac, nic.network.bridge, nic.network.mtu) for nic in nics)
+    taps = tuple(TapSpec(**row) for row in reader.all(_TAPS, (context.node,)))
     return DesiredNetworks(tuple(map(bridge_spec, networks)), routing, bridges, reported, taps)
 
 

@@ -107,12 +107,16 @@ def all_networks(db: Database) -> list[Network]:
 def interfaces(db: Database, condition: str, *params: str) -> list[Interface]:
     """Return the interfaces that meet an SQL condition on ``vm``, ``vm_nic`` and ``network``, in order of tap."""
     rows = db.all(
-        f"SELECT network.*, vm_nic.vm, vm.node AS vm_node, n, mac, tap, address, {_lease_columns(db)} "
+        f"SELECT vm_nic.network, vm_nic.vm, vm.node AS vm_node, n, mac, tap, address, {_lease_columns(db)} "
         "FROM vm JOIN vm_nic ON vm_nic.vm = vm.id JOIN network ON network.id = vm_nic.network "
         f"WHERE {condition} ORDER BY tap, mac",
         params,
     )
-    return [to_record(Interface, row | {"network": row, "secondary": row["secondary"].split()}) for row in rows]
+    networks = {network: get_network(db, network) for network in dict.fromkeys(row["network"] for row in rows)}
+    return [
+        to_record(Interface, row | {"network": networks[row["network"]], "secondary": row["secondary"].split()})
+        for row in rows
+    ]
 
 
 def _single_lease_columns(db: Database) -> str:

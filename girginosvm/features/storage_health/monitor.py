@@ -13,6 +13,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.system.durable_files import write_file
 from girginosvm.features.context import NodeContext
+from girginosvm.features.large_inputs import compute
 from girginosvm.features.storage_health.assessment import Assessed, Assessor, last_known
 from girginosvm.features.storage_health.history import History, remember
 from girginosvm.features.storage_health.layout import LocalPool, load_layout, load_pools
@@ -72,7 +73,9 @@ async def _scan(context: NodeContext, monitor: _Monitor) -> NodeHealth:
         monitor.history = await asyncio.to_thread(_read_history, path)
     history = monitor.history = remember(monitor.history, scan, layout, now_ms)
     await asyncio.to_thread(_write_history, path, history)
-    return NodeHealth(list(Assessor(scan, history, layout, reported, now_ms).parts()), layout.pools, began_ms, now_ms)
+    assessor = Assessor(scan, history, layout, reported, now_ms)
+    parts = await compute(len(layout.volumes), lambda: list(assessor.parts()))
+    return NodeHealth(parts, layout.pools, began_ms, now_ms)
 
 
 def _read_history(path: Path) -> History:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import Final
 
 import msgspec
@@ -16,7 +17,8 @@ from girginosvm.state.reader import Reader
 _LEVEL: Final = 3
 _COPIES: Final = """SELECT s.vm, protected FROM replica r JOIN replica_set s ON s.vm = r.vm JOIN vm ON vm.id = r.vm
   WHERE r.node = ?1 AND vm.node <> ?1 AND removing = 0 AND ?2 IN ('', r.vm) ORDER BY r.vm"""
-_OWN_VMS: Final = "SELECT id, power = 'on' AND doomed = '' FROM vm WHERE node = ?1 AND ?2 IN ('', id) ORDER BY id"
+_OWN_VMS: Final = """SELECT id, power = 'on' AND doomed = '' FROM vm
+  WHERE id IN (SELECT value FROM json_each(?)) AND +node = ? ORDER BY id"""
 
 
 class Candidate(msgspec.Struct, frozen=True):
@@ -37,10 +39,15 @@ class WarmStandbyRows(msgspec.Struct, frozen=True):
     copies: frozenset[str]
 
 
-def load_warm_standbys(reader: Reader, context: NodeContext, only_vm: str = "") -> WarmStandbyRows:
-    """Return the rows for all VMs, or those for one."""
+def load_warm_standbys(
+    reader: Reader, context: NodeContext, only_vm: str = "", known: Collection[str] = ()
+) -> WarmStandbyRows:
+    """Return the rows for all VMs, or those for one. ``known`` are VMs that may have a warm standby here. Other VMs of
+    this node are left out, unless it has a copy of their disks."""
     node = context.node
-    own, (_, moving) = reader.mapping(_OWN_VMS, (node, only_vm)), moving_vms(reader, node)
+    copies = frozenset(reader.column("SELECT vm FROM replica WHERE node = ? ORDER BY vm", (node,)))
+    ids = msgspec.json.encode([only_vm] if only_vm else copies.union(known)).decode()
+    own, (_, moving) = reader.mapping(_OWN_VMS, (ids, node)), moving_vms(reader, node)
     is_enabled = reader.level >= _LEVEL and context.settings.ha_warm_standby
     protected = reader.mapping(_COPIES, (node, only_vm)) if is_enabled else {}
     vms: tuple[DesiredVm, ...] = ()
@@ -54,7 +61,7 @@ def load_warm_standbys(reader: Reader, context: NodeContext, only_vm: str = "") 
         },
         starting=frozenset(vm for vm, is_on in own.items() if is_on and vm not in moving),
         in_use=moving.union(own),
-        copies=frozenset(reader.column("SELECT vm FROM replica WHERE node = ? ORDER BY vm", (node,))),
+        copies=copies,
     )
 
 

@@ -29,11 +29,15 @@ _EXCLUSIVE_PAUSES: Final = ("starting up", "migration")
 
 
 def list_domains(
-    connection: Any, ended_by_host: Collection[str] = (), host_shutdown: HostShutdown | None = None
+    connection: Any,
+    ended_by_host: Collection[str] = (),
+    host_shutdown: HostShutdown | None = None,
+    only: Collection[str] | None = None,
 ) -> tuple[ObservedDomain, ...]:
-    """Return all domains, ordered by id. ``ended_by_host`` has the ids of those whose QEMU was ended by a signal."""
+    """Return all domains, or ``only`` those with these ids, ordered by id. ``ended_by_host`` has the ids of those whose
+    QEMU was ended by a signal."""
     domains = []
-    for domain in connection.listAllDomains(0):
+    for domain in connection.listAllDomains(0) if only is None else _existing_domains(connection, only):
         if domain.UUIDString() in TRIAL_VMS:  # must not be reported to the cluster as an unmanaged VM
             continue
         try:
@@ -47,6 +51,17 @@ def list_domains(
         except (ET.ParseError, ValueError) as error:
             domains.append(_undescribed_domain(domain, str(error)))
     return tuple(sorted(domains, key=lambda domain: domain.id))
+
+
+def _existing_domains(connection: Any, ids: Collection[str]) -> list[Any]:
+    domains = []
+    for domain_id in ids:
+        try:
+            domains.append(connection.lookupByUUIDString(domain_id))
+        except libvirt.libvirtError as error:
+            if error.get_error_code() != libvirt.VIR_ERR_NO_DOMAIN:
+                raise
+    return domains
 
 
 def _undescribed_domain(domain: Any, reason: str) -> ObservedDomain:

@@ -7,7 +7,7 @@ import contextlib
 import os
 import shutil
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from pathlib import Path
 from typing import Any, Final
 
@@ -72,12 +72,12 @@ class LibvirtDomains:
         self._host_shutdown = host_shutdown
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
-    async def observe(self) -> tuple[ObservedDomain, ...]:
-        """Return all domains, managed or not, ordered by id."""
+    async def observe(self, only: Collection[str] | None = None) -> tuple[ObservedDomain, ...]:
+        """See ``Domains``."""
         ended_by_host = self._connection.ended_by_host
         return await first_answer(
             lambda: self._observer.call(
-                "listing domains", lambda connection: list_domains(connection, ended_by_host, self._host_shutdown)
+                "listing domains", lambda connection: list_domains(connection, ended_by_host, self._host_shutdown, only)
             )
         )
 

@@ -8,7 +8,9 @@ import contextlib
 import errno
 import fcntl
 import os
+import stat
 import struct
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
@@ -44,9 +46,9 @@ class DirectoryVolumes:
         """Return free space and capacity. ``problem`` says why a directory cannot be used."""
         return await asyncio.to_thread(_facts, path)
 
-    async def observe(self, path: str) -> tuple[ObservedVolume, ...]:
-        """Return all finished volumes, ordered by path."""
-        return await asyncio.to_thread(_observe, path)
+    async def observe(self, path: str, only: Collection[str] | None = None) -> tuple[ObservedVolume, ...]:
+        """Return all finished volumes, or ``only`` those with these paths, ordered by path."""
+        return await asyncio.to_thread(_observe, path, only)
 
     async def ensure(self, spec: VolumeSpec) -> None:
         """Create the volume unless it exists. Raises HostError ``disk-full`` and leaves no file then."""
@@ -100,27 +102,32 @@ def _facts(path: str) -> PoolFacts:
     return PoolFacts(path, space.f_blocks * space.f_frsize, space.f_bavail * space.f_frsize, problem, identity)
 
 
-def _observe(path: str) -> tuple[ObservedVolume, ...]:
+def _observe(path: str, only: Collection[str] | None) -> tuple[ObservedVolume, ...]:
     volumes: list[ObservedVolume] = []
     try:
-        entries = sorted(os.scandir(path), key=lambda entry: entry.path)
+        with os.scandir(path) as entries:  # also with ``only``: a directory that cannot be read is no empty one
+            listed = (entry.path for entry in entries)
+            files = list(listed if only is None else (file for file in only if os.path.dirname(file) == path))
     except OSError as error:
         raise HostError("pool-unreadable", f"{path}: {error.strerror}") from error
-    for entry in entries:
-        suffix = entry.name.rpartition(".")[2].lower()
-        if entry.name.startswith(".") or suffix not in ("qcow2", "raw") or not entry.is_file(follow_symlinks=False):
+    for file in sorted(files):
+        name = os.path.basename(file)
+        suffix = name.rpartition(".")[2].lower()
+        if name.startswith(".") or suffix not in ("qcow2", "raw"):
             continue
         with contextlib.suppress(FileNotFoundError):  # removed meanwhile
-            status = entry.stat(follow_symlinks=False)
+            status = os.lstat(file)
+            if not stat.S_ISREG(status.st_mode):
+                continue
             size = status.st_size
             if suffix == "qcow2":
                 try:
-                    size = disk_size(Path(entry.path), suffix)
+                    size = disk_size(Path(file), suffix)
                 except FileNotFoundError:
                     raise
                 except OSError:  # a damaged file is listed with an unknown size
                     size = 0
-            volumes.append(ObservedVolume(entry.path, size, status.st_blocks * 512, suffix))
+            volumes.append(ObservedVolume(file, size, status.st_blocks * 512, suffix))
     return tuple(volumes)
 
 

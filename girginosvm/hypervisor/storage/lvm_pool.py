@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
@@ -43,7 +44,7 @@ class LvmVolumes:
         except HostError as error:
             return PoolFacts(path, 0, 0, error.detail)
 
-    async def observe(self, path: str) -> tuple[ObservedVolume, ...]:
+    async def observe(self, path: str, only: Collection[str] | None = None) -> tuple[ObservedVolume, ...]:
         """Return our finished volumes, ordered by path. Thin ones use no space of the volume group itself."""
         group, thin_pool = lvm_names(path)
         return tuple(
@@ -52,6 +53,7 @@ class LvmVolumes:
             )
             for volume in await lvm.list_volumes(group)
             if volume.is_ours and not volume.is_incomplete and thin_pool in ("", volume.thin_pool)
+            if only is None or volume.path in only
         )
 
     async def ensure(self, spec: VolumeSpec) -> None:

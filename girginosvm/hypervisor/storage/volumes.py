@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 from pathlib import Path
 
 from girginosvm.core.errors import HostError
@@ -49,10 +49,10 @@ class HostVolumes:
             return PoolFacts(path, 0, 0, error.detail)
         return facts
 
-    async def observe(self, path: str) -> tuple[ObservedVolume, ...]:
+    async def observe(self, path: str, only: Collection[str] | None = None) -> tuple[ObservedVolume, ...]:
         """See ``Volumes``."""
         await self._known.require(path)
-        volumes = await self._driver(path).observe(path)
+        volumes = await self._driver(path).observe(path, only)
         if not volumes:
             await self._known.require(path)
         return volumes

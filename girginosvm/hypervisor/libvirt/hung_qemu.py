@@ -45,17 +45,18 @@ def is_hung(domain: Any, after_s: float | None = None) -> bool:
     return state == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED and duration_s >= (HUNG_AFTER_S if after_s is None else after_s)
 
 
-def _read_status(domain: Any) -> ET.Element | None:
+def read_status(name: str, vm: str) -> ET.Element | None:
+    """Return what libvirt has saved about the running domain with this name and ID, or None."""
     try:
-        status = ET.parse(STATUS_DIRECTORY / f"{domain.name()}.xml").getroot()
+        status = ET.parse(STATUS_DIRECTORY / f"{name}.xml").getroot()
     except (OSError, ET.ParseError):
         return None
-    return status if status.findtext("domain/uuid") == domain.UUIDString() else None
+    return status if status.findtext("domain/uuid") == vm else None
 
 
 def saved_xml(domain: Any) -> str | None:
     """Return the XML of a running domain as libvirt has saved it after its last change, or None without that file."""
-    status = _read_status(domain)
+    status = read_status(domain.name(), domain.UUIDString())
     definition = None if status is None else status.find("domain")
     if definition is None:
         return None
@@ -71,7 +72,7 @@ def kill_if_hung(domain: Any) -> None:
 
     libvirt would wait 10 s before it sends SIGKILL, and 30 s more for a process that waits for a dead disk. Meanwhile
     it lists no domains at all. If the process cannot be found or signalled, that remains the way to end it."""
-    status = _read_status(domain) if is_hung(domain, _KILL_AFTER_S) else None
+    status = read_status(domain.name(), domain.UUIDString()) if is_hung(domain, _KILL_AFTER_S) else None
     if status is None:
         return
     try:

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from xml.etree import ElementTree as ET
@@ -27,10 +28,11 @@ from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.disk_copy import DiskCopier
 from girginosvm.hypervisor.libvirt.domain_xml import METADATA_URI, parse_domain, read_metadata, set_disk_path
 from girginosvm.hypervisor.libvirt.domains import create_directories, end_guest, end_warm_standby, remove_definition
-from girginosvm.hypervisor.libvirt.managed_domains import find_domain, look_up_domain
+from girginosvm.hypervisor.libvirt.managed_domains import find_domain, find_running, look_up_domain
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
+from girginosvm.hypervisor.migration import switchover
 from girginosvm.hypervisor.migration.stopped_disks import receive_disks, send_disks
 from girginosvm.hypervisor.qemu_monitor import job_socket
 
@@ -81,9 +83,21 @@ class LibvirtMigrations:
 
     async def send(self, spec: MigrationSpec) -> None:
         """See ``Migrations``."""
-        await self._connection.call_separately(
-            f"migrating {spec.vm}", lambda connection: _send(connection, spec), timeout_s=_MAX_DURATION_S
+        action = f"migrating {spec.vm}"
+        name = await self._connection.call(action, lambda connection: str(_require_guest(connection, spec.vm).name()))
+        has_left = asyncio.create_task(switchover.wait_for_confirmed_exit(name, spec.vm))
+        call = asyncio.create_task(
+            self._connection.call_separately(action, partial(_send, spec=spec), timeout_s=_MAX_DURATION_S)
         )
+        tasks = (has_left, call, asyncio.create_task(switchover.allow_longer_downtime(self._connection, spec.vm)))
+        try:
+            await asyncio.wait((has_left, call), return_when=asyncio.FIRST_COMPLETED)
+            if not (has_left.done() and has_left.result()):
+                await call
+        finally:
+            for task in tasks:
+                task.cancel()  # libvirt goes on with the call
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def send_stopped(
         self, files: SnapshotFiles, writer: asyncio.StreamWriter, on_progress: Callable[[int], None]
@@ -155,10 +169,15 @@ def _prepare(connection: Any, spec: DomainSpec) -> None:
             os.unlink(path)
 
 
+def _require_guest(connection: Any, vm: str) -> Any:
+    domain = find_running(connection, vm)
+    if domain is None:
+        raise HostError("domain-off", f"cannot migrate {vm}: it is not running")
+    return domain
+
+
 def _send(connection: Any, spec: MigrationSpec) -> None:
-    domain = find_domain(connection, spec.vm)
-    if domain is None or not domain.isActive():
-        raise HostError("domain-off", f"cannot migrate {spec.vm}: it is not running")
+    domain = _require_guest(connection, spec.vm)
     record_origin(connection, domain)
     definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_SECURE | libvirt.VIR_DOMAIN_XML_MIGRATABLE)
     if parse_domain(definition).generation > spec.generation:
@@ -184,6 +203,7 @@ def _send(connection: Any, spec: MigrationSpec) -> None:
         # QEMU flushes that cache at the end, and the target opens the disk without one.
         flags |= libvirt.VIR_MIGRATE_UNSAFE
     uri = f"qemu+unix:///system?socket={_control_path(spec.vm, 'libvirt')}"
+    domain.migrateSetMaxDowntime(switchover.FIRST_DOWNTIME_MS)
     domain.migrateToURI3(uri, parameters, flags)
 
 

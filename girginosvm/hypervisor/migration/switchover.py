@@ -1,0 +1,72 @@
+"""Keeps the pause at the end of a live migration short (docs/adr/0078-short-migration-pause.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from functools import partial
+from typing import Any, Final
+from xml.etree import ElementTree as ET
+
+from girginosvm.core.errors import HostError
+from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
+from girginosvm.hypervisor.libvirt.hung_qemu import read_status
+from girginosvm.hypervisor.libvirt.managed_domains import find_running
+
+# QEMU pauses the guest when it expects to send the rest of its memory in this time.
+FIRST_DOWNTIME_MS: Final = 30
+_LATER_DOWNTIME_MS: Final = 300  # QEMU's default
+_PASSES_WITH_FIRST_DOWNTIME: Final = 3
+_CHECK_INTERVAL_S: Final = 0.5
+# libvirt is in this phase when the target has the whole guest. It then only ends QEMU, also after its own restart.
+_CONFIRMED: Final = "job[@async='migration out'][@phase='confirm3']"
+
+
+async def allow_longer_downtime(connection: LibvirtConnection, vm: str) -> None:
+    """Raise the limit of the pause when a guest changes its memory too fast for the first one, and return then."""
+    while True:
+        await asyncio.sleep(_CHECK_INTERVAL_S)
+        with contextlib.suppress(HostError):  # the migration meets the same error, and reports it
+            if await connection.call(f"watching the migration of {vm}", partial(_raise_downtime, vm=vm)):
+                return
+
+
+def _raise_downtime(connection: Any, vm: str) -> bool:
+    domain = find_running(connection, vm)
+    if domain is None or domain.jobStats().get("memory_iteration", 0) <= _PASSES_WITH_FIRST_DOWNTIME:
+        return False
+    domain.migrateSetMaxDowntime(_LATER_DOWNTIME_MS)
+    return True
+
+
+async def wait_for_confirmed_exit(name: str, vm: str) -> bool:
+    """Wait for the end of the QEMU of a domain, and return whether libvirt has ended it because the target has the
+    whole guest. False also means that this is not known.
+
+    libvirt itself notices that end only after 0.2 s, during which the guest would run nowhere.
+    """
+    try:
+        status = read_status(name, vm)
+        if status is None:
+            return False
+        await _wait_for_exit(int(status.get("pid", "")))
+    except (OSError, ValueError):
+        return False
+    return _is_confirmed(read_status(name, vm))
+
+
+def _is_confirmed(status: ET.Element | None) -> bool:
+    return status is not None and status.find(_CONFIRMED) is not None
+
+
+async def _wait_for_exit(pid: int) -> None:
+    """Return when all threads of a process have ended, so that its files are closed (pidfd_open(2))."""
+    loop, has_ended = asyncio.get_running_loop(), asyncio.Event()
+    process = os.pidfd_open(pid)
+    try:
+        loop.add_reader(process, has_ended.set)
+        await has_ended.wait()
+    finally:
+        loop.remove_reader(process)
+        os.close(process)

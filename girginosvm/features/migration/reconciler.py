@@ -14,6 +14,7 @@ import msgspec
 
 from girginosvm.core.errors import Problem
 from girginosvm.features.context import NodeContext
+from girginosvm.features.migration.channel_process import Channels
 from girginosvm.features.migration.leftovers import delete_leftover, due_leftovers
 from girginosvm.features.migration.outcome import end_migration, reason_to_end
 from girginosvm.features.migration.records import Leftover, Migration
@@ -32,6 +33,7 @@ _MIGRATIONS: Final = """SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON
 class _State(msgspec.Struct, frozen=True):
     """Migrations from and to this node, and what it has to delete. ``failed``: those that end before they copy."""
 
+    migrations: tuple[Migration, ...]
     copying: tuple[Migration, ...]
     failed: tuple[tuple[Migration, Problem], ...]
     incoming: tuple[Migration, ...]
@@ -51,7 +53,8 @@ class MigrationReconciler:
     def __init__(self, context: NodeContext) -> None:
         self._context = context
         self._step_executor = StepExecutor(context)
-        self._source = MigrationSource(context, self._step_executor)
+        self._channels = Channels(context)
+        self._source = MigrationSource(context, self._step_executor, self._channels)
         self._arrivals: dict[str, Arrival] = {}  # by the ID of the VM
         self._places = asyncio.Semaphore(MAX_ARRIVALS)
 
@@ -59,6 +62,7 @@ class MigrationReconciler:
         """Run one round. The next one follows a change."""
         active = queue.active()  # read first: the rows of these VMs may be older than the end of their task
         state: _State = await self._context.read(self._load)
+        self._channels.note_migrations(state.migrations, queue)
         self._receive(state.incoming, queue, active)
         self._source.note_migrations(state.copying)
         for row in state.copying:
@@ -76,6 +80,7 @@ class MigrationReconciler:
         rows = reader.load(Migration, _MIGRATIONS, (node,))
         preparing = (row for row in rows if row.source == node and row.state == "preparing")
         return _State(
+            migrations=tuple(rows),
             copying=tuple(row for row in rows if row.source == node and row.state == "copying"),
             failed=tuple((row, problem) for row in preparing if (problem := reason_to_end(reader, row))),
             incoming=tuple(row for row in rows if row.source != node),
@@ -91,7 +96,7 @@ class MigrationReconciler:
                 queue.cancel(f"{vm} arrives")
         for row in rows:
             if f"{row.vm} arrives" not in active:
-                self._arrivals[row.vm] = Arrival(self._context, self._step_executor, self._places, row)
+                self._arrivals[row.vm] = Arrival(self._context, self._step_executor, self._channels, self._places, row)
                 queue.submit(f"{row.vm} arrives", self._arrivals[row.vm].run)
 
     def _delete_leftovers(self, rows: tuple[Leftover, ...], queue: WorkQueue, active: frozenset[str]) -> None:

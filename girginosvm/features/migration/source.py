@@ -24,7 +24,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.context import NodeContext
 from girginosvm.features.membership.service import api_address_of
-from girginosvm.features.migration.channel_process import ChannelProcess
+from girginosvm.features.migration.channel_process import Channels
 from girginosvm.features.migration.disks import NewDisk, moving_snapshots, new_disks
 from girginosvm.features.migration.former_files.rows import moving_files
 from girginosvm.features.migration.handover import is_handed_over
@@ -80,9 +80,10 @@ _INTERRUPTED: Final = HostError("live-migration-failed", phrase("girginosvm or l
 class MigrationSource:
     """Carries out migrations on the node that has the VM. Each method can be repeated after a crash."""
 
-    def __init__(self, context: NodeContext, step_executor: StepExecutor) -> None:
+    def __init__(self, context: NodeContext, step_executor: StepExecutor, channels: Channels) -> None:
         self._context = context
         self._step_executor = step_executor
+        self._channels = channels
         # Migrations that may have begun to copy, by VM and generation.
         self._begun: set[tuple[str, int]] = set()
         self._is_first_round = True
@@ -323,26 +324,19 @@ class MigrationSource:
         )
         await migrations.prepare_source(vm_id)
         sockets = migrations.sockets(vm_id, is_target=False)
-        channel = await ChannelProcess.start(
-            self._context,
-            peer=row.target,
-            sockets=sockets,
-            host=parse_host_port(address)[0],
-            port=row.port,
-            snapshot_disks=await self._context.read(lambda reader: disks_to_deduplicate(reader, files)),
-        )
-        log = SerialLogSender(sockets[LOG_SOCKET], self._context.serial_log_path(vm_id))
-        try:
-            if row.is_offline:
-                copy = self._send_stopped(row, files, sockets[SNAPSHOTS_SOCKET])
-            else:
-                copy = self._send_until_left(row, spec, files, sockets)
-            await self._supervise(row, disks, steps, copy)
-            if reason := await log.finish():
-                self._context.log.warning("serial.incomplete", vm=vm_id, detail=reason)
-        finally:
-            await log.cancel()
-            await channel.stop()
+        shared = await self._context.read(lambda reader: disks_to_deduplicate(reader, files))
+        async with self._channels.open(row, sockets=sockets, host=parse_host_port(address)[0], snapshot_disks=shared):
+            log = SerialLogSender(sockets[LOG_SOCKET], self._context.serial_log_path(vm_id))
+            try:
+                if row.is_offline:
+                    copy = self._send_stopped(row, files, sockets[SNAPSHOTS_SOCKET])
+                else:
+                    copy = self._send_until_left(row, spec, files, sockets)
+                await self._supervise(row, disks, steps, copy)
+                if reason := await log.finish():
+                    self._context.log.warning("serial.incomplete", vm=vm_id, detail=reason)
+            finally:
+                await log.cancel()
 
     async def _send_until_left(
         self, row: Migration, spec: MigrationSpec, files: SnapshotFiles, sockets: dict[str, str]

@@ -17,7 +17,7 @@ from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image.service import get_image, has_arrived
-from girginosvm.features.migration.channel_process import ChannelProcess
+from girginosvm.features.migration.channel_process import Channels
 from girginosvm.features.migration.disks import new_disks, new_memory_paths
 from girginosvm.features.migration.former_files.rows import moving_files
 from girginosvm.features.migration.offline_transfer import receive_detached_disks, receive_stopped_vm
@@ -61,15 +61,24 @@ from girginosvm.state.reader import Reader
 MAX_ARRIVALS: Final = 16
 _IMAGE_LIMIT_MIN: Final = 60  # the node continues the download, so a second attempt has less to wait for
 _NETWORK_LIMIT_MIN: Final = 2
+# The filters of a VM are written while it is first checked, so the checks follow each other quickly at first.
+_FIRST_PAUSE_S: Final = 0.01
+_PAUSE_GROWTH: Final = 1.3
 
 
 class Arrival:
     """The migration of one VM to this node. ``places`` is shared by all of them, and has ``MAX_ARRIVALS``."""
 
     def __init__(
-        self, context: NodeContext, step_executor: StepExecutor, places: asyncio.Semaphore, row: Migration
+        self,
+        context: NodeContext,
+        step_executor: StepExecutor,
+        channels: Channels,
+        places: asyncio.Semaphore,
+        row: Migration,
     ) -> None:
         self._context, self._step_executor, self._places = context, step_executor, places
+        self._channels = channels
         self.row = row
         self._waits_for: Message | None = None
         self._prepared: DesiredVm | None = None
@@ -97,15 +106,16 @@ class Arrival:
             if may_write and any(domain.id == vm.id and domain.power is PowerState.PAUSED for domain in domains):
                 await host.domains.start(vm.id, generation=self.row.generation)
                 self._context.log.info("migration.resumed", vm=vm.name)
+        self._context.hurry("vm")  # its report ends the operation
 
     async def _receive(self) -> None:
         try:
             if self.row.state == "preparing":  # otherwise an earlier process has listened, and the source notices that
-                await self._wait_for_image_and_network()  # without a place, which another VM can use meanwhile
-                if self._places.locked():
+                vm = await self._wait_for_image_and_network()  # without a place, which another VM can use meanwhile
+                if is_queued := self._places.locked():
                     self._waits_for = message("step.migration-queued", node=self._context.node_name)
                 async with self._places, contextlib.AsyncExitStack() as listeners:
-                    await self._prepare(await self._wait_for_image_and_network(), listeners)
+                    await self._prepare(await self._wait_for_image_and_network() if is_queued else vm, listeners)
                     await _until_cancelled()
         except Problem as problem:
             await end_migration(self._context, self.row, problem)
@@ -131,7 +141,7 @@ class Arrival:
 
     async def _wait_for_image_and_network(self) -> DesiredVm:
         """Return the VM with its new disks when this node has all that it needs, or raise HostError."""
-        context, waiting = self._context, Stopwatch(self._context)
+        context, waiting, pause_s = self._context, Stopwatch(self._context), _FIRST_PAUSE_S
         while True:
             if context.host_shutdown.has_begun():
                 raise host_shuts_down(context)
@@ -150,7 +160,8 @@ class Arrival:
                     reason=await context.read(self._network_problem) or self._waits_for,
                 )
                 raise HostError("live-migration-failed", detail)
-            await asyncio.sleep(CHECK_INTERVAL_S)
+            await asyncio.sleep(pause_s)
+            pause_s = min(_PAUSE_GROWTH * pause_s, CHECK_INTERVAL_S)
 
     def _load_vm(self, reader: Reader) -> DesiredVm:
         """Return the VM with the disks that it gets here. Raises HostError if this node has failed to fetch an image.
@@ -269,11 +280,9 @@ class Arrival:
             detached = SnapshotReceiver(sockets[DETACHED_SOCKET], partial(receive_detached_disks, context, files))
             listeners.push_async_callback(detached.close)
             await detached.start()
-        channel = await ChannelProcess.start(
-            context, peer=row.source, sockets=sockets, host=context.settings.bind, snapshot_disks=snapshot_disks(files)
+        return await listeners.enter_async_context(
+            self._channels.open(row, sockets=sockets, host=context.settings.bind, snapshot_disks=snapshot_disks(files))
         )
-        listeners.push_async_callback(channel.stop)
-        return channel.port
 
 
 async def _until_cancelled() -> None:

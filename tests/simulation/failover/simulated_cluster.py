@@ -266,9 +266,8 @@ def simulate(scenario, seed=1):
         for module in ("replicas", "domains"):
             stack.enter_context(patch(f"girginosvm.hypervisor.fake.{module}._POLL_S", TICK_S))
         for name in (
-            "target.ChannelProcess",
+            "channel_process.ChannelProcess",
             "target.SerialLogReceiver",
-            "source.ChannelProcess",
             "source.SerialLogSender",
         ):
             stack.enter_context(patch(f"girginosvm.features.migration.{name}", NoEffect))

@@ -53,7 +53,7 @@ class MemoryLink:
 class NoEffect:
     """Replaces what safety does not depend on: cloud-init seeds, serial logs, the process with the TLS connection."""
 
-    port, is_running = 49152, True
+    is_running = True
 
     def __init__(self, *_):
         pass
@@ -61,6 +61,9 @@ class NoEffect:
     @classmethod
     async def start(cls, *_, **__):
         return cls()
+
+    async def listen(self, _):
+        return 49152
 
     async def ensure(self, *_):
         return ""

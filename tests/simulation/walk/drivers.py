@@ -244,19 +244,23 @@ class Channels:
     def __init__(self):
         self._targets = []
 
-    async def start(self, context, *, peer, sockets, host, port=0, snapshot_disks=()):
+    async def start(self):
         require_alive()
-        if port:
-            target = self._targets[port - 1]
-            asyncio.get_running_loop().forwards |= {path: target[name] for name, path in sockets.items()}
-        else:
-            self._targets.append(sockets)
-        return _Channel(port or len(self._targets))
+        return _Channel(self._targets)
 
 
 class _Channel(msgspec.Struct):
-    port: int
+    targets: list
     is_running: bool = True
+
+    async def listen(self, settings):
+        require_alive()
+        if settings.port:
+            target = self.targets[settings.port - 1]
+            asyncio.get_running_loop().forwards |= {path: target[name] for name, path in settings.sockets.items()}
+        else:
+            self.targets.append(settings.sockets)
+        return settings.port or len(self.targets)
 
     async def stop(self):
         self.is_running = False

@@ -36,6 +36,7 @@ from girginosvm.hypervisor.libvirt.tuning_xml import set_host_tuning
 from girginosvm.hypervisor.migration.snapshot_files import receive_files, send_files
 from girginosvm.hypervisor.qemu_monitor import block_nodes, job_socket, monitor
 from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage.growing_files import writing_behind
 from girginosvm.hypervisor.storage.snapshot_volumes import has_snapshot, revert_disk, write_snapshot
 
 _TIMEOUT_S: Final = 6 * 3600  # the memory of a large guest
@@ -56,19 +57,19 @@ class LibvirtSnapshots:
     async def create(self, spec: SnapshotSpec, capture: Callable[[], Awaitable[None]] | None = None) -> Consistency:
         """See ``Snapshots``."""
         await self.delete(spec)
-        consistency = await self._create_in_guest(spec, capture)
+        consistency, in_use = await self._create_in_guest(spec, capture) or (None, frozenset())
         if consistency is None and spec.memory_path:
             raise HostError("domain-off", "cannot save the memory of the VM: it is not running")
         if consistency is None and capture is not None:
             await capture()
         for disk in spec.disks:
-            if consistency is None or disk.path not in await self._open_paths(spec.vm):
+            if disk.path not in in_use:  # one that was added without a free slot is not open before the next start
                 await qemu_img.change_disk("snapshot", "-c", spec.id, *qemu_img.qcow2_options(disk.path))
         return consistency or "stopped"
 
     async def _create_in_guest(
         self, spec: SnapshotSpec, capture: Callable[[], Awaitable[None]] | None
-    ) -> Consistency | None:
+    ) -> tuple[Consistency, frozenset[str]] | None:
         """A cancellation aborts the saving of the memory, and waits for the thread, which lets the guest continue."""
         create = partial(_create, spec=spec, capture=None if capture is None else _for_thread(capture))
         call = asyncio.create_task(self._with_guest(spec.vm, "creating a snapshot", create))
@@ -112,8 +113,7 @@ class LibvirtSnapshots:
 
     async def delete(self, spec: SnapshotSpec) -> None:
         """See ``Snapshots``."""
-        await self._with_guest(spec.vm, "deleting a snapshot", lambda domain: _delete(domain, spec))
-        in_use = await self._open_paths(spec.vm)
+        in_use = await self._with_guest(spec.vm, "deleting a snapshot", lambda domain: _delete(domain, spec)) or ()
         for disk in spec.disks:
             if disk.path not in in_use and spec.id in await qemu_img.list_snapshots(disk.path):
                 await qemu_img.change_disk("snapshot", "-d", spec.id, *qemu_img.qcow2_options(disk.path))
@@ -137,10 +137,6 @@ class LibvirtSnapshots:
         """See ``Snapshots``."""
         await receive_files(files, reader, writer)
 
-    async def _open_paths(self, vm: str) -> frozenset[str]:
-        """A disk that was added without a free slot is not open before the next start."""
-        return frozenset(await self._with_guest(vm, "listing the disks", block_nodes) or ())
-
     async def _with_guest(self, vm: str, action: str, work: Callable[[Any], AnswerT]) -> AnswerT | None:
         """Returns None if the VM is off."""
 
@@ -161,7 +157,8 @@ def _for_thread(work: Callable[[], Awaitable[None]]) -> Callable[[], None]:
     return lambda: asyncio.run_coroutine_threadsafe(run(), loop).result()
 
 
-def _create(domain: Any, spec: SnapshotSpec, capture: Callable[[], None] | None) -> Consistency:
+def _create(domain: Any, spec: SnapshotSpec, capture: Callable[[], None] | None) -> tuple[Consistency, frozenset[str]]:
+    """Create the snapshot in the disks that the guest has open. Returns its consistency, and their paths."""
     nodes = block_nodes(domain)
     actions = [
         {"type": "blockdev-snapshot-internal-sync", "data": {"device": nodes[disk.path]["node-name"], "name": spec.id}}
@@ -181,8 +178,8 @@ def _create(domain: Any, spec: SnapshotSpec, capture: Callable[[], None] | None)
         if spec.memory_path:
             _save_memory(domain, spec.memory_path)
     finally:
-        has_thawed_early = _resume(domain)
-    return "crash" if consistency == "frozen" and has_thawed_early else consistency
+        has_thawed_early = _resume(domain, may_be_frozen=not spec.memory_path)
+    return "crash" if consistency == "frozen" and has_thawed_early else consistency, frozenset(nodes)
 
 
 def _freeze(domain: Any) -> bool:
@@ -216,7 +213,7 @@ def _pause(domain: Any) -> None:
     domain.suspend()
 
 
-def _resume(domain: Any) -> bool:
+def _resume(domain: Any, *, may_be_frozen: bool = True) -> bool:
     """Undo what a snapshot has done to the guest, and nothing else.
 
     Returns whether the guest refuses to thaw. So Windows reports that it has ended a freeze, as it does after 10 s."""
@@ -227,7 +224,8 @@ def _resume(domain: Any) -> bool:
         if pause.get("before") == "paused":
             domain.suspend()
         _note_pause(domain, None)
-    if has_agent(domain):  # a frozen guest cannot wait for a turn; it also thaws if its answer comes too late
+    # A frozen guest cannot wait for a turn. It also thaws if its answer comes too late.
+    if may_be_frozen and has_agent(domain):
         try:
             libvirt_qemu.qemuAgentCommand(domain, '{"execute": "guest-fsfreeze-thaw"}', BRIEF_TIMEOUT_S, 0)
         except libvirt.libvirtError as error:
@@ -241,7 +239,9 @@ def _save_memory(domain: Any, path: str) -> None:
     disks = ET.SubElement(snapshot, "disks")
     for disk in parse_domain(domain.XMLDesc(0)).disks:
         ET.SubElement(disks, "disk", name=disk.target, snapshot="no")
-    domain.snapshotCreateXML(ET.tostring(snapshot, encoding="unicode"), libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_NO_METADATA)
+    definition = ET.tostring(snapshot, encoding="unicode")
+    with writing_behind(path):  # libvirt flushes the file at the end, while the guest is paused
+        domain.snapshotCreateXML(definition, libvirt.VIR_DOMAIN_SNAPSHOT_CREATE_NO_METADATA)
     os.chmod(path, 0o600)
     fsync_path(Path(path))
     fsync_path(Path(path).parent)
@@ -303,10 +303,12 @@ def _identity(device: ET.Element) -> str:
     return next((child.get(attribute, "") for child in device.iterfind(tag)), "")
 
 
-def _delete(domain: Any, spec: SnapshotSpec) -> None:
+def _delete(domain: Any, spec: SnapshotSpec) -> frozenset[str]:
+    """Delete the snapshot in the disks that the guest has open, and return their paths."""
     if job_socket(domain) is not None:  # QEMU would show no snapshots
         raise HostError("libvirt-refused", f"the snapshots of {domain.name()} cannot be changed during a backup")
     nodes = block_nodes(domain)
     for node in (nodes[disk.path] for disk in spec.disks if disk.path in nodes):
         if any(snapshot["name"] == spec.id for snapshot in node["image"].get("snapshots", ())):
             monitor(domain, "blockdev-snapshot-delete-internal-sync", device=node["node-name"], name=spec.id)
+    return frozenset(nodes)

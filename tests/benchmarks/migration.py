@@ -1,5 +1,8 @@
 """Live migration of a real VM between two virtual hosts, and the evacuation of a host. The comparison moves the same
-guest with virsh, with the same disk, between the same hosts."""
+guest with virsh, with the same disk, between the same hosts.
+
+``MIGRATIONS`` sets the number of runs, and ``EVACUATED`` the number of VMs in the evacuation; 0 leaves it out.
+"""
 
 from __future__ import annotations
 
@@ -14,8 +17,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from functools import partial
-from itertools import pairwise
+from itertools import cycle, islice, pairwise
 
+from girginosvm.hypervisor.migration.switchover import FIRST_DOWNTIME_MS
 from tests.benchmarks.result_table import format_range, print_row
 from tests.support.lab import guest_image
 from tests.support.lab.cluster import MAX_BOOTING_VMS, LabCluster
@@ -24,9 +28,9 @@ from tests.support.lab.lab_node import CommandError
 from tests.support.lab.namespaces import wait_until
 from tests.support.node_processes import LocalApi
 
-RUNS = 5  # odd, so that both VMs have left h1 before its evacuation
+RUNS = max(3, int(os.environ.get("MIGRATIONS", "5")) | 1)  # odd, so that both VMs have left h1 before its evacuation
 CONCURRENT_MIGRATIONS = 2  # as in an evacuation
-EVACUATED_VMS = 10
+EVACUATED_VMS = int(os.environ.get("EVACUATED", "10"))
 PINGS_PER_S = 20
 PLAIN = "plain"
 IMAGES = "/var/lib/libvirt/images"
@@ -40,28 +44,42 @@ def measure() -> None:
         cluster.wait_for_voters(2)
         address = _create_vm(cluster, "web", "10.78.0.190")
         _replace_by_plain_vm(cluster, PLAIN, _create_vm(cluster, PLAIN, PLAIN_ADDRESS))
-        durations_s: list[float] = []
-        gaps_ms: list[float] = []
-        plain_durations_s: list[float] = []
-        plain_gaps_ms: list[float] = []
-        for number in range(RUNS):
-            source, target = ("h1", "h2") if number % 2 == 0 else ("h2", "h1")
-            with longest_gap_ms(cluster.hosts["h1"], address, gaps_ms):
-                durations_s.append(_time(partial(_migrate, cluster, "web", target)))
-            with longest_gap_ms(cluster.hosts["h1"], PLAIN_ADDRESS, plain_gaps_ms):
-                plain_durations_s.append(_migrate_with_virsh(cluster, PLAIN, source, target))
-        comparison = f"virsh migrate --copy-storage-all: {{}}; {RUNS} runs each, alternating"
-        print_row(
-            "live migration with disk, until the VM runs",
-            format_range(durations_s, "s"),
-            comparison.format(format_range(plain_durations_s, "s")),
-        )
-        print_row(
-            f"longest gap of a ping, {PINGS_PER_S} each second",
-            format_range(gaps_ms, "ms"),
-            comparison.format(format_range(plain_gaps_ms, "ms")),
-        )
-        _measure_evacuation(cluster)
+        _measure_migrations(cluster, address)
+        if EVACUATED_VMS:
+            _measure_evacuation(cluster)
+
+
+def _measure_migrations(cluster: LabCluster, address: str) -> None:
+    durations_s: list[float] = []
+    listed_s: list[float] = []
+    gaps_ms: list[float] = []
+    plain_durations_s: list[float] = []
+    plain_gaps_ms: list[float] = []
+    limited_gaps_ms: list[float] = []
+    for source, target in islice(cycle((("h1", "h2"), ("h2", "h1"))), RUNS):
+        with longest_gap_ms(cluster.hosts["h1"], address, gaps_ms):
+            durations_s.append(_time(partial(_migrate, cluster, "web", target)))
+            listed_s.append(durations_s[-1] + _time(partial(_wait_until_listed, cluster, "web", target)))
+        with longest_gap_ms(cluster.hosts["h1"], PLAIN_ADDRESS, plain_gaps_ms):
+            plain_durations_s.append(_migrate_with_virsh(cluster, PLAIN, source, target))
+    for source, target in islice(cycle((("h2", "h1"), ("h1", "h2"))), RUNS - 1):
+        cluster.hosts[source].run("virsh", "migrate-setmaxdowntime", PLAIN, str(FIRST_DOWNTIME_MS))
+        with longest_gap_ms(cluster.hosts["h1"], PLAIN_ADDRESS, limited_gaps_ms):
+            _migrate_with_virsh(cluster, PLAIN, source, target)
+    comparison = f"virsh migrate --copy-storage-all: {{}}; {RUNS} runs each, alternating"
+    plain = comparison.format(format_range(plain_durations_s, "s"))
+    print_row("live migration with disk, the command", format_range(durations_s, "s"), plain)
+    print_row("the same, and a `vm list` that shows it", format_range(listed_s, "s"), plain)
+    print_row(
+        f"longest gap of a ping, {PINGS_PER_S} each second",
+        format_range(gaps_ms, "ms"),
+        comparison.format(format_range(plain_gaps_ms, "ms")),
+    )
+    print_row(
+        "the same, beside virsh with our limit of the pause",
+        format_range(gaps_ms, "ms"),
+        f"migrate-setmaxdowntime {FIRST_DOWNTIME_MS}: {format_range(limited_gaps_ms, 'ms')}; {RUNS - 1} runs",
+    )
 
 
 def _measure_evacuation(cluster: LabCluster) -> None:
@@ -117,12 +135,14 @@ def _migrate(cluster: LabCluster, name: str, target: str) -> None:
         return True
 
     wait_until(is_accepted, 60, "the migration to start")
-    wait_until(lambda: _is_running_on(cluster, name, target), 300, f"{name} to run on {target}")
 
 
-def _is_running_on(cluster: LabCluster, name: str, node: str) -> bool:
-    row = cluster.nodes[node].find_vm(name) or {}
-    return (row.get("node"), row.get("state")) == (node, "running")
+def _wait_until_listed(cluster: LabCluster, name: str, node: str) -> None:
+    def is_running() -> bool:
+        row = cluster.nodes[node].find_vm(name) or {}
+        return (row.get("node"), row.get("state")) == (node, "running")
+
+    wait_until(is_running, 300, f"{name} to run on {node}")
 
 
 def _replace_by_plain_vm(cluster: LabCluster, name: str, address: str) -> None:

@@ -202,10 +202,11 @@ def test_cut_link_leaves_vm_on_one_host(cluster: LabCluster, migration: Migratio
     elif cut != "source":
         migration.wait_for_end()
         migration.wait_until_guest_writes()
+    elif stage == "preparing":  # the source has not connected, and would begin when it is back
+        migration.wait_until_guest_writes()
+        cluster.nodes[LEADER]("vm", "migrate-cancel", "web", "--no-wait")
     else:
         migration.wait_until_source_gives_up()
-        if stage == "preparing":  # otherwise it begins when the source is back
-            cluster.nodes[LEADER]("vm", "migrate-cancel", "web", "--no-wait")
     cluster.switch.restore_links()
     migration.check_result(has_moved=stage == "sent")
 

@@ -18,7 +18,9 @@ from girginosvm.core.parsing.units import format_size
 if TYPE_CHECKING:
     from girginosvm.cli.display.progress_bar import ProgressBar
 
-_FIRST_POLL_S: Final = 0.1
+# The end of an operation is noticed at most 5 % later, and after 2 s at most.
+_FIRST_POLL_S: Final = 0.05
+_POLL_GROWTH: Final = 1.05
 _MAX_POLL_S: Final = 2.0
 # The agent may restart while an operation runs. Waiting ends when it is unreachable for longer than this.
 _MAX_OUTAGE_S: Final = 60.0
@@ -132,7 +134,7 @@ def wait_for_operation(
             if remaining_s is not None and remaining_s <= 0:
                 raise StillRunning(operation)
             sleep(interval_s if remaining_s is None else min(interval_s, remaining_s))
-            interval_s = min(interval_s * 1.5, _MAX_POLL_S)
+            interval_s = min(interval_s * _POLL_GROWTH, _MAX_POLL_S)
     finally:
         progress.clear()
 

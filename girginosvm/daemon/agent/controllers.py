@@ -55,6 +55,7 @@ class Controller:
         self._tables = frozenset(reconciler.watched_tables)
         self._triggered = asyncio.Event()
         self._hurried = asyncio.Event()
+        self._is_work_urgent = False
         self._failures = 0
         self.last_error = ""
         self._unreported_errors: dict[str, str] = {}
@@ -75,9 +76,16 @@ class Controller:
         self._triggered.set()
 
     def hurry(self) -> None:
-        """Start a pass as soon as the present one has ended, without the pause."""
+        """Start a pass as soon as the present one has ended, without the pause. So does the next end of its work."""
         self._triggered.set()
         self._hurried.set()
+        self._is_work_urgent = True
+
+    def _on_work_ended(self) -> None:
+        self._triggered.set()
+        if self._is_work_urgent:
+            self._is_work_urgent = False
+            self._hurried.set()
 
     async def run(self) -> None:
         """Run passes until cancelled. Queued work is cancelled with it.
@@ -87,7 +95,7 @@ class Controller:
         """
         clock = asyncio.get_running_loop().time
         async with asyncio.TaskGroup() as group:
-            queue = WorkQueue(group, self.trigger, self._log)
+            queue = WorkQueue(group, self._on_work_ended, self._log)
             self._unreported_errors = queue.unreported_errors
             while True:
                 self._triggered.clear()

@@ -44,13 +44,11 @@ class NetlinkBridges:
 
     async def observe(self) -> tuple[ObservedBridge, ...]:
         """Return all bridges, ordered by name."""
-        bridges = await asyncio.to_thread(_netlink, _observe)
-        learning = await _linklocal_learning() if bridges else frozenset()
+        bridges = await _list_bridges()
         tables = await _nat_tables() if bridges else frozenset()
         return tuple(
             msgspec.structs.replace(
                 bridge,
-                learns_unfiltered=bridge.name in learning,
                 nat=nat_table(bridge.name) in tables,
                 # So each new process also writes the NAT rules, which an earlier release may have left.
                 mac_moves=(bridge.managed or nat_table(bridge.name) in tables)
@@ -154,11 +152,29 @@ async def _nat_tables() -> frozenset[str]:
     return frozenset(item["table"]["name"] for item in listing.get("nftables", ()) if "table" in item)
 
 
-async def _linklocal_learning() -> frozenset[str]:
-    """Return the bridges that learn from link-local frames. Uses ip(8), since pyroute2 does not know the option."""
-    listing = await run_checked("ip", "-j", "-d", "link", "show", "type", "bridge", max_bytes=_LISTING_BYTES)
-    links = json.loads(listing or "[]")
-    return frozenset(link["ifname"] for link in links if not link["linkinfo"]["info_data"].get(_NO_LINKLOCAL_LEARN))
+async def _list_bridges() -> list[tuple[int, ObservedBridge]]:
+    """Return all bridges with their index, ordered by name.
+
+    Uses ip(8): pyroute2 does not know the option for link-local frames, and delays the other threads while it decodes.
+    """
+    links = json.loads(await run_checked("ip", "-j", "-d", "address", "show", max_bytes=_LISTING_BYTES) or "[]")
+    bridges = []
+    for link in links:
+        if link.get("linkinfo", {}).get("info_kind") != "bridge":
+            continue
+        addresses = (each for each in link.get("addr_info", ()) if each.get("family") == "inet")
+        bridge = ObservedBridge(
+            link["ifname"],
+            "UP" in link["flags"],
+            tuple(f"{each.get('address', each['local'])}/{each['prefixlen']}" for each in addresses),
+            tuple(sorted(port["ifname"] for port in links if port.get("master") == link["ifname"])),
+            link["mtu"],
+            link.get("ifalias") == _MANAGED_ALIAS,
+            changed=link.get("ifalias") == _CHANGED_ALIAS,
+            learns_unfiltered=not link["linkinfo"]["info_data"].get(_NO_LINKLOCAL_LEARN),
+        )
+        bridges.append((link["ifindex"], bridge))
+    return sorted(bridges, key=lambda pair: pair[1].name)
 
 
 def _netlink(work: Callable[[Any], ResultT]) -> ResultT:

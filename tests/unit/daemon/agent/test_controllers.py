@@ -25,9 +25,11 @@ class SlowReconciler:
         await asyncio.sleep(self.duration_s)
 
 
-def run_times(changes: list[float], until: float, duration_s: float = 0.1, *, hurry_at: float = 0) -> list[float]:
+def run_times(
+    changes: list[float], until: float, duration_s: float = 0.1, *, hurry_at: float = 0, kind: type = SlowReconciler
+) -> list[float]:
     """The times at which the passes start, if the watched table changes at the given times."""
-    loop, reconciler = VirtualTimeLoop(), SlowReconciler(duration_s)
+    loop, reconciler = VirtualTimeLoop(), kind(duration_s)
 
     async def run_controller() -> None:
         controller = Controller(reconciler, Logger(level="error"))
@@ -56,6 +58,16 @@ def test_pause_after_a_long_pass_is_a_quarter_of_a_second() -> None:
 def test_urgent_pass_skips_the_pause_once() -> None:
     assert run_times([0.05, 0.2], until=1.0, hurry_at=0.15) == [0.0, 0.15, 0.5]
     assert run_times([], until=1.0, hurry_at=0.05) == [0.0, 0.1]
+
+
+def test_end_of_the_work_of_an_urgent_pass_skips_the_pause_once() -> None:
+    class Working(SlowReconciler):
+        async def reconcile(self, queue: WorkQueue) -> None:
+            await super().reconcile(queue)
+            if len(self.run_times) > 1:
+                queue.keep_running("work", lambda: asyncio.sleep(0.05))
+
+    assert run_times([], until=0.9, hurry_at=0.15, kind=Working) == [0.0, 0.15, 0.3, 0.65]
 
 
 def test_change_after_a_pause_starts_a_pass_at_once() -> None:

@@ -74,6 +74,7 @@ class Controller:
         self._resync_at_s = 0.0
         self._triggered = asyncio.Event()
         self._hurried = asyncio.Event()
+        self._is_work_urgent = False
         self._failures = 0
         self.last_error = ""
         self._unreported_errors: dict[str, str] = {}
@@ -109,9 +110,16 @@ class Controller:
         self._triggered.set()
 
     def hurry(self) -> None:
-        """Start such a pass as soon as the present one has ended, without the pause."""
+        """Start such a pass as soon as the present one has ended, without the pause. So does the next end of work."""
         self.trigger()
         self._hurried.set()
+        self._is_work_urgent = True
+
+    def _on_work_ended(self) -> None:
+        self._triggered.set()
+        if self._is_work_urgent:
+            self._is_work_urgent = False
+            self._hurried.set()
 
     async def run(self) -> None:
         """Run passes until cancelled. Queued work is cancelled with it.
@@ -121,7 +129,7 @@ class Controller:
         """
         clock = asyncio.get_running_loop().time
         async with asyncio.TaskGroup() as group:
-            queue = WorkQueue(group, self._triggered.set, self._log, pending=self._pending)
+            queue = WorkQueue(group, self._on_work_ended, self._log, pending=self._pending)
             self._unreported_errors = queue.unreported_errors
             while True:
                 self._triggered.clear()

@@ -25,7 +25,7 @@ from girginosvm.hypervisor.process import run, run_checked
 _MANAGED_ALIAS: Final = "girginosvm"  # the alias of a bridge that we created and may delete
 _CHANGED_ALIAS: Final = "used by girginosvm"  # the alias of a bridge of the host whose learning we switched off
 _NO_LINKLOCAL_LEARN: Final = "no_linklocal_learn"
-_LISTING_BYTES: Final = 16 << 20
+_LISTING_BYTES: Final = 64 << 20
 # rtnetlink(7), linux/rtnetlink.h: address family, type and origin of a route.
 _IPV4: Final = 2
 _UNICAST: Final = 1

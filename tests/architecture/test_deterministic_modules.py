@@ -58,6 +58,7 @@ SINGLE_NODE_FILES = (
     "reporting.py",
     "scratch.py",
     "screenshots.py",
+    "seed_checks.py",
     "sender.py",
     "snapshot_transfer.py",
     "source.py",

@@ -77,6 +77,7 @@ REASONS = {
     "import_files.keep_upload": "renames a file; a client without an answer uploads it again",
     "readable.wait": IN_PROCESS,
     "has_ended.wait": "switchover.py: waits for the end of QEMU, and changes nothing",
+    "connection.call": "switchover.py: a limit of the running migration, which ends with it",
     "self._doctor.run_checks": "reads the database and the host, and changes nothing",
     "open_serial_output": READS_DATABASE,
     "task": IN_PROCESS,

@@ -28,6 +28,7 @@ from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copyi
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.guest_state import GuestStates
 from girginosvm.hypervisor.fake.processors import defined_processor, grown_guest, started_processor
+from girginosvm.hypervisor.fake.replicas import require_primary
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.windows.sata import require_sata_disks_stay
 
@@ -159,6 +160,7 @@ class FakeDomains:
                 require_defined_disks(record.defined.name, used, record.defined.disks)
                 record.power, record.reason = PowerState.RUNNING, "unpaused"
             else:
+                require_primary(self._state, vm, (disk.path for disk in record.defined.disks))
                 record.defined = _with_reboots(record.defined, reboots)
                 processor = started_processor(self._state, record.defined.processor)
                 record.boot()

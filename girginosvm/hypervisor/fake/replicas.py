@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -352,6 +352,16 @@ def _set_disks(copy: FakeCopy, spec: ReplicaSpec) -> None:
     copy.new_disks = [number for number in (*copy.new_disks, *added) if number in numbers]
     copy.sizes = {disk.number: copy.sizes.get(disk.number, disk.size_bytes) for disk in spec.disks}
     copy.room = {disk.number: copy.room.get(disk.number, disk.size_bytes) for disk in spec.disks}
+
+
+def require_primary(state: FakeHostState, vm: str, paths: Iterable[str]) -> None:
+    """Raise HostError if one of these disks is replicated, and this host is its secondary: QEMU cannot open it."""
+    if record := state.section("replicas").get(vm):
+        spec = msgspec.convert(record, ReplicaSpec)
+        copy, devices = _link(spec).read().copies.get(spec.node), {f"drbd{disk.minor}" for disk in spec.disks}
+        for path in paths:
+            if Path(path).name in devices and copy is not None and not copy.primary:
+                raise HostError("libvirt-refused", f"Could not open '{path}': Wrong medium type")
 
 
 def _link(spec: ReplicaSpec) -> ReplicaLink:

@@ -64,7 +64,8 @@ class VmRecorder:
         return ChangedVms(frozenset(vms), frozenset(nodes), frozenset(columns))
 
     def _has_schema_changed(self) -> bool:
-        before, self._schema_version = self._schema_version, self._db.pragma("schema_version")
+        # Unlike ``Connection.pragma``, ``execute`` keeps the statement prepared.
+        before, self._schema_version = self._schema_version, self._db.execute("PRAGMA schema_version").get
         if before != self._schema_version:
             self._layouts.clear()
             self._other_tables.clear()

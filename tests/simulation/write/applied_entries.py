@@ -18,6 +18,13 @@ from tests.simulation.raft.invariants import InvariantViolation
 FINGERPRINT_INTERVAL_ENTRIES = 16
 
 
+def _is_same(one: ApplyResult, other: ApplyResult) -> bool:
+    """A process that has just started, or has installed a snapshot, may not know which VMs its next entry changes."""
+    if None in (one.changed_vms, other.changed_vms):
+        return (one.outcomes, one.changed_tables) == (other.outcomes, other.changed_tables)
+    return one == other
+
+
 class AppliedEntries:
     """The applied entries. `executed` contains the outcomes of each request by its `reason`: more than one is an error,
     which `final_checks` reports."""
@@ -39,7 +46,7 @@ class AppliedEntries:
         if entry.index not in self._entries:
             self._entries[entry.index] = (digest, applied)
             self._record_outcomes(entry, applied)
-        elif self._entries[entry.index] != (digest, applied):
+        elif self._entries[entry.index][0] != digest or not _is_same(self._entries[entry.index][1], applied):
             raise InvariantViolation(
                 f"{host} returned {applied} for entry {entry.index}, others {self._entries[entry.index][1]}"
             )

@@ -84,7 +84,8 @@ def test_network_has_primary_addresses_and_one_gateway():
 def test_snapshot_is_crash_consistent_if_the_guest_has_ended_the_freeze(monkeypatch):
     late = libvirt.libvirtError("unable to execute QEMU agent command 'guest-fsfreeze-thaw': couldn't hold writes")
     monkeypatch.setattr(snapshots.libvirt_qemu, "qemuAgentCommand", Mock(side_effect=["{}", late]))
-    for name in ("block_nodes", "monitor", "has_agent", "_freeze"):
+    for name in ("monitor", "has_agent", "_freeze"):
         monkeypatch.setattr(snapshots, name, Mock())
+    monkeypatch.setattr(snapshots, "block_nodes", lambda domain: {})
     domain, spec = Mock(XMLDesc=lambda _: "<domain/>"), SnapshotSpec(vm="m", id="s", disks=())
-    assert [snapshots._create(domain, spec, None) for _ in range(2)] == ["frozen", "crash"]
+    assert [snapshots._create(domain, spec, None)[0] for _ in range(2)] == ["frozen", "crash"]

@@ -168,7 +168,7 @@ def test_running_operations_are_not_pruned(engine: Engine) -> None:
 
 
 def test_pruning_queries_use_indexes(old: Engine) -> None:
-    reader = QueryPlanReader(old.reader_db)
+    reader = QueryPlanReader(old)
     service.has_expired(reader, 1)
     operations.has_expired(reader, 1, 7)
     reader.all("SELECT log_index, n, at_ms, chain FROM event ORDER BY log_index, n LIMIT 7")

@@ -93,8 +93,7 @@ take_turn() {
     [ "$(id -u)" = 0 ] || finish skipped "root is required; run it with sudo"
     exec 8>/run/girginosvm-file-check.lock 9>/run/girginosvm-install.lock
     flock --timeout 600 8 || finish skipped "another check has not ended within 10 minutes"
-    # The check before may not have released this lock yet.
-    if ! flock --timeout 1 9 || [ -e $UPDATE ]; then finish skipped "girginosvm is being installed or updated"; fi
+    if ! flock --nonblock 9 || [ -e $UPDATE ]; then finish skipped "girginosvm is being installed or updated"; fi
     skip_while_packages_change
     # While other nodes have their turns, releases differ, and a restart here could cost the quorum.
     if [[ $(ask_agent /v1/update) =~ \"state\":\"(checking|installing)\" ]]; then

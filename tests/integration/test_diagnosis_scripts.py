@@ -112,11 +112,14 @@ def test_damaged_and_deleted_files_are_found_and_repaired_but_not_during_an_upda
     assert check(host) == (1, "differs", [PROGRAM], [LINK])
     assert shell(host, CORRELATE)[0] == 1
 
+    # The update service would take the request below, and hold the installer's lock during the later checks.
+    host.run("systemctl", "stop", "girginosvm-update.path")
     for line in (
         f"flock /run/girginosvm-install.lock {SYNC}",
         f"install -D /dev/null {UPDATE}; {SYNC}; code=$?; rm {UPDATE}; exit $code",
     ):
         assert shell(host, line) == (2, "skipped: girginosvm is being installed or updated\n")
+    host.run("systemctl", "start", "girginosvm-update.path")
     code, output = shell(host, f"cd {KEPT}/packages; cp girginosvm-*.rpm /root; echo >>girginosvm-*.rpm; {SYNC}")
     assert (code, "No intact bundle" in output) == (2, True), output
     shell(host, f"cp /root/girginosvm-*.rpm {KEPT}/packages")

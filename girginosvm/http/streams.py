@@ -20,6 +20,7 @@ from girginosvm.http.backend import Backend, Caller
 from girginosvm.http.consoles import ConsoleServer
 from girginosvm.http.credentials import AccessRecheck
 from girginosvm.http.events import EventHub
+from girginosvm.http.large_responses import send_pieces
 from girginosvm.http.limits import ConcurrencyLimit
 from girginosvm.http.listener import mark_authenticated
 from girginosvm.http.pages.static import SECURITY_HEADERS
@@ -58,7 +59,8 @@ async def send_metrics(
 ) -> web.StreamResponse:
     """Send a text in the format of Prometheus."""
     result = await backend.handle(agent_request, caller, idempotency_key="", reason="")
-    return web.Response(text=result.value, headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})
+    response = web.StreamResponse(headers={"Content-Type": "text/plain; version=0.0.4; charset=utf-8"})
+    return await send_pieces(request, response, (part.encode() for part in result.value))
 
 
 async def stream_output(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gzip
 import json
 import subprocess
@@ -14,6 +15,7 @@ from girginosvm import __version__
 from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
 from girginosvm.features.inventory import queries
 from girginosvm.features.inventory.responses import Inventory
+from girginosvm.http.pages.static import SECURITY_HEADERS
 from girginosvm.state.reader import ReaderPool
 from tests.support.node_processes import UnixConnection
 from tests.support.vm_pair import request_until_accepted, run_pair, run_vm, wait_for_end
@@ -63,6 +65,16 @@ def test_inventory_has_what_the_lists_have(node):
     assert len(inventory.addresses) == 6
     assert "office" in [each.name for each in inventory.networks]
     assert [each.name for each in inventory.pools] == ["default"]
+
+
+@pytest.mark.parametrize("path", [PATH, "/metrics"])
+def test_response_in_pieces_has_the_security_headers_and_no_body_for_head(node, path):
+    with contextlib.closing(UnixConnection(node.root / "run/girginosvm/agent.sock")) as connection:
+        for method in ("HEAD", "GET"):  # a body after HEAD would be taken for the next response
+            connection.request(method, path)
+            response = connection.getresponse()
+            assert (response.status, bool(response.read())) == (200, method == "GET")
+            assert {name: response.headers[name] for name in SECURITY_HEADERS} == SECURITY_HEADERS
 
 
 def test_size_of_the_pages_and_a_change_between_them_do_not_show(node, monkeypatch):

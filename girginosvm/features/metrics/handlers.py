@@ -130,8 +130,8 @@ async def _top(context: NodeContext, request: requests.ListVmLoad, actor: Actor)
     return VmLoads(items[: request.count], [name for part in parts for name in part.unreachable])
 
 
-async def _export(context: NodeContext, request: requests.ExportMetrics, actor: Actor) -> str:
-    """Export what can be read: alerts and states matter most while libvirt does not answer."""
+async def _export(context: NodeContext, request: requests.ExportMetrics, actor: Actor) -> list[str]:
+    """Return the text of each metric that can be read: alerts and states matter most while libvirt does not answer."""
     counters: dict[str, Counters] = {}
     if not context.settings.witness:
         with contextlib.suppress(HostError, TimeoutError):
@@ -141,8 +141,7 @@ async def _export(context: NodeContext, request: requests.ExportMetrics, actor: 
     gauges = own_gauges(context.node_name, has_leader=has_leader, is_leader=is_leader, has_counters=bool(counters))
     if has_leader:
         gauges += await context.read(lambda reader: cluster_gauges(reader, context.node, is_leader=is_leader))
-    parts = await asyncio.to_thread(_format_all, context.node_name, await _own_vms(context), counters, gauges)
-    return "".join(parts)  # not in the thread: each thread's heap would stay as large as the text
+    return await asyncio.to_thread(_format_all, context.node_name, await _own_vms(context), counters, gauges)
 
 
 def _format_all(name: str, rows: list[Row], counters: dict[str, Counters], gauges: list[Gauge]) -> list[str]:

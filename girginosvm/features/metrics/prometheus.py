@@ -39,7 +39,10 @@ def format_gauge(gauge: Gauge) -> str:
 
 
 def _format_labels(labels: dict[str, str]) -> str:
-    return ",".join(f'{key}="{text.translate(_ESCAPES)}"' for key, text in labels.items())
+    values = "".join(labels.values())
+    if not values.isprintable() or '"' in values or "\\" in values:  # the search is much faster than the translation
+        labels = {key: text.translate(_ESCAPES) for key, text in labels.items()}
+    return ",".join([f'{key}="{text}"' for key, text in labels.items()])
 
 
 def format_metrics(kind: str, subjects: list[tuple[dict[str, str], Counters]]) -> Iterator[str]:

@@ -35,7 +35,7 @@ def contexts(engine, tmp_path):
 
 
 async def scrape(*contexts) -> str:
-    return "".join([await HANDLERS[ExportMetrics](context, ExportMetrics(), ADMIN) for context in contexts])
+    return "".join([part for each in contexts for part in await HANDLERS[ExportMetrics](each, ExportMetrics(), ADMIN)])
 
 
 def vm_states(text):

@@ -2,6 +2,7 @@
 
 import struct
 
+import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.host.vm_types import Counters
@@ -76,6 +77,17 @@ def test_rates_are_per_second_and_missing_after_restart():
     assert load_between(busy, IDLE, 10) is None
 
 
-def test_text_of_users_stays_inside_its_label():
-    parts = format_metrics("vm", [({"project": 'a"} 1\n\\'}, replace(IDLE, cpu_ns=1_500_000_000))])
-    assert 'girginosvm_vm_cpu_seconds_total{project="a\\"} 1\\n\\\\"} 1.5' in "".join(parts).splitlines()
+@pytest.mark.parametrize(
+    ("text", "label"),
+    [
+        ('a"} 1\n\\', 'a\\"} 1\\n\\\\'),
+        ('"', '\\"'),
+        ("\\", "\\\\"),
+        ("\n", "\\n"),
+        ("\x9b", "\ufffd"),
+        ("ışık", "ışık"),
+    ],
+)
+def test_text_of_users_stays_inside_its_label(text, label):
+    parts = format_metrics("vm", [({"project": text}, replace(IDLE, cpu_ns=1_500_000_000))])
+    assert f'girginosvm_vm_cpu_seconds_total{{project="{label}"}} 1.5' in "".join(parts).splitlines()

@@ -6,6 +6,7 @@ import tomllib
 from pathlib import Path
 
 from girginosvm.features.registry import FEATURES, REGISTRY
+from tests.support import syntax_trees
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "girginosvm/features"
@@ -25,7 +26,7 @@ MAX_MODULES = 25
 def written_tables(source):
     """Return the tables that a module writes. A name that is computed is ``ANY_TABLE``."""
     tables = set()
-    for node in ast.walk(ast.parse(source)):
+    for node in ast.walk(syntax_trees.parse(source)):
         if isinstance(node, ast.JoinedStr) or (isinstance(node, ast.Constant) and isinstance(node.value, str)):
             tables.update(WRITE.findall(ast.unparse(node).replace("\\n", " ")))
         elif isinstance(node, ast.Call) and ast.unparse(node.func) == "tx.insert":
@@ -60,7 +61,7 @@ def test_feature_that_another_one_imports_has_a_place_in_the_order():
     (order,) = [rule["layers"] for rule in settings["contracts"] if rule.get("containers") == ["girginosvm.features"]]
     imported = set()
     for file in FOLDER.rglob("*.py"):
-        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8"))):
+        for node in ast.walk(syntax_trees.parse(file.read_text(encoding="utf-8"))):
             if isinstance(node, ast.ImportFrom):
                 paths = [f"{node.module}.{alias.name}".split(".") for alias in node.names]
                 names = {path[2] for path in paths if path[:2] == ["girginosvm", "features"]}

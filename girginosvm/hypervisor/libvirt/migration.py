@@ -96,7 +96,7 @@ class LibvirtMigrations:
                 await call
         finally:
             for task in tasks:
-                task.cancel()  # libvirt goes on with the call
+                task.cancel()  # libvirt continues the call
             await asyncio.gather(*tasks, return_exceptions=True)
 
     async def send_stopped(

@@ -40,7 +40,7 @@ def assign_io_thread(disk: ET.Element, root: ET.Element) -> None:
 
 
 def io_threads(root: ET.Element) -> list[int]:
-    """Return the IDs of the I/O threads of a domain. libvirt lists them only if somebody has chosen them."""
+    """Return the IDs of the I/O threads of a domain. libvirt lists them only if they were set explicitly."""
     listed = [int(thread.attrib["id"]) for thread in root.iterfind("iothreadids/iothread")]
     return listed or list(range(1, int(root.findtext("iothreads", "0")) + 1))
 

@@ -105,7 +105,7 @@ def _facts(path: str) -> PoolFacts:
 def _observe(path: str, only: Collection[str] | None) -> tuple[ObservedVolume, ...]:
     volumes: list[ObservedVolume] = []
     try:
-        with os.scandir(path) as entries:  # also with ``only``: a directory that cannot be read is no empty one
+        with os.scandir(path) as entries:  # also with ``only``, so that an unreadable directory is an error
             listed = (entry.path for entry in entries)
             files = list(listed if only is None else (file for file in only if os.path.dirname(file) == path))
     except OSError as error:

@@ -1,6 +1,6 @@
 """Finds out which VMs a log entry has changed, so that reconcilers need not read all the others.
 
-A row belongs to a VM if it is in the table ``vm``, or has a column of that name. The result is no part of the
+A row belongs to a VM if it is in the table ``vm``, or has a column of that name. The result is not part of the
 replicated state.
 """
 

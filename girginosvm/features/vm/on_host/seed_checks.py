@@ -1,7 +1,7 @@
 """Paces the comparison of cloud-init seeds that follows a start of the agent.
 
-A new process does not know what the seed of any VM was written from. Nobody waits for that of a guest that runs as
-desired, so these are compared one after the other, and do not keep the threads from other work.
+A new process does not know what the seed of any VM was written from. The seeds of guests that run as desired are not
+urgent. They are compared one after the other, so that the threads stay free for other work.
 """
 
 from __future__ import annotations

@@ -103,7 +103,7 @@ pictures: tools ## renew the pictures of the panel in docs/images; ONLY="overvie
 exe: tools ## girginosvm compiled into dist/girginosvm.dist, which needs no Python (first time 3 minutes)
 	@PY=$(PY) nice -n 10 build/compile.sh
 
-bench: tools ## the figures, beside what they are compared with; ONLY=start,exe,commits,cluster,large,rest,stages,place,fleet,lists,crowd,metrics,boot,login,snapshot,drbd,move,transfer,failover,warm,firewall,backup,update,alerts,portal,panel,import
+bench: tools ## the figures, beside what they are compared with; ONLY=move,failover runs some, and ONLY=help lists them
 	@ONLY=$(ONLY) $(PY) -m tests.benchmarks
 
 rpm: exe ## the package for AlmaLinux 10, in dist

@@ -26,6 +26,7 @@ from tests.benchmarks import (
     import_pause,
     large_cluster,
     large_database,
+    level_change,
     list_requests,
     load_metrics,
     load_metrics_cluster,
@@ -62,6 +63,7 @@ BENCHMARKS = {
     "fleet": "concurrent creates on three nodes, and a joining node",
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",
+    "level": "the change to feature level 3 with up to 100,000 VMs",
     "metrics": "the agent of a host with up to 10,000 running VMs, with and without measuring their load",
     "agent": "the agent of the leader with 256 nodes and 100,000 VMs: idle, and for each change",
     "alerts": "the rules of alerts with 256 nodes and 100,000 VMs",
@@ -80,65 +82,63 @@ BENCHMARKS = {
     "import": "a disk file, beside qemu-img convert; the last pass over SSH, beside a full copy",
     "update": "an update of three hosts, beside the same by hand; a failed update; the alert for a lost node",
 }
+# The benchmarks in the order in which they run. The first ones get a folder, and the others start labs.
+_IN_FOLDER = (
+    ("exe", compiled_build),
+    ("cluster", raft_cluster),
+    ("large", large_cluster),
+    ("rest", http_writes),
+    ("stages", write_stages),
+    ("place", placement),
+    ("fleet", cluster_load),
+    ("metrics", load_metrics),
+    ("agent", load_metrics_cluster),
+    ("panel", panel),
+    ("portal", portal),
+    ("crowd", vm_pages),
+    ("level", level_change),
+)
+_WITHOUT_FOLDER = (
+    ("alerts", alert_rules),
+    ("boot", vm_boot),
+    ("login", vm_login),
+    ("snapshot", vm_changes),
+    ("drbd", replicated_disk),
+    ("move", migration),
+    ("transfer", disk_transfer),
+    ("failover", failover),
+    ("warm", warm_standby),
+    ("firewall", firewall),
+    ("backup", vm_backup),
+    ("backup", center_backup),
+    ("backup", frozen_guest),
+    ("import", import_file),
+    ("import", import_pause),
+    ("update", update),
+)
 
 
 def main() -> int:
     selected = tuple(filter(None, os.environ.get("ONLY", "").split(","))) or tuple(BENCHMARKS)
     unknown = set(selected) - set(BENCHMARKS)
     if unknown:
-        print(f"There is no benchmark {', '.join(sorted(unknown))}. ONLY can be a list of:")
+        if selected != ("help",):
+            print(f"There is no benchmark {', '.join(sorted(unknown))}.")
+        print("ONLY can be a list of:")
         for name, description in BENCHMARKS.items():
             print(f"  {name:<8} {description}")
-        return 2
+        return 0 if selected == ("help",) else 2
     folder = Path(tempfile.mkdtemp(prefix="girginosvm-bench-", dir="/var/tmp"))
     try:
         result_table.print_header(folder)
-        if "exe" in selected:
-            compiled_build.measure(folder / "exe")
         if "commits" in selected:
             single_node_commits.measure(folder)
-        if "cluster" in selected:
-            raft_cluster.measure(folder / "cluster")
-        if "large" in selected:
-            large_cluster.measure(folder / "large")
-        if "rest" in selected:
-            http_writes.measure(folder / "rest")
-        if "stages" in selected:
-            write_stages.measure(folder / "stages")
-        if "place" in selected:
-            placement.measure(folder / "place")
-        if "fleet" in selected:
-            cluster_load.measure(folder / "fleet")
-        if "metrics" in selected:
-            load_metrics.measure(folder / "metrics")
-        if "agent" in selected:
-            load_metrics_cluster.measure(folder / "agent")
-        if "panel" in selected:
-            panel.measure(folder / "panel")
-        if "portal" in selected:
-            portal.measure(folder / "portal")
-        if "crowd" in selected:
-            vm_pages.measure(folder / "pages")
+        for name, module in _IN_FOLDER:
+            if name in selected:
+                module.measure(folder / name)
         if {"start", "lists", "crowd"} & set(selected):
             measure_on_node(folder / "node", selected)
-        for name, module in (
-            ("alerts", alert_rules),
-            ("boot", vm_boot),
-            ("login", vm_login),
-            ("snapshot", vm_changes),
-            ("drbd", replicated_disk),
-            ("move", migration),
-            ("transfer", disk_transfer),
-            ("failover", failover),
-            ("warm", warm_standby),
-            ("firewall", firewall),
-            ("backup", vm_backup),
-            ("backup", center_backup),
-            ("backup", frozen_guest),
-            ("import", import_file),
-            ("import", import_pause),
-            ("update", update),
-        ):
+        for name, module in _WITHOUT_FOLDER:
             if name in selected:
                 module.measure()
     finally:

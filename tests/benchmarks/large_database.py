@@ -53,6 +53,8 @@ def copy_vm_rows(node: Node, first: int = 1, last: int = VM_COUNT, **expressions
         template_id = str(sqlite.fetch_all(db, "SELECT id FROM vm ORDER BY created_index, id LIMIT 1")[0]["id"])
         with db:
             for table, key in _VM_ID_COLUMNS.items():
+                if not db.table_exists("main", table):  # it is of a later feature level
+                    continue
                 columns = [
                     row["name"] for row in sqlite.fetch_all(db, f"SELECT name FROM pragma_table_info('{table}')")
                 ]
@@ -62,9 +64,10 @@ def copy_vm_rows(node: Node, first: int = 1, last: int = VM_COUNT, **expressions
                     f"INSERT INTO {table} SELECT {values} FROM {table}, c WHERE {key} = ?",
                     (template_id,),
                 )
-            # Otherwise the next command would complete these rows, for all copies at once.
-            db.execute("DELETE FROM usage_change; UPDATE vm_owner SET since_index = 1 WHERE since_index = 0")
-            refresh_vm_list(db)
+            if db.table_exists("main", "vm_list"):
+                # Otherwise the next command would complete these rows, for all copies at once.
+                db.execute("DELETE FROM usage_change; UPDATE vm_owner SET since_index = 1 WHERE since_index = 0")
+                refresh_vm_list(db)
         db.execute("pragma wal_checkpoint(truncate)").fetchall()
     finally:
         db.close()

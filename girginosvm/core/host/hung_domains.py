@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import ObservedDomain, PowerState
+from girginosvm.core.host.host_types import ObservedDomain
 from girginosvm.core.texts.phrases import phrase
 
 # A QEMU counts as hung when it has left a request unanswered for this time.
@@ -23,18 +22,3 @@ def is_hung(domain: ObservedDomain | None) -> bool:
 def not_responding(name: str) -> HostError:
     """Return the error for a VM whose QEMU does not answer."""
     return HostError("vm-not-responding", phrase("the QEMU process of VM {name} does not respond", name=name))
-
-
-def find_settled(domains: Iterable[ObservedDomain], vm: str) -> ObservedDomain | None:
-    """Return the domain of a VM for a decision that depends on its devices, or None if the host has none.
-
-    Raises HostError while the devices are unknown, or may still be changed by a request that QEMU has not answered."""
-    domain = next((domain for domain in domains if domain.id == vm), None)
-    if domain is not None and is_hung(domain):
-        raise not_responding(domain.name)
-    if domain is not None and domain.power is PowerState.UNKNOWN:
-        raise HostError(
-            "libvirt-timeout",
-            phrase("libvirt does not describe {domain}: {reason}", domain=domain.name, reason=domain.reason),
-        )
-    return domain

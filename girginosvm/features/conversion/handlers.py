@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Conflict, HostError, Problem, disk_error
 from girginosvm.core.host.host_types import DiskSpec
-from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import Definition
 from girginosvm.core.system.durable_files import fsync_path, write_file
@@ -34,6 +33,7 @@ from girginosvm.features.conversion.reports import (
 from girginosvm.features.hardware.disks import MAX_DISKS
 from girginosvm.features.hardware.interfaces import MAX_INTERFACES
 from girginosvm.features.other_nodes import ask_node
+from girginosvm.features.settled_domain import settled_domain
 from girginosvm.features.storage.service import get_pool
 from girginosvm.features.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.on_host import plan as plans
@@ -51,7 +51,7 @@ class _Examination(NamedTuple):
 
 
 async def _examine(context: NodeContext, vm: str, name: str) -> _Examination:
-    domain = find_settled(await context.host.domains.observe(), vm)
+    domain = await settled_domain(context, vm)
     if domain is None:
         raise HostError("domain-missing", message("step.domain-gone"))
     definition, sizes = await context.host.devices.read_definition(vm), await context.host.domains.disk_sizes(vm)

@@ -63,7 +63,8 @@ class GuestProbeReconciler:
             queue.keep_running("events", self._follow_boots)
         else:
             queue.cancel("events")
-        running = {domain.id: domain for domain in await context.host.domains.observe() if _can_answer(domain)}
+        domains = await context.host.domains.observe([row.vm for row in vms])
+        running = {domain.id: domain for domain in domains if _can_answer(domain)}
         taps = ((row, nic) for row in vms if row.vm in running for nic in running[row.vm].nics if nic.tap)
         probed = tuple(_interface(row, nic, nics.get((row.vm, nic.mac))) for row, nic in taps)
         answered = await context.host.guest_probes.exchange(probed)

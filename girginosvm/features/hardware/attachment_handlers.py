@@ -8,7 +8,6 @@ from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, PowerState
-from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.parsing.units import MIB
@@ -24,6 +23,7 @@ from girginosvm.features.hardware.attachment import (
     disk_in_use,
 )
 from girginosvm.features.replica.service import device_path
+from girginosvm.features.settled_domain import settled_domain
 from girginosvm.features.storage.records import find_retained_disk_at
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.step_executor import disk_spec
@@ -71,7 +71,7 @@ async def _reuse(work: TaskContext, task: ReuseDiskTask) -> None:
 
 
 async def _guest_has_disk(work: TaskContext, task: ReuseDiskTask) -> bool:
-    domain, path = find_settled(await work.node.host.domains.observe(), work.vm.id), work.vm.disk(task.number).path
+    domain, path = await settled_domain(work.node, work.vm.id), work.vm.disk(task.number).path
     return domain is not None and any(disk.path == path for disk in domain.disks)
 
 

@@ -9,7 +9,6 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain
-from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.disk_change.handlers import wait_for_image_on_standby
@@ -18,6 +17,7 @@ from girginosvm.features.hardware.commands import ApplyOptions, GrowGuest
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
+from girginosvm.features.settled_domain import settled_domain
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.host_state import current_taps
@@ -32,7 +32,7 @@ async def _update(work: TaskContext, vm: DesiredVm) -> None:
 
 
 async def _guest(work: TaskContext) -> ObservedDomain | None:
-    return find_settled(await work.node.host.domains.observe(), work.vm.id)
+    return await settled_domain(work.node, work.vm.id)
 
 
 async def _apply_options(work: TaskContext, task: ApplyOptions) -> None:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.disks import LeftoverDisk, is_target_path
 from girginosvm.features.migration.records import Leftover
 from girginosvm.features.migration.reports import ReportLeftover
+from girginosvm.features.settled_domain import settled_domain
 from girginosvm.features.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.on_host import serial_log
 from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vm
@@ -66,7 +66,7 @@ async def delete_leftover(context: NodeContext, row: Leftover) -> None:
 async def _remove_unused_volumes(context: NodeContext, vm: str, paths: list[str]) -> None:
     """Delete volumes. Raises HostError, and deletes none, if the VM's domain uses one of them."""
     volumes = [context.host_path(path) for path in paths]
-    domain = find_settled(await context.host.domains.observe(), vm)
+    domain = await settled_domain(context, vm)
     if domain and (used := next((disk.path for disk in domain.disks if disk.path in volumes), "")):
         raise HostError("domain-disks-differ", phrase("{path} is a disk of VM {name}", path=used, name=domain.name))
     for volume in volumes:

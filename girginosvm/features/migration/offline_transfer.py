@@ -17,12 +17,12 @@ import msgspec
 
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_types import DomainSpec, PowerState
-from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.migration.waits import until_first_ends
+from girginosvm.features.settled_domain import settled_domain
 
 _LENGTH_BYTES: Final = 4
 
@@ -45,7 +45,7 @@ async def send_detached_disks(context: NodeContext, vm: str, files: SnapshotFile
 
     QEMU copies only the others. The guest cannot get one of them back before its next start.
     """
-    domain = find_settled(await context.host.domains.observe(), vm)
+    domain = await settled_domain(context, vm)
     attached = {disk.path for disk in domain.disks} if domain else set()
     positions = [position for position, disk in enumerate(files.disks) if disk.path not in attached]
 
@@ -85,7 +85,7 @@ async def _require_confirmation(reader: asyncio.StreamReader) -> None:
 
 
 async def _require_off(context: NodeContext, vm: str) -> None:
-    domain = find_settled(await context.host.domains.observe(), vm)
+    domain = await settled_domain(context, vm)
     if domain is not None and domain.power in (PowerState.RUNNING, PowerState.PAUSED):
         raise HostError("domain-running", phrase("the VM was started on its host while it was copied"))
 

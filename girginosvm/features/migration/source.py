@@ -13,7 +13,6 @@ import msgspec
 
 from girginosvm.core.errors import HostError, NotFound, Problem
 from girginosvm.core.host.host_types import DiskCopySpec, DiskSpec, MigrationSpec, PowerState
-from girginosvm.core.host.hung_domains import find_settled
 from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.host.tuning_types import Tuning
 from girginosvm.core.host.vm_types import SnapshotFiles
@@ -58,6 +57,7 @@ from girginosvm.features.migration.waits import (
 from girginosvm.features.pinning.service import tunings_on
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.replica.readiness import is_in_sync, wait_until_ready, why_not_released
+from girginosvm.features.settled_domain import settled_domain
 from girginosvm.features.tpm.transfer import report_last_tpm
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
@@ -191,8 +191,8 @@ class MigrationSource:
         """Whether libvirt shows a running guest. A handover does not depend on its answer."""
         with contextlib.suppress(HostError, TimeoutError):
             async with asyncio.timeout(_PROGRESS_INTERVAL_S):
-                domains = await self._context.host.domains.observe()
-            return any(domain.id == vm and domain.power is PowerState.RUNNING for domain in domains)
+                domains = await self._context.host.domains.observe((vm,))
+            return any(domain.power is PowerState.RUNNING for domain in domains)
         return False
 
     async def _target_has_everything(self, row: Migration) -> bool:
@@ -232,7 +232,7 @@ class MigrationSource:
 
     async def _uses(self, vm: str, disks: tuple[NewDisk, ...]) -> bool:
         """Return whether QEMU has switched to the new disks. The VM is paused then, and its old disks equal the new."""
-        domain = find_settled(await self._context.host.domains.observe(), vm)
+        domain = await settled_domain(self._context, vm)
         used = {disk.path for disk in domain.disks} if domain and domain.power is PowerState.PAUSED else set()
         # A disk that the guest does not have was copied before the others were switched.
         has_old = any(self._context.host_path(disk.old_path) in used for disk in disks)
@@ -242,7 +242,7 @@ class MigrationSource:
         vm_id = row.vm
         await self._require_wanted(row)
         vm: DesiredVm = await self._context.read(lambda reader: desired_vm(reader, self._context, vm_id))
-        domain = find_settled(await self._context.host.domains.observe(), vm_id)
+        domain = await settled_domain(self._context, vm_id)
         # A process that was killed may have left it paused.
         if vm.power == "on" and (domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED)):
             raise HostError("domain-off", phrase("VM {vm} stopped while its disks were copied", vm=vm.name))
@@ -275,7 +275,7 @@ class MigrationSource:
 
     async def _has_left(self, vm: str) -> bool:
         """Whether libvirt has moved the VM to the target. Only then is it complete there."""
-        domain = find_settled(await self._context.host.domains.observe(), vm)
+        domain = await settled_domain(self._context, vm)
         return domain is not None and domain.power is PowerState.STOPPED and domain.reason == "migrated"
 
     async def _reason_to_end(self, row: Migration) -> Problem | None:
@@ -429,7 +429,7 @@ class MigrationSource:
             await asyncio.sleep(CHECK_INTERVAL_S)
             if await self._reason_to_end(row):
                 try:
-                    find_settled(await host.domains.observe(), row.vm)
+                    await settled_domain(self._context, row.vm)
                     await host.migrations.cancel(row.vm)
                 except HostError as error:
                     if error.code == "vm-not-responding":

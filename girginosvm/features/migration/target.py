@@ -90,7 +90,7 @@ class Arrival:
     async def resume(self) -> None:
         """Resume the VM at once if the log has just given it to this node.
 
-        The VM's reconciler does the same, but it observes the whole host and defines the domain first. It remains
+        The VM's reconciler does the same, but it observes more of the host and defines the domain first. It remains
         responsible: after a restart, after an error here, and for a guest that is no longer there.
         """
         host, node, vm = self._context.host, self._context.node, self._prepared
@@ -102,8 +102,8 @@ class Arrival:
             may_write = not any(disk.is_replicated for disk in vm.disks) or any(
                 replica.vm == vm.id and replica.primary for replica in await host.replicas.observe()
             )
-            domains = await host.domains.observe()
-            if may_write and any(domain.id == vm.id and domain.power is PowerState.PAUSED for domain in domains):
+            domains = await host.domains.observe((vm.id,))
+            if may_write and any(domain.power is PowerState.PAUSED for domain in domains):
                 await host.domains.start(vm.id, generation=self.row.generation)
                 self._context.log.info("migration.resumed", vm=vm.name)
         self._context.hurry("vm")  # its report ends the operation

@@ -42,7 +42,7 @@ async def _test(work: TaskContext, task: RestoreTestTask) -> TaskResult:
 
 
 async def _has_guest(work: TaskContext) -> bool:
-    return any(plans.has_guest(domain) for domain in await work.node.host.domains.observe() if domain.id == work.vm.id)
+    return any(plans.has_guest(domain) for domain in await work.node.host.domains.observe((work.vm.id,)))
 
 
 async def _start(work: TaskContext) -> None:

@@ -144,7 +144,7 @@ class WarmStandbyReconciler:
         async with context.warm_standbys.lock(vm):
             rows = await self._load(vm)
             is_unused = vm not in rows.candidates and vm not in rows.in_use
-            if is_unused and (reason or vm not in {domain.id for domain in await context.host.domains.observe()}):
+            if is_unused and (reason or not await context.host.domains.observe((vm,))):
                 await self._step_executor.remove_host_files(vm)  # first: its domain shows that they are left
             if reason:
                 await context.host.warm_standbys.remove(vm)

@@ -60,7 +60,7 @@ class FakeMigrations:
         vm = spec.id
         await self._state.apply_faults("migrations.prepare_target")
         self._domains.end_warm_standby(vm)
-        if any(domain.id == vm for domain in await self._domains.observe()):
+        if await self._domains.observe((vm,)):
             raise HostError("domain-exists", f"libvirt on this host already has the VM {vm}")
         if vm not in self._servers:
             path = self.sockets(vm, is_target=True)["libvirt"]
@@ -140,7 +140,7 @@ class FakeMigrations:
             copies.pop(vm, None)
 
     async def _guest_to_send(self, spec: MigrationSpec) -> ObservedDomain:
-        domain = next((domain for domain in await self._domains.observe() if domain.id == spec.vm), None)
+        domain = next(iter(await self._domains.observe((spec.vm,))), None)
         if domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED):
             raise HostError("domain-off", f"cannot migrate {spec.vm}: it is not running")
         self._domains.backup_jobs.require_no_job(spec.vm)
@@ -207,7 +207,7 @@ class FakeMigrations:
         if server is not None:
             server.close()
         Path(self.sockets(vm, is_target=True)["libvirt"]).unlink(missing_ok=True)
-        domain = next((domain for domain in await self._domains.observe() if domain.id == vm), None)
+        domain = next(iter(await self._domains.observe((vm,))), None)
         if domain is None:
             return
         if domain.power is PowerState.RUNNING:

@@ -4,6 +4,7 @@ Routine passes are switched off, so a change that a reconciler misses stays unre
 """
 
 import asyncio
+import traceback
 from collections import Counter
 
 from girginosvm.features.vm.on_host import seed_checks
@@ -90,6 +91,31 @@ def test_stop_and_start_cost_the_same_beside_many_vms():
         assert 0 < work["domains"] <= work["pass of vm"]
         assert 0 < work["steps"] < 1.5 * alone["steps"], (work, alone)
         assert work["pass of firewall"] == work["pass of dhcp"] == 0
+
+    run_sequence(sequence)
+
+
+def test_migration_asks_the_hosts_only_for_its_own_domain():
+    """Each further domain would lengthen the pause of the guest."""
+
+    async def sequence(run):
+        asked = {}
+
+        def record_requests(name, domains):
+            observe = domains.observe
+
+            def recorded(only=None):
+                if "/features/migration/" in "".join(frame.filename for frame in traceback.extract_stack()):
+                    asked.setdefault(name, set()).add(only)
+                return observe(only)
+
+            domains.observe = recorded
+
+        for name in ("h1", "h2"):
+            record_requests(name, run.cluster.node(name).host.domains)
+        await step(run, "MigrateVm", vm="web", target="h2")
+        only_web = {(run.find_vm("web").id,)}
+        assert asked == {"h1": only_web, "h2": only_web}
 
     run_sequence(sequence)
 

@@ -31,6 +31,7 @@ from tests.support.node_processes import LocalApi
 RUNS = max(3, int(os.environ.get("MIGRATIONS", "5")) | 1)  # odd, so that both VMs have left h1 before its evacuation
 CONCURRENT_MIGRATIONS = 2  # as in an evacuation
 EVACUATED_VMS = int(os.environ.get("EVACUATED", "10"))
+OTHER_DOMAINS = 200
 PINGS_PER_S = 20
 PLAIN = "plain"
 IMAGES = "/var/lib/libvirt/images"
@@ -45,6 +46,7 @@ def measure() -> None:
         address = _create_vm(cluster, "web", "10.78.0.190")
         _replace_by_plain_vm(cluster, PLAIN, _create_vm(cluster, PLAIN, PLAIN_ADDRESS))
         _measure_migrations(cluster, address)
+        _measure_beside_other_domains(cluster, address)
         if EVACUATED_VMS:
             _measure_evacuation(cluster)
 
@@ -80,6 +82,26 @@ def _measure_migrations(cluster: LabCluster, address: str) -> None:
         format_range(gaps_ms, "ms"),
         f"migrate-setmaxdowntime {FIRST_DOWNTIME_MS}: {format_range(limited_gaps_ms, 'ms')}; {RUNS - 1} runs",
     )
+
+
+def _measure_beside_other_domains(cluster: LabCluster, address: str) -> None:
+    """Move the VM to h1 and back, while both hosts have many stopped domains."""
+    names = [f"other{number}" for number in range(OTHER_DOMAINS)]
+    for host in cluster.hosts.values():
+        for name in names:
+            xml = f"<domain type='qemu'><name>{name}</name><memory>65536</memory><os><type>hvm</type></os></domain>"
+            (host.root / f"{name}.xml").write_text(xml)
+        host.run("virsh", "; ".join(f"define {host.root}/{name}.xml" for name in names))
+    time.sleep(5)  # the nodes report them as unmanaged VMs
+    durations_s: list[float] = []
+    gaps_ms: list[float] = []
+    for target in islice(cycle(("h1", "h2")), RUNS - 1):
+        with longest_gap_ms(cluster.hosts["h1"], address, gaps_ms):
+            durations_s.append(_time(partial(_migrate, cluster, "web", target)))
+    gap = f"longest gap of a ping: {format_range(gaps_ms, 'ms')}; {RUNS - 1} runs"
+    print_row(f"live migration beside {OTHER_DOMAINS} stopped domains", format_range(durations_s, "s"), gap)
+    for host in cluster.hosts.values():
+        host.run("virsh", "; ".join(f"undefine {name}" for name in names))
 
 
 def _measure_evacuation(cluster: LabCluster) -> None:

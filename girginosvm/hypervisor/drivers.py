@@ -67,10 +67,11 @@ class Domains(Protocol):
         """Make the persistent definition equal to ``spec``. Raises PreconditionFailed when a newer one is defined."""
         ...
 
-    async def start(self, vm: str, *, generation: int, reboots: int = 0) -> None:
+    async def start(self, vm: str, *, generation: int, reboots: int = 0, may_boot: bool = True) -> None:
         """Start the VM unless it runs. Raises PreconditionFailed when another generation is defined.
 
-        ``reboots`` is the number of reboot requests so far; a fresh start fulfils them all."""
+        ``reboots`` is the number of reboot requests so far; a fresh start fulfils them all. Without ``may_boot``, only
+        a paused guest is resumed, and a VM that is off raises HostError ``domain-off``."""
         ...
 
     async def shutdown(self, vm: str, *, generation: int) -> str:

@@ -65,6 +65,14 @@ async def test_single_domains_are_observed_like_all(driver: Driver) -> None:
     assert await driver.domains.observe({unknown}) == ()
 
 
+async def test_start_that_may_not_boot_leaves_a_stopped_vm_off(driver: Driver) -> None:
+    spec = driver.spec()
+    await driver.domains.define(spec)
+    with pytest.raises(HostError) as refused:
+        await driver.domains.start(spec.id, generation=1, may_boot=False)
+    assert (refused.value.code, (await driver.observe(spec.id)).power) == ("domain-off", PowerState.STOPPED)
+
+
 async def test_define_updates_only_for_newer_generation(driver: Driver) -> None:
     spec = driver.spec()
     await driver.domains.define(spec)
@@ -431,7 +439,8 @@ async def test_redefined_domain_keeps_machine_type(driver: QemuDriver, host: Any
     assert await current_type() == older_type
 
 
-async def test_start_resumes_paused_domain(driver: QemuDriver, host: Any) -> None:
+@pytest.mark.parametrize("may_boot", [True, False])
+async def test_start_resumes_paused_domain(driver: QemuDriver, host: Any, may_boot: bool) -> None:
     spec = driver.spec()
     await driver.domains.define(spec)
     await driver.domains.start(spec.id, generation=1)
@@ -439,7 +448,7 @@ async def test_start_resumes_paused_domain(driver: QemuDriver, host: Any) -> Non
     domain = await driver.observe(spec.id)
     assert domain is not None
     assert (domain.power, domain.reason) == (PowerState.PAUSED, "user")
-    await driver.domains.start(spec.id, generation=1)
+    await driver.domains.start(spec.id, generation=1, may_boot=may_boot)
     domain = await driver.observe(spec.id)
     assert domain is not None
     assert domain.power is PowerState.RUNNING

@@ -11,7 +11,6 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem, Unavailable
-from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
@@ -102,9 +101,8 @@ class Arrival:
             may_write = not any(disk.is_replicated for disk in vm.disks) or any(
                 replica.vm == vm.id and replica.primary for replica in await host.replicas.observe()
             )
-            domains = await host.domains.observe((vm.id,))
-            if may_write and any(domain.power is PowerState.PAUSED for domain in domains):
-                await host.domains.start(vm.id, generation=self.row.generation)
+            if may_write:
+                await host.domains.start(vm.id, generation=self.row.generation, may_boot=False)
                 self._context.log.info("migration.resumed", vm=vm.name)
         self._context.hurry("vm")  # its report ends the operation
 

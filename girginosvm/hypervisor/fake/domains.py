@@ -139,12 +139,14 @@ class FakeDomains:
         self.guests.define(spec, is_new=is_new)
         self._emit(spec.id, "defined")
 
-    async def start(self, vm: str, *, generation: int, reboots: int = 0) -> None:
+    async def start(self, vm: str, *, generation: int, reboots: int = 0, may_boot: bool = True) -> None:
         """Start the VM, which writes a few lines to its serial log."""
         await self._state.apply_faults("domains.start")
-        self.start_now(vm, generation, reboots)
+        self.start_now(vm, generation, reboots, may_boot=may_boot)
 
-    def start_now(self, vm: str, generation: int, reboots: int, *, was_warm: bool = False) -> None:
+    def start_now(
+        self, vm: str, generation: int, reboots: int, *, was_warm: bool = False, may_boot: bool = True
+    ) -> None:
         """Start the VM without injected faults. libvirt shows one that was a warm standby as resumed."""
         if (export := self.backup_jobs.find(vm)) and export.in_server:
             self.backup_jobs.interrupt(vm)
@@ -159,6 +161,8 @@ class FakeDomains:
                 used = record.live.disks if record.live else ()
                 require_defined_disks(record.defined.name, used, record.defined.disks)
                 record.power, record.reason = PowerState.RUNNING, "unpaused"
+            elif not may_boot:
+                raise HostError("domain-off", "the VM is not running")
             else:
                 require_primary(self._state, vm, (disk.path for disk in record.defined.disks))
                 record.defined = _with_reboots(record.defined, reboots)

@@ -86,13 +86,13 @@ class LibvirtDomains:
         """Make the persistent definition equal to ``spec``. A running VM uses it from its next start on."""
         await self._call_for_vm(spec.id, f"defining {spec.domain_name}", lambda connection: _define(connection, spec))
 
-    async def start(self, vm: str, *, generation: int, reboots: int = 0) -> None:
+    async def start(self, vm: str, *, generation: int, reboots: int = 0, may_boot: bool = True) -> None:
         """Start the VM, or resume a paused one. Raises PreconditionFailed when another generation is defined."""
         async with self._starting(vm):
             await self._call_for_vm(
                 vm,
                 f"starting {vm}",
-                lambda connection: _start(connection, vm, generation, reboots),
+                lambda connection: _start(connection, vm, generation, reboots, may_boot=may_boot),
                 timeout_s=_START_TIMEOUT_S,
             )
 
@@ -214,7 +214,7 @@ def _needs_new_variables(definition: str, spec: DomainSpec) -> bool:
     return has_secure_boot(definition) != spec.secure_boot
 
 
-def _start(connection: Any, vm: str, generation: int, reboots: int) -> None:
+def _start(connection: Any, vm: str, generation: int, reboots: int, *, may_boot: bool) -> None:
     domain = require_domain(connection, vm)
     metadata = require_managed(domain, generation, exactly=True)
     if domain.isActive():
@@ -227,6 +227,8 @@ def _start(connection: Any, vm: str, generation: int, reboots: int) -> None:
             require_defined_disks(domain.name(), used, defined)
             domain.resume()
         return
+    if not may_boot:
+        raise HostError("domain-off", "the VM is not running")
     if metadata.reboots < reboots or metadata.ended:
         write_metadata(domain, msgspec.structs.replace(metadata, reboots=max(metadata.reboots, reboots), ended=0))
     if connection.getType() == "QEMU":

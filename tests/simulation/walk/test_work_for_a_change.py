@@ -114,8 +114,7 @@ def test_migration_asks_the_hosts_only_for_its_own_domain():
         for name in ("h1", "h2"):
             record_requests(name, run.cluster.node(name).host.domains)
         await step(run, "MigrateVm", vm="web", target="h2")
-        only_web = {(run.find_vm("web").id,)}
-        assert asked == {"h1": only_web, "h2": only_web}
+        assert set().union(*asked.values()) == {(run.find_vm("web").id,)}
 
     run_sequence(sequence)
 

@@ -35,12 +35,16 @@ _SECOND_CONDITION: Final = re.compile(r"(?:;|&|\s)\s*(\w+)\s*(?:!=|>=|<=|=|~|<|>
 
 
 class ListFields(NamedTuple):
-    """The fields of a list, as ``fetch_page`` describes them. ``numbers``: those that are known to be integers."""
+    """The fields of a list, as ``fetch_page`` describes them.
+
+    ``numbers``: those that are known to be integers. ``flags``: those among them that are true or false.
+    """
 
     columns: dict[str, str]
     indexed: frozenset[str]
     word_lists: frozenset[str]
     numbers: frozenset[str] = frozenset()
+    flags: frozenset[str] = frozenset()
 
 
 class SqlCondition(NamedTuple):
@@ -138,6 +142,8 @@ def sort_order(request: ListParameters, columns: dict[str, str]) -> tuple[str, b
     """Return the field to sort by, and whether the order is descending. Without a field it is the order of creation."""
     sort = request.sort.strip().lower()
     field = sort.removeprefix("-")
+    if "," in field:
+        raise _list_error("/sort", phrase("a list is sorted by one field; choose one of {fields}", fields=repr(sort)))
     if field:
         _require_field(field, columns, "/sort")
     return "" if field == "created_at" else field, sort.startswith("-")
@@ -191,6 +197,8 @@ def _to_sql(condition: Condition, fields: ListFields, has_numbers: Callable[[str
     if operator == "~":  # LIKE ignores the case of ASCII letters
         pattern = "%" + _LIKE_WILDCARD.sub(r"\\\g<0>", value) + "%"
         return SqlCondition(field, f"{column} LIKE ? ESCAPE '\\'", (pattern,))
+    if is_number and value and value.lower() not in _BOOLEANS:
+        _require_number(field, stored, is_flag=field in fields.flags)
     if operator in ("=", "!=") and field in fields.word_lists and value:
         # The first comparison only saves time: it rules most rows out without building a text.
         has_word = f"(instr({column}, ?) > 0 AND instr(' ' || {column} || ' ', ?) > 0)"
@@ -210,6 +218,13 @@ def _to_sql(condition: Condition, fields: ListFields, has_numbers: Callable[[str
         sql = f"(typeof({column}) <> 'text' AND {column} {operator} ?)"
         return SqlCondition(field, sql, (_parse_number(field, stored),))
     return SqlCondition(field, f"{column} {operator} ?", (str(stored),), is_range=True)
+
+
+def _require_number(field: str, value: int | str, *, is_flag: bool) -> None:
+    """Refuse a value that the field never has. With ``=`` the list would be empty, and with ``!=`` complete."""
+    if is_flag and not _NUMBER.fullmatch(str(value)):
+        raise _list_error("/filter", phrase("{field} is true or false, not {value}", field=field, value=repr(value)))
+    _parse_number(field, value)
 
 
 def _parse_number(field: str, value: int | str) -> int | float:

@@ -328,7 +328,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
         memory_path = (saved.path if saved else snapshot.memory_path) if self.memory else ""
         if memory_path and (snapshot.hardware != _hardware(tx, row) or later_disks(tx, self.vm, snapshot.id)):
             detail = phrase(
-                "the memory in snapshot {snapshot} does not fit: VM {name} was changed since",
+                "the memory in snapshot {snapshot} does not fit: VM {name} now has another size, device or address",
                 snapshot=snapshot.name,
                 name=row.name,
             )

@@ -44,9 +44,8 @@ def get_snapshot(db: Reader | Tx, vm: str, name: str) -> StoredSnapshot:
     for row in snapshots_of(db, vm):
         if name in (row.name, row.id):
             return row
-    raise NotFound(
-        "snapshot-missing", phrase("the VM has no snapshot {name}", name=name), hint="girginosvm vm snapshot list VM"
-    )
+    hint = f"girginosvm vm snapshot list {db.value('SELECT name FROM vm WHERE id = ?', (vm,)) or 'VM'}"
+    raise NotFound("snapshot-missing", phrase("the VM has no snapshot {name}", name=name), hint=hint)
 
 
 def require_no_snapshots(db: Reader | Tx, vm: Vm, what: Message | str) -> None:

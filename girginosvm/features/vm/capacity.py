@@ -94,4 +94,5 @@ def require_cpus(tx: Tx, vm: Vm, vcpu: int) -> None:
             cpus=node.cpus,
             vcpu=vcpu,
         )
-        raise Invalid("body-invalid", detail, errors=(field_error("/vcpu", detail),))
+        hint = phrase("move the VM to another node first: girginosvm vm migrate {vm}", vm=vm.name)
+        raise Invalid("body-invalid", detail, errors=(field_error("/vcpu", detail),), hint=hint)

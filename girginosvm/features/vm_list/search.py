@@ -15,9 +15,12 @@ from girginosvm.state.reader import Reader
 
 WORD_LISTS: Final = frozenset({"addresses", "macs", "network", "tags"})
 _ALWAYS_TRUE: Final = "CAST(1 AS INTEGER)"  # all VMs in the table are managed; with a type, it equals the text "1"
-_NUMBER_COLUMNS: Final = {
-    name: name for name in ("vcpu", "memory_mb", "disk_gb", "agent", "suspended", "restart_needed", "delete_protection")
-} | {"created_at": "created_at_ms", "ours": _ALWAYS_TRUE}
+_FLAG_COLUMNS: Final = {name: name for name in ("agent", "suspended", "restart_needed", "delete_protection")} | {
+    "ours": _ALWAYS_TRUE
+}
+_NUMBER_COLUMNS: Final = (
+    _FLAG_COLUMNS | {name: name for name in ("vcpu", "memory_mb", "disk_gb")} | {"created_at": "created_at_ms"}
+)
 _COLUMNS: Final = (
     _NUMBER_COLUMNS
     | {name: name for name in ("id", "name", "state", "desired", "firmware", "acceleration", "plan", "external_id")}
@@ -25,7 +28,9 @@ _COLUMNS: Final = (
     | {name: f"{name}_name" for name in ("project", "customer", "node", "image")}
     | {"network": "networks", "state_reason": "reason"}
 )
-FIELDS: Final = ListFields(_COLUMNS, frozenset(_COLUMNS), WORD_LISTS, frozenset(_NUMBER_COLUMNS))
+FIELDS: Final = ListFields(
+    _COLUMNS, frozenset(_COLUMNS), WORD_LISTS, frozenset(_NUMBER_COLUMNS), frozenset(_FLAG_COLUMNS)
+)
 _FIELDS_ON_STALE_NODES: Final = FIELDS._replace(columns=_COLUMNS | {"state": "last_state"})
 _SORT_COLUMNS: Final = {"": "created_index", "addresses": "address_order", "ours": "id"}
 # In these fields nearly every VM has a value of its own.

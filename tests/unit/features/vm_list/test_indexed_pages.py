@@ -14,6 +14,7 @@ import apsw
 import pytest
 
 from girginosvm.core.access import Role
+from girginosvm.core.errors import Invalid
 from girginosvm.features.vm.queries import COLUMNS, ListVms
 from girginosvm.features.vm_list import search
 from girginosvm.features.vm_list.source import ALL_VMS, UNMANAGED_VMS, json_list
@@ -161,3 +162,17 @@ def test_filter_takes_fewer_steps_than_there_are_vms(large_fleet: apsw.Connectio
     """Reading all entries of only one index would take at least three steps for each VM."""
     for sort in ("", "-name", "state"):
         assert steps_of(large_fleet, ListVms(filter=text, sort=sort, limit=5)) < LARGE_FLEET
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        ({"filter": "memory_mb=1G"}, "memory_mb is a number"),
+        ({"filter": "vcpu!=two"}, "vcpu is a number"),
+        ({"filter": "restart_needed!=ture"}, "restart_needed is true or false"),
+        ({"sort": "node,name"}, "sorted by one field"),
+    ],
+)
+def test_value_that_cannot_be_meant_is_refused(large_fleet: apsw.Connection, fields: dict, reason: str) -> None:
+    with pytest.raises(Invalid, match=reason):
+        ListVms(**fields).fetch(Reader(large_fleet))

@@ -17,11 +17,12 @@ TESTS_machine := tests
 TESTS_target := tests/drivers tests/e2e tests/integration
 
 # What each level runs. `unit` needs nothing; `host` root, libvirt, QEMU and Chromium; `lab` boots guests.
-MARK_unit := not host and not lab and not web and not build and not soak
-MARK_host := (host or web) and not lab and not soak
-MARK_lab := lab and not soak
-MARK_build := build
-MARK_all := not soak
+# tests/conftest.py marks as `always` what is not left to `make soak`.
+MARK_unit := always and not host and not lab and not web and not build
+MARK_host := always and (host or web) and not lab
+MARK_lab := always and lab
+MARK_build := always and build
+MARK_all := always
 
 .PHONY: help setup tools check lint types imports unit test compile demo demo-kill demo-look demo-back demo-down demo-failover golden pictures exe rpm bundle releases bench soak lock sim
 
@@ -63,12 +64,12 @@ test: $(if $(filter unit,$(LEVEL)),tools,setup) ## all checks and tests; LEVEL=u
 
 test-on-%:
 	@rm -f .cache/failed-tests
-	@$(PYTEST_$*) -n $(JOBS_$*) $(TESTS_$*) -m "$* and ($(MARK_$(LEVEL)))" --durations=20 || $(MAKE) -s repeat-on-$*
+	@$(PYTEST_$*) -n $(JOBS_$*) $(TESTS_$*) -m "$(MARK_$(LEVEL))" --durations=20 || $(MAKE) -s repeat-on-$*
 
 # Emulated hosts, browsers and clusters share few cores, and can miss their time limits. REPEAT=no is strict.
 repeat-on-%:
 	@[ "$(REPEAT)" != no ] && [ -s .cache/failed-tests ]
-	@$(PYTEST_$*) @.cache/failed-tests -m "$* and ($(MARK_$(LEVEL)))"
+	@$(PYTEST_$*) @.cache/failed-tests -m "$(MARK_$(LEVEL))"
 	@sed 's/^/UNSTABLE, passed only when repeated alone: /' .cache/failed-tests
 
 compile:
@@ -128,11 +129,8 @@ $(OPENTOFU)/bin/tofu:
 	@command -v micromamba >/dev/null || { echo "make soak needs micromamba, for OpenTofu" >&2; exit 1; }
 	micromamba create -q -y -p $(OPENTOFU) --override-channels -c conda-forge opentofu terraform-provider-restapi=3.0
 
-soak: setup $(BACKUP_SERVERS)/bin/weed $(OPENTOFU)/bin/tofu ## long tests
-	@$(PYTEST_machine) $(TESTS_machine) -m "machine and soak"
-	@FIRST=20 STORMS=40 $(PYTEST_machine) tests/simulation/write/test_write_path.py::test_storms_keep_acknowledged_results
-	@$(PYTEST_machine) tests/e2e/test_vm.py
-	@$(PYTEST_target) $(TESTS_target) -m "target and soak"
+soak: setup $(BACKUP_SERVERS)/bin/weed $(OPENTOFU)/bin/tofu ## all other tests, in turns; MINUTES=30 ONLY=backup, see docs/development/testing.md
+	@exec $(PY) -m tests.support.soak --minutes "$(MINUTES)" --only "$(ONLY)" --jobs $(JOBS_target)
 
 lock: ## write the lock files from requirements/*.in (needs uv)
 	@for name in run dev build client; do \

@@ -16,12 +16,15 @@ import pytest
 from hypothesis import settings
 from xdist.scheduler import LoadScopeScheduling
 
+from tests.support.lab.machine import IN_TARGET_SYSTEM
+from tests.support.selection import runs_always
+
 pytest_plugins = ("tests.support.node_cluster",)  # fixtures that several folders use
 settings.load_profile("ci")  # Hypothesis's own profile: the same examples in every run, and no limits of time
 
-LEVELS = ("unit", "host", "web", "lab", "build", "soak")
+LEVELS = ("unit", "host", "web", "lab", "build")
 # After the unit tests, the levels with the longest files come first, so that all processes end at about the same time.
-ORDER = ("unit", "lab", "web", "build", "host", "soak")
+ORDER = ("unit", "lab", "web", "build", "host")
 # The beginnings of long files whose tests start nodes or simulations of their own. In the others, tests may share a VM,
 # a browser or a node.
 INDEPENDENT_TESTS = (
@@ -35,8 +38,8 @@ TARGET_TESTS = (
     "tests/e2e/",
     *(f"tests/integration/test_{name}.py" for name in ("diagnosis_scripts", "installer", "rpm")),
 )
-# These run on the machine itself as well, as the demo does. `make soak` adds tests/e2e/test_vm.py.
-MACHINE_TESTS = ("tests/drivers/test_domains.py",)
+# `make soak` runs these on the machine itself as well, where the demo runs.
+MACHINE_TESTS = ("tests/drivers/test_domains.py", "tests/e2e/test_vm.py")
 
 FAILED_TESTS = Path(__file__).parents[1] / ".cache/failed-tests"
 MAX_REPEATED = 5
@@ -47,9 +50,13 @@ def scope_of(nodeid: str) -> str:
     return nodeid if nodeid.startswith(INDEPENDENT_TESTS) else nodeid.partition("::")[0]
 
 
+def mark_names(item: pytest.Item) -> set[str]:
+    return {mark.name for mark in item.iter_markers()}
+
+
 def level_of(item: pytest.Item) -> str:
     """The heaviest level that a test is marked with; unit without a mark."""
-    marks = {mark.name for mark in item.iter_markers()}
+    marks = mark_names(item)
     return next((level for level in reversed(LEVELS) if level in marks), "unit")
 
 
@@ -141,12 +148,14 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark where `make test` runs a test: in the target system, on the machine, or in both."""
-    is_for_target = item.nodeid.startswith(TARGET_TESTS) and level_of(item) != "unit"
+    """Mark where a test runs (in the target system, on the machine, or in both), and whether `make test` runs it."""
+    is_for_target = item.nodeid.startswith(TARGET_TESTS) and (level_of(item) != "unit" or "soak" in mark_names(item))
     if is_for_target:
         item.add_marker("target")
     if not is_for_target or item.nodeid.startswith(MACHINE_TESTS):
         item.add_marker("machine")
+    if runs_always(mark_names(item), "target" if IN_TARGET_SYSTEM else "machine"):
+        item.add_marker("always")
 
 
 @pytest.hookimpl(trylast=True)

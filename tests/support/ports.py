@@ -15,8 +15,9 @@ _given: set[int] = set()
 
 def free_port() -> int:
     """Return a loopback port that is free and was not returned before. Parallel test workers have ranges of their
-    own."""
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")) % _WORKERS
+    own, and so have the files that `make soak` runs side by side."""
+    name = os.environ.get("PYTEST_XDIST_WORKER") or os.environ.get("TEST_PORT_RANGE", "0")
+    worker = int(name.removeprefix("gw")) % _WORKERS
     first = _FIRST + worker * (_COUNT // _WORKERS)
     while True:
         port = random.SystemRandom().randrange(first, first + _COUNT // _WORKERS)

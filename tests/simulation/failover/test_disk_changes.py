@@ -27,6 +27,8 @@ CHANGES = {
     "rebuild": lambda vm: RebuildVm(vm=vm, confirm=True),
 }
 _COMMON_FAULTS = ("first-power", "second-power", "first-agent-killed", "first-isolated", "drbd-link")
+# The standby node still answers but reports nothing, as if it were busy filling a volume.
+_SEEMS_TO_WORK = ("second-agent-killed", "second-agent-hangs", "second-log-stalled", "second-proposals-lost")
 
 
 def run(scenario):
@@ -111,7 +113,7 @@ async def interrupt(change, fault, step, cluster):
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 40)
     if fault.startswith("second-") or fault == "drbd-link":  # only the filling of a volume has a long time limit
         is_filling = partial(cluster.value, "SELECT 1 FROM disk_change WHERE step = 'creating'")
-        await cluster.wait_until(lambda: cluster.is_idle() or (is_filling() and "agent" in fault), 150)
+        await cluster.wait_until(lambda: cluster.is_idle() or (is_filling() and fault in _SEEMS_TO_WORK), 150)
     await check_end(cluster, vm)
     assert step or cluster.value("SELECT state FROM operation WHERE id = ?", operation) == "done"
     return steps

@@ -1,0 +1,33 @@
+"""Tells from the words in a path which areas of the product a test or a source file is about."""
+
+from __future__ import annotations
+
+import re
+
+# The beginnings of words. A file can be in several areas.
+AREAS = {
+    "cluster": "cluster raft state write/ member voter quorum recover lost_database join two_nodes three_nodes "
+    "three_processes removed_node replaced_node crash disk_full operation processor pending_request node",
+    "access": "auth identity sign_in session center acme customer quota portal audit console sandbox",
+    "storage": "storage disk pool volume lvm image qemu_img qemu_user growth overlay",
+    "network": "net dhcp bridge firewall packet connection conntrack isolation port_forward ports route traffic tap "
+    "interface ipam address spoof",
+    "replication": "replica drbd lease uefi tpm firmware ovmf liveness kernel_host detached_copies "
+    "differing_blocks combinations",
+    "vm": "vm guest domain libvirt snapshot clone migration move hardware cloud_init schedule windows threads "
+    "long_tasks plans walk virtual_hosts host_devices kvm",
+    "ha": "ha_ ha/ high_availability failover failback standby drill trial_boot host_shutdown planned protection probe",
+    "backup": "backup restore restic archive disaster destination",
+    "transfer": "import export conver remote_source",
+    "administration": "update upgrade release install rpm packaging compiled air_gap selftest service module dcim "
+    "inventory ansible opentofu openapi golden_log script manual document wrong_input terminal",
+    "monitoring": "alert metrics prometheus load diagnos doctor node_log support_bundle storage_health",
+    "tenants": "tenant self_service offer usage suspension billing whmcs portal customer",
+    "panel": "panel assets/web",
+}
+_PATTERNS = {area: re.compile(rf"[/_]({'|'.join(words.split())})") for area, words in AREAS.items()}
+
+
+def areas_of(path: str) -> set[str]:
+    """Return the areas of a file, whose path begins at the root of the checkout."""
+    return {area for area, pattern in _PATTERNS.items() if pattern.search(f"/{path}")}

@@ -1,0 +1,121 @@
+"""`make soak` with the real git and pytest, in a repository that has a few small tests."""
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.lab.namespaces import wait_until
+from tests.support.soak.results import RESULTS, Result, read_results, write_results
+
+ROOT = Path(__file__).parents[3]
+COMMAND = (sys.executable, "-m", "tests.support.soak")
+HEAD = "import os, pathlib, time, pytest\nNOTES = pathlib.Path(os.environ['NOTES'])\n"
+PASSING = "@pytest.mark.soak\ndef test_it():\n    assert True\n"
+FAILING = "@pytest.mark.soak\ndef test_it():\n    assert 1 == 2\n"
+ENDLESS = """
+@pytest.fixture
+def disk():
+    (NOTES / "disk").touch()
+    yield
+    (NOTES / "disk").unlink()
+
+@pytest.mark.soak
+def test_it(disk):
+    time.sleep(120)
+"""
+
+
+class Repository:
+    def __init__(self, directory):
+        self.root, self.notes = directory / "repository", directory
+        shutil.copytree(ROOT / "tests/support/soak", self.root / "tests/support/soak")
+        (self.root / "tests/support/lab").mkdir()
+        for name in ("pyproject.toml", ".gitignore", "tests/support/selection.py", "tests/support/lab/machine.py"):
+            shutil.copy(ROOT / name, self.root / name)
+        shutil.copy(ROOT / "tests/conftest.py", self.root / "tests")
+        (self.root / "tests/support/node_cluster.py").touch()
+        (self.root / "girginosvm").mkdir()
+        (self.root / "girginosvm/__init__.py").touch()
+        self.environment = {"PATH": os.environ["PATH"], "NOTES": str(self.notes)}
+        self.git("init")
+
+    def git(self, *arguments):
+        command = ["git", "-c", "user.name=test", "-c", "user.email=test@example.org", *arguments]
+        return subprocess.run(command, cwd=self.root, check=True, capture_output=True, text=True).stdout.strip()
+
+    def commit(self, **tests):
+        for name, text in tests.items():
+            (self.root / f"tests/test_{name}.py").write_text(HEAD + text)
+        self.git("add", ".")
+        self.git("commit", "-m", "Change")
+        return self.git("rev-parse", "--short=8", "HEAD")
+
+    def soak(self, *options):
+        command = [*COMMAND, *options]
+        return subprocess.run(command, cwd=self.root, env=self.environment, capture_output=True, text=True, check=False)
+
+    def results(self):
+        return {Path(path).stem[5:]: result for path, result in read_results(self.root / RESULTS).items()}
+
+
+@pytest.fixture
+def repository(tmp_path):
+    return Repository(tmp_path)
+
+
+def test_run_goes_on_after_failures_and_records_each_file_for_its_commit(repository):
+    skipped = "@pytest.mark.soak\ndef test_it():\n    pytest.skip()\n"
+    guard = "pytestmark = pytest.mark.soak\n@pytest.mark.guard('It holds.')\ndef test_it():\n    assert False\n"
+    commit = repository.commit(a=FAILING, b="import missing_module", c=skipped, d=PASSING, e=guard)
+    before = Result("0" * 8, True, 1, "2020-01-02T03:04Z")
+    write_results(repository.root / RESULTS, {"tests/test_a.py": before, "tests/test_deleted.py": before})
+    (repository.root / "tests/test_d.py").write_text(HEAD + FAILING)
+    done = repository.soak("--jobs", "2")
+    results = repository.results()
+    assert {name: (result.commit, result.has_passed) for name, result in results.items()} == {
+        name: (commit, name == "d") for name in "abcd"
+    }
+    assert (results["a"].last_pass, results["b"].last_pass) == (before.last_pass, "never")
+    assert results["d"].last_pass > before.last_pass
+    assert f"Testing commit {commit}, without your other changes" in done.stdout
+    assert "failed: tests/test_a.py::test_it E       assert 1 == 2" in done.stdout
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "1 passed, 3 failed")
+
+
+def test_run_keeps_to_its_area_and_its_time(repository):
+    commit = repository.commit(backup=PASSING, long_backup=PASSING, network=PASSING)
+    short, long = (Result(commit, False, seconds, "never") for seconds in (1, 3600))
+    before = {"backup": short, "long_backup": long, "network": short}
+    write_results(repository.root / RESULTS, {f"tests/test_{name}.py": result for name, result in before.items()})
+    done = repository.soak("--only", "Backup", "--minutes", "10")
+    assert [name for name, result in repository.results().items() if result != before[name]] == ["backup"]
+    assert "failing: tests/test_long_backup.py, last pass never\n1 of 2 files have passed" in done.stdout
+    assert done.returncode == 0
+
+
+def test_interruption_removes_what_a_test_has_made_and_records_no_result_for_it(repository):
+    repository.commit(a=PASSING, b=ENDLESS)
+    with subprocess.Popen(COMMAND, cwd=repository.root, env=repository.environment) as process:
+        try:
+            wait_until((repository.notes / "disk").exists, 90, "the test to begin")
+            second = repository.soak()
+        finally:
+            process.send_signal(signal.SIGTERM)
+    assert (second.returncode, "it already runs" in second.stderr) == (2, True)
+    assert (process.returncode, list(repository.results())) == (130, ["a"])
+    assert not (repository.notes / "disk").exists()
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [(("--minutes", "1h"), "MINUTES=1h is not a whole number"), (("--only", "bakup"), "ONLY=bakup is no area")],
+)
+def test_wrong_option_is_refused_with_its_cause(repository, options, message):
+    repository.commit(a=PASSING)
+    done = repository.soak(*options)
+    assert (done.returncode, message in done.stderr, repository.results()) == (2, True, {})

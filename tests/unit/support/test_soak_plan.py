@@ -1,0 +1,73 @@
+"""Which tests `make test` leaves to `make soak`, and the order in which their files take turns."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.selection import SYSTEMS, is_left_to_soak, runs_always
+from tests.support.soak.areas import areas_of
+from tests.support.soak.plan import SoakFile, choose_paths, next_file, order_files
+from tests.support.soak.results import RESULTS, Result, SoakError, read_results
+
+ROOT = Path(__file__).parents[3]
+
+
+def file(name, *, alone=False):
+    return SoakFile(f"tests/e2e/test_{name}.py", ("target",), alone)
+
+
+@pytest.mark.parametrize(
+    ("marks", "always", "soak"),
+    [
+        ("machine", ["machine"], []),
+        ("machine soak", [], ["machine"]),
+        ("target soak", [], ["target"]),
+        ("target soak guard", ["target"], []),
+        ("machine soak smoke", ["machine"], []),
+        ("machine target", ["target"], ["machine"]),
+        ("machine target soak", [], ["machine", "target"]),
+    ],
+)
+def test_each_test_runs_in_each_of_its_systems_either_always_or_in_turn(marks, always, soak):
+    assert [system for system in SYSTEMS if runs_always(set(marks.split()), system)] == always
+    assert [system for system in SYSTEMS if is_left_to_soak(set(marks.split()), system)] == soak
+
+
+def test_files_without_a_pass_come_first_then_changed_areas_then_the_oldest_passes():
+    passes = {
+        "failed": ("aa", False, "2030-01-09"),
+        "rebased": ("ff", True, "2030-01-05"),
+        "backups": ("aa", True, "2030-01-06"),
+        "exports": ("aa", True, "2030-01-07"),
+        "dhcp": ("aa", True, "2030-01-01"),
+        "alerts": ("aa", True, "2030-01-02"),
+        "restores": ("bb", True, "2030-01-03"),
+    }
+    results = {file(name).path: Result(commit, passed, 1, day) for name, (commit, passed, day) in passes.items()}
+    changes = {"aa": ["girginosvm/backup/locks.py", file("exports").path, "docs/dhcp.md", file("load").path], "bb": []}
+    expected = [file(name) for name in ("failed", "new", *list(passes)[1:])]
+    assert order_files(reversed(expected), results, changes.get) == expected
+
+
+def test_file_that_needs_an_idle_machine_runs_beside_no_other():
+    alone, other = file("alone", alone=True), file("other")
+    assert next_file([alone, other], [], {}, 1000) == alone
+    assert next_file([alone, other], [file("running")], {}, 1000) is None
+    assert next_file([other], [alone], {}, 1000) is None
+    assert next_file([other], [file("running")], {}, 1000) == other
+
+
+def test_only_takes_areas_and_paths():
+    paths = ["tests/drivers/test_dhcp.py", "tests/e2e/test_exports.py", "tests/e2e/test_vm_backups.py"]
+    assert choose_paths(paths, "") == paths
+    assert choose_paths(paths, "network, ./tests/e2e/test_vm") == [paths[0], paths[2]]
+
+
+def test_damaged_line_of_the_results_is_named(tmp_path):
+    (tmp_path / "results").write_text("tests/test_a.py\tabc\tpassed\t3\t2030-01-02T03:04Z\r\n<<<<<<< HEAD\n")
+    with pytest.raises(SoakError, match=r"line 2 .* is not a result: '<<<<<<< HEAD'"):
+        read_results(tmp_path / "results")
+
+
+def test_each_file_with_a_result_belongs_to_an_area():
+    assert [path for path in read_results(ROOT / RESULTS) if not areas_of(path)] == []

@@ -358,3 +358,5 @@ async def test_events_name_changed_vm(hosts: ReplicaHosts) -> None:
                 if vm == first.vm:
                     break
                 await next(changes)(first.vm)
+            else:
+                pytest.fail("the events have ended without naming the VM")

@@ -188,7 +188,7 @@ def test_administrator_resets_uefi_variables(open_panel, node):
     page = open_panel(f"#/machines/{node.call('GET', '/v1/vms/web01')['id']}")
     choose(page, "Reset UEFI variables")
     submit(page)
-    has_event(node, "uefi")
+    node.wait_for("/v1/events?filter=kind=vm.uefi-reset", lambda events: events["items"])
 
 
 def test_administrator_imports_and_changes_networks(open_panel, node):

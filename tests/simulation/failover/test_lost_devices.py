@@ -176,6 +176,7 @@ def test_fault_during_the_migration_without_a_disk_keeps_promises(fault):
         at = len(cluster.steps) + after_steps
         cluster.on_step = lambda: len(cluster.steps) == at and FAULTS[fault](cluster)
         await cluster.run_for(30)
+        assert len(cluster.steps) >= at, cluster.describe()
         await check_recovery(cluster, vm)
 
     for after_steps in range(1, 20, 2):

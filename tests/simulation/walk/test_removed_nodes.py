@@ -23,10 +23,13 @@ def test_migration_to_a_lost_node_fails():
 def test_target_deletes_the_disks_of_a_migration_from_a_lost_node():
     async def sequence(run):
         await step(run, "CreateVm", name="db", image="linux", node="h2")
+        vm, target = run.find_vm("web").id, run.cluster.node("h2").host.state
         await run.do("MigrateVm", vm="web")
         await run.do("wait", seconds=0.5)
         await run.do("cut_power", node="h1", seconds=8)
+        assert [path for path in target.section("volumes") if vm in path]
         await step(run, "RemoveMember", member="h1", lost=True)
+        assert [path for path in target.section("volumes") if vm in path] == []
 
     run_sequence(sequence)
 

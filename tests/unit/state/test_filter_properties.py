@@ -59,8 +59,10 @@ def test_filter_is_refused_or_selects_what_all_of_its_conditions_select(cluster,
 
 def test_every_field_of_every_list_takes_extreme_values(cluster):
     kinds = [kind for kind in REGISTRY.actions if issubclass(kind, ListQuery) and not kind.action.path_fields]
+    assert kinds
     for kind in kinds:
         fields = fetch(cluster, kind(filter="unknown=1")).detail.partition("available: ")[2].split(", ")
+        assert all(fields), kind
         for n, (field, value) in enumerate((field, value) for field in fields for value in EDGES):
             fetch(cluster, kind(filter=f"{field}{OPERATORS[n % len(OPERATORS)]}{value}"))
 

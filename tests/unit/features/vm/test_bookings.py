@@ -50,6 +50,8 @@ async def test_guest_that_crashes_comes_back_with_the_new_size(harness, vm):
     harness.kill_vm(vm)
     harness.trigger()
     await harness.wait_for(lambda: booked(harness) == SMALL, "the report")
+    guest = await harness.wait_for(lambda: harness.host.state.section("domains")[vm].get("live"), "the new guest")
+    assert (guest["vcpu"], guest["memory_bytes"] // MIB) == SMALL
 
 
 async def test_size_that_the_guest_has_can_be_set_again_on_a_full_node(harness, vm):

@@ -62,10 +62,11 @@ def test_list_in_parts_replaces_the_previous_one(engine: Engine) -> None:
 async def test_refused_list_of_unmanaged_vms_delays_no_vm(engine: Engine, tmp_path: Path) -> None:
     engine.furnish()
     harness = ReconcilerHarness(engine, tmp_path)
-    propose = harness.context.propose
+    propose, refused = harness.context.propose, []
 
     async def refuse_unmanaged(command):  # type: ignore[no-untyped-def]
         if isinstance(command, ReportUnmanagedVms):
+            refused.append(command)
             raise Conflict("level-low", "a refusal")
         return await propose(command)
 
@@ -75,6 +76,7 @@ async def test_refused_list_of_unmanaged_vms_delays_no_vm(engine: Engine, tmp_pa
     async with harness.run_reconcilers(
         NetworkReconciler(harness.context), FirewallReconciler(harness.context), VmReconciler(harness.context)
     ):
+        await harness.wait_for(lambda: refused, "the refusal")
         create_vm(engine, "web")
         harness.trigger()
         await harness.wait_for(lambda: harness.row("SELECT 1 FROM vm_found WHERE state = 'running'"), "it runs")

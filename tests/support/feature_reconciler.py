@@ -39,12 +39,17 @@ class Clock:
 
 
 class ReconcilerHarness:
-    """A node with an engine, a fake host and the context for its reconcilers."""
+    """A node with an engine, a fake host and the context for its reconcilers.
 
-    def __init__(self, engine: Engine, root: Path, *, node: str = NODE, peers: Peers | None = None) -> None:
+    It downloads from a server on the same host only if that is its ``mirror``.
+    """
+
+    def __init__(
+        self, engine: Engine, root: Path, *, node: str = NODE, peers: Peers | None = None, mirror: str = ""
+    ) -> None:
         self.engine = engine
         self.node = node
-        self.host = FakeHost(root / "host.json")
+        self.host = FakeHost(root / "host.json", image_sources=(mirror,) if mirror else ())
         self.reported = asyncio.Event()
         self.block_reports = False  # reports of the reconcilers hang
         self.context = NodeContext(

@@ -66,7 +66,7 @@ def record(harness: ReconcilerHarness, name: str, source: str) -> str:
 
 async def test_endless_download_delays_no_deletion(engine: Engine, tmp_path: Path, mirror: str) -> None:
     image = engine.furnish()
-    harness = ReconcilerHarness(engine, tmp_path)
+    harness = ReconcilerHarness(engine, tmp_path, mirror=mirror)
     file = harness.context.image_path(service.file_name(image, "qcow2"))
     file.parent.mkdir(parents=True)
     file.write_bytes(b"x")
@@ -75,6 +75,7 @@ async def test_endless_download_delays_no_deletion(engine: Engine, tmp_path: Pat
         await harness.wait_for(lambda: list(file.parent.glob("*.part")), "the fetch to begin")
         harness.run(RemoveImage(image=image))
         await harness.wait_for(lambda: not file.exists(), "the file to go")
+        assert len(engine.rows("SELECT 1 FROM image WHERE state = 'pulling'")) == len(downloads)
         for image_id in downloads:
             harness.run(RemoveImage(image=image_id))
         await harness.wait_for(lambda: harness.row("SELECT 1 FROM image_gone") is None, "the fetches to be given up")
@@ -164,14 +165,19 @@ def test_image_names_may_have_dots_and_capitals(engine: Engine) -> None:
 async def test_slow_mirrors_do_not_delay_the_copy_that_a_vm_waits_for(
     engine: Engine, tmp_path: Path, mirror: str
 ) -> None:
+    """Fails if the node does not try to copy a VM's image from another node within 10 s, while two downloads never
+    end."""
     engine.furnish()
-    harness = ReconcilerHarness(engine, tmp_path)
+    harness = ReconcilerHarness(engine, tmp_path, mirror=mirror)
     for name in ("one", "two"):
-        record(harness, name, f"{mirror}-{name}")
+        record(harness, name, f"{mirror}/{name}")
     engine.run(ReportNode(node="n2", name="h2", facts=FACTS), node="n2")
     facts = {"source": "upload", "sha256": "1" * 64, "size_bytes": 1, "virtual_bytes": 1, "format": "qcow2"}
     image = engine.run(RecordImage(name="wanted", node="n2", state="ready", **facts), node="n2")["image"]
-    create_vm(engine, "web", image=image, node=NODE)
     async with harness.run_reconcilers(ImageReconciler(harness.context)):
+        await harness.wait_for(lambda: len(harness.context.progress) == 2, "both downloads to begin")
+        create_vm(engine, "web", image=image, node=NODE)
+        harness.trigger()
         sql = "SELECT 1 FROM image_copy WHERE image = ? AND problem <> ''"  # this node has no way to the other one
         await harness.wait_for(lambda: harness.row(sql, image), "an attempt")
+        assert len(engine.rows("SELECT 1 FROM image WHERE state = 'pulling'")) == 2

@@ -16,12 +16,16 @@ NAMES = [scenario.__name__ for scenario in packet_scenarios.SCENARIOS]
 
 @pytest.mark.parametrize("scenario", connection_scenarios.SCENARIOS)
 def test_scenario_passes(scenario):
+    """Fails if an assertion in the scenario does: each sends real packets, and checks which of them arrive or what they
+    leave in the tables of the host's kernel."""
     packet_scenarios.run(scenario, has_services=False)
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("scenario", packet_scenarios.SCENARIOS)
 def test_scenario_passes_beside_firewalld(scenario):
+    """Fails if an assertion in a scenario about isolation, connection tracking or forwarded ports does not hold on
+    nodes that run firewalld and NetworkManager."""
     packet_scenarios.run(scenario, has_services=True)
 
 

@@ -80,6 +80,7 @@ async def test_copies_that_full_pools_have_detached_return_with_their_data_only_
 
 
 async def test_disconnect_on_the_host_of_a_protected_vm_outdates_the_standby_copy(hosts):
+    """Fails if the standby copy is not outdated within 60 s of `drbdadm disconnect` on the primary."""
     vm, _ = await create_protected_disk(hosts)
     shell(hosts.first, f"drbdadm -c /run/girginosvm/drbd/{vm}.conf disconnect {vm}")
     await hosts.second.wait_for(vm, lambda replica: replica.disk == "outdated", "the outdated copy")

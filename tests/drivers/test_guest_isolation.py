@@ -32,6 +32,8 @@ pytestmark = pytest.mark.host
     ],
 )
 def test_scenario_passes(scenario):
+    """Fails if an assertion in the scenario does: each sends real packets, and checks that forbidden ones do not arrive
+    or that allowed ones do."""
     scenarios.run_scenario(scenario)
 
 

@@ -125,6 +125,8 @@ async def test_closed_interface_passes_nothing_although_it_has_a_lease(network: 
 
 
 async def test_guard_closes_interface_again_after_the_rules_were_deleted(network: Network, tmp_path: Path) -> None:
+    """Fails if a guard that finds no rules for a closed lease does not stop the interface's frames in both directions
+    within 60 s."""
     frame_filter, passes = network
     files = LeaseFiles(tmp_path / "leases")
     files.write_spec(msgspec.structs.replace(lease_spec("none", 1, 2), closed=True))
@@ -136,6 +138,8 @@ async def test_guard_closes_interface_again_after_the_rules_were_deleted(network
 
 @pytest.mark.parametrize("is_closed", [False, True])
 async def test_new_agent_undoes_an_interrupted_change(network: Network, tmp_path: Path, is_closed: bool) -> None:
+    """Fails if the filter, which begins as the opposite of the lease's file, does not stop or pass frames as that file
+    says within 60 s of the first observation."""
     frame_filter, passes = network
     files = LeaseFiles(tmp_path / "leases")
     files.write_spec(msgspec.structs.replace(lease_spec("none", 1, 2), closed=is_closed))

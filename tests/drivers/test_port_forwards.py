@@ -30,10 +30,14 @@ def guests(lab):
 
 
 def test_networks_with_the_same_range_are_reached_through_every_node(lab, guests):
+    """Fails if TCP or UDP to a forwarded port of any node does not reach the right one of three guests with the same
+    address, or arrives with a wrong source address."""
     scenarios.check_every_node_leads_to_the_right_guest(lab, guests)
 
 
 def test_firewall_of_the_vm_applies_whatever_another_vpc_answers(lab, guests):
+    """Fails if the VM's firewall blocks an allowed client of a forwarded port or lets a forbidden one in, also after a
+    guest with the same address in another VPC has sent what looks like an answer."""
     scenarios.check_firewall_applies_and_twin_cannot_open_it(lab, guests)
 
 
@@ -58,10 +62,14 @@ def test_program_of_a_host_keeps_its_port_and_its_firewall(lab, guests):
 
 
 def test_port_follows_a_migration(lab, guests):
+    """Fails if a forwarded port of any node does not reach the guest after its migration, for new clients or for a UDP
+    client that keeps its socket."""
     scenarios.check_port_follows_migration(lab, guests)
 
 
 def test_changes_apply_to_open_connections(lab, guests):
+    """Fails if a UDP client that keeps its socket does not follow a new or changed forward, if a restart of the agents
+    breaks a TCP connection, or if data still arrives after the forwards are removed."""
     scenarios.check_changes_apply_to_open_connections(lab, guests)
 
 

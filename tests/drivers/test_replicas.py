@@ -351,6 +351,7 @@ async def test_missing_volume_is_reported(hosts: ReplicaHosts) -> None:
 
 
 async def test_events_name_changed_vm(hosts: ReplicaHosts) -> None:
+    """Fails if the second host's events do not name the VM within 60 s, while its role on the first host changes."""
     async with equal_copies(hosts) as (first, _):
         changes = itertools.cycle((hosts.first.replicas.promote, hosts.first.replicas.demote))
         async with asyncio.timeout(60), aclosing(hosts.second.replicas.events()) as events:

@@ -12,6 +12,8 @@ pytestmark = pytest.mark.host
 
 
 def test_two_subnets_share_a_bridge_of_the_host(new_lab):
+    """Fails if guests of two subnets on one bridge are not reached as their firewalls say, if one can send from an
+    address of the other subnet, or if the removal of one network cuts the other off."""
     shared_bridge_scenarios.two_subnets_share_a_bridge(new_lab(has_services=False), 0)
 
 

@@ -114,6 +114,7 @@ def test_root_has_the_password_of_the_request(guest: Guest) -> None:
 
 @pytest.mark.soak
 def test_guest_uses_added_vcpu_and_memory_by_itself(guest: Guest) -> None:
+    """Fails if the running guest does not show 2 processors and 256 MiB more memory within 60 s of the change."""
     memory_kib = "awk '/MemTotal/ {print $2}' /proc/meminfo"
     expected = f"2\n{int(guest.run(memory_kib)) + 256 * 1024}"
     guest.node("vm", "set", "real", "--vcpu", "2", "--memory", "1280")

@@ -161,6 +161,7 @@ def test_each_interface_works_at_first_boot(guest: Guest, first_boot: dict[str, 
 
 
 def test_clock_is_right_after_a_pause_and_after_a_revert(guest: Guest, first_boot: dict[str, str]) -> None:
+    """Fails if the guest's clock is still 2 s or more behind 30 s after a pause of 5 s, or 30 s after a revert."""
     node = guest.node
     node("vm", "snapshot", "create", "web", "--name", "before", "--memory", timeout=300)
     node.host.run("virsh", "suspend", guest.row["id"])

@@ -227,6 +227,9 @@ def test_cut_link_leaves_vm_on_one_host(cluster: LabCluster, migration: Migratio
 def test_killed_process_leaves_vm_on_one_host(
     cluster: LabCluster, migration: Migration, stage: str, side: str, process: str
 ) -> None:
+    """Fails if the guest runs on the target while the source has it, boots again, loses a flushed block, or leaves a
+    domain or disk on the other host. It also fails unless the VM moves exactly when the kill comes at the stage
+    `sent`."""
     host = migration.source if side == "source" else migration.target
     with migration.held_at(stage):
         if process == "agent":

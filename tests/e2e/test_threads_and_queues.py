@@ -66,6 +66,8 @@ def test_anti_spoofing_applies_to_each_queue(lab: LabCluster, guest: Guest) -> N
 
 
 def test_memory_that_the_guest_frees_goes_back_to_the_host(lab: LabCluster, guest: Guest) -> None:
+    """Fails if QEMU's resident memory does not shrink by more than 40 MiB within 60 s after the guest has freed 80
+    MiB."""
     (pid,) = lab.hosts["h1"].qemu_pids()
 
     def resident_mib() -> int:

@@ -80,6 +80,8 @@ def test_critical_finding_of_a_follower_starts_and_ends_an_alert(start, tmp_path
 
 
 def test_list_is_outdated_while_the_node_has_no_leader(start):
+    """Fails if the list of alerts does not become outdated while the two other voters are paused, or is not current
+    before and afterwards. Each wait lasts at most 90 s."""
     first, *others = start_voters(start, 3).values()
     first.wait_for("/v1/alerts", lambda answer: answer["outdated"] is False)
     for node in others:

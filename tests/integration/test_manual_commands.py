@@ -43,6 +43,8 @@ def run_line(cluster: ManualCluster, line: Line) -> None:
 
 
 def test_every_line_of_the_manual_succeeds_in_its_order(cluster: ManualCluster) -> None:
+    """Fails if a command of the manual ends with an unexpected exit code, asks another number of questions than
+    `lines.txt` says, or does not print a text that is listed there."""
     for line in read_lines():
         if not line.sign.startswith("@"):
             run_line(cluster, line)

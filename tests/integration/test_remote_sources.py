@@ -136,6 +136,8 @@ def test_bad_table_of_qcow2_fails_only_the_last_pass(host: SourceHost) -> None:
 
 
 def test_source_that_changes_or_disappears_is_noticed(host: SourceHost) -> None:
+    """Fails if the last pass is not refused with the matching code and reason when the source is written to or started
+    meanwhile, has another disk, UUID or size, or has lost its disk."""
     disk = new_disk(host)
     job = Import(host, host.add_proxmox_vm(100, disk))
     with refused("import-source-running", "was written"):
@@ -179,6 +181,8 @@ def test_pass_continues_after_a_cancellation_and_a_lost_connection(host: SourceH
 
 @pytest.mark.soak
 def test_short_start_during_the_last_pass_is_noticed(host: SourceHost, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fails if the last pass is not refused with `import-source-running` when the source runs only for a moment in the
+    middle of it."""
     job = Import(host, host.add_proxmox_vm(100, new_disk(host)))
     monkeypatch.setattr(passes, "_WATCH_INTERVAL_S", 0)
     # It runs only at the third question. Without the watch there are two.
@@ -259,6 +263,8 @@ def test_inactive_volume_is_activated_only_while_it_is_read(host: SourceHost, de
     ],
 )
 def test_proxmox_refusals_name_the_cause(host: SourceHost, file: str, text: str, code: str, reason: str) -> None:
+    """Fails if the description of a Proxmox VM with this configuration file is not refused with this code and
+    reason."""
     host.write(f"pve/nodes/{file}.conf", text)
     with refused(code, reason):
         describe(host.source(host.url("proxmox", 100)))
@@ -292,6 +298,7 @@ def test_esxi_vm_is_copied_with_busybox_once_it_is_off(host: SourceHost) -> None
     ],
 )
 def test_esxi_refusals_name_the_cause(host: SourceHost, descriptor: str, code: str, reason: str) -> None:
+    """Fails if the description of an ESXi VM with this disk descriptor is not refused with this code and reason."""
     with refused(code, reason):
         describe(host.source(host.add_esxi_vm(new_disk(host), descriptor=descriptor)))
 
@@ -396,6 +403,7 @@ def test_sign_in_needs_the_host_key_and_the_rights_of_root(host: SourceHost) -> 
 
 
 async def test_worker_refuses_the_address_of_its_own_node(server: SourceHost) -> None:
+    """Fails if a real worker does not refuse a source on the loopback address with `install-address`."""
     workers = ProcessWorkers(SystemClock(), server.folder / "no.sock")
     with refused("install-address"):
         await workers.run(DescribeRemote(server.source(server.url("proxmox", 100))))
@@ -403,6 +411,8 @@ async def test_worker_refuses_the_address_of_its_own_node(server: SourceHost) ->
 
 @pytest.mark.soak
 def test_answers_are_limited_in_size_and_time(host: SourceHost, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fails if endless output of the source is not refused with `import-source-invalid`, or a command that does not
+    answer in time with `ssh-unreachable`."""
     source = host.source(host.add_proxmox_vm(100, new_disk(host)))
     host.set_program("qm", "yes")
     with refused("import-source-invalid", "1 MiB"):

@@ -191,6 +191,8 @@ def test_killed_process_leaves_vm_with_its_data(pair: Pair, vm: str, point: str)
 
 @pytest.mark.parametrize("point", kill_points(MOVE_FAILPOINTS))
 def test_killed_process_leaves_replicated_vm_on_one_node(pair: Pair, vm: str, point: str) -> None:
+    """Fails if the migration never reaches the failpoint or never ends, or if the VM does not then run only on the node
+    that the operation's result implies, with two up-to-date copies of which one is primary."""
     first, second = pair.values()
     prepare(first, vm)
     wait_until_in_sync(first, vm)

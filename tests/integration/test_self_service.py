@@ -223,6 +223,8 @@ def read_history(tenant: TenantProgram) -> None:
 
 
 def test_vm_from_its_creation_to_its_deletion(node: PortalNode) -> None:
+    """Fails if a tenant's request in the portal has another result than its step asserts, if one of its operations
+    fails, or if an answer names the node or a path on it."""
     tenant = TenantProgram(node)
     vm = create(tenant)
     switch_off_and_on(tenant, vm)

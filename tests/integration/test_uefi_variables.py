@@ -72,6 +72,8 @@ def test_clone_has_the_variables_and_the_tpm(pair: Pair, point: str) -> None:
 
 @pytest.mark.parametrize("point", kill_points(REPORT_FAILPOINTS))
 def test_variables_are_reported(pair: Pair, point: str) -> None:
+    """Fails if the agent never reaches the failpoint, or if a drill of the VM still has warnings 90 s after the copies
+    are in sync, as it has while the UEFI variables are not reported."""
     node = pair["n1"]
     vm = install(node, name_of(point), tpm=True)
     run(node, f"/v1/vms/{vm}/replicas")

@@ -185,6 +185,7 @@ def test_operator_verifies_events_and_applies_a_firewall(open_panel, node):
 
 @pytest.mark.soak
 def test_administrator_resets_uefi_variables(open_panel, node):
+    """Fails if the dialog does not close, or if the event of the completed reset does not follow within 90 s."""
     page = open_panel(f"#/machines/{node.call('GET', '/v1/vms/web01')['id']}")
     choose(page, "Reset UEFI variables")
     submit(page)

@@ -40,6 +40,9 @@ def test_vm_keeps_running_when_standby_node_fails_while_a_voter_of_four_nodes_is
 
 
 def test_vm_fails_over_while_a_node_without_vote_is_away():
+    """Fails if the VM does not answer on the standby node within 40 s of its host's power loss, if two hosts ever
+    answer for the VM, or if an acknowledged write is lost."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         add_member(cluster.engine, FOURTH, "observer")
@@ -64,6 +67,9 @@ def test_vm_is_protected_again_when_witness_is_back():
 
 
 def test_vm_fails_over_when_the_quorum_is_back_if_witness_and_host_have_failed_together():
+    """Fails if the VM does not answer on the standby node within 30 s of the witness's return, if two hosts ever answer
+    for the VM, or if an acknowledged write is lost."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         cluster.witness_is_on = False

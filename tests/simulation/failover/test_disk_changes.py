@@ -149,6 +149,9 @@ def test_new_disk_ends_the_protection_until_both_copies_have_it():
 
 @pytest.mark.parametrize("change", CHANGES)
 def test_one_fault_after_every_eighth_step_loses_nothing(change):
+    """Fails if two hosts ever answer for the VM, a write is lost, or the guest gets a disk or size that a copy lacks.
+    It also fails if the VM does not recover after the repair, or the log then differs from DRBD, volumes, guest or
+    bookings."""
     for count, step in enumerate(range(1, len(steps_of(change)) + 1, 8)):
         check_interruption(change, _COMMON_FAULTS[count % len(_COMMON_FAULTS)], step)
 
@@ -157,6 +160,9 @@ def test_one_fault_after_every_eighth_step_loses_nothing(change):
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("change", CHANGES)
 def test_each_fault_after_each_step_loses_nothing(change, fault):
+    """Fails if two hosts ever answer for the VM, a write is lost, or the guest gets a disk or size that a copy lacks.
+    It also fails if the VM does not recover after the repair, or the log then differs from DRBD, volumes, guest or
+    bookings."""
     for step in range(1, len(steps_of(change)) + 1):
         check_interruption(change, fault, step)
 

@@ -44,6 +44,9 @@ def test_vms_stay_after_a_failover_until_a_user_asks_and_only_those_return():
 
 
 def test_request_waits_for_a_node_that_is_still_off():
+    """Fails if the request is refused while the former node is off, or if the VM does not answer there within 60 s of
+    that node's start."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         await fail_over(cluster, cluster.first, vm)

@@ -170,6 +170,9 @@ def test_evacuation_of_standby_node_lists_vm_whose_disk_fails_during_the_mainten
 
 
 def test_only_copy_takes_the_vm_over_after_link_and_host_have_failed():
+    """Fails if the guest stops writing when its own disk breaks, if it does not answer on the standby node within 40 s
+    of its host's power loss, or if an acknowledged write is lost."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         await lose_own_disk(cluster, vm)

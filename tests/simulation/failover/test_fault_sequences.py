@@ -70,6 +70,8 @@ def check_interruption(procedure, fault, step):
 
 @pytest.mark.parametrize("procedure", PROCEDURES)
 def test_one_fault_after_each_step_keeps_promises(procedure):
+    """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM does not write again
+    within 300 s of the repair. A replicated VM must be protected again by then, too."""
     for step in steps_of(procedure):
         check_interruption(procedure, list(FAULTS)[step % len(FAULTS)], step)
 
@@ -78,6 +80,8 @@ def test_one_fault_after_each_step_keeps_promises(procedure):
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("procedure", PROCEDURES)
 def test_each_fault_after_each_step_keeps_promises(procedure, fault):
+    """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM does not write again
+    within 300 s of the repair. A replicated VM must be protected again by then, too."""
     for step in steps_of(procedure):
         check_interruption(procedure, fault, step)
 

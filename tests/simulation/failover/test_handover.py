@@ -245,10 +245,14 @@ def check_each_step(fault_of_step):
 
 
 def test_one_fault_after_each_step_of_a_handover_keeps_promises():
+    """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM is not protected and
+    writing again within 300 s of the repair."""
     check_each_step(lambda step: list(FAULTS)[step % len(FAULTS)])
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("fault", FAULTS)
 def test_each_fault_after_each_step_of_a_handover_keeps_promises(fault):
+    """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM is not protected and
+    writing again within 300 s of the repair."""
     check_each_step(lambda step: fault)

@@ -202,5 +202,7 @@ _FAULTS = ("first-power", "second-power", "first-agent-killed", "second-agent-ki
 @pytest.mark.soak
 @pytest.mark.parametrize("fault", _FAULTS)
 def test_fault_during_the_shutdown_keeps_promises(fault):
+    """Fails if the shutdown does not end within 300 s, two hosts ever answer for the VM, or a write is lost. It also
+    fails if the VM is not protected and writing again after the repair, or a node stays cordoned."""
     for after_steps in range(1, 26, 2):
         run_with_fault(fault, after_steps)

@@ -46,6 +46,9 @@ def test_vm_runs_on_its_own_node_with_every_write_when_that_boots_later():
 
 @pytest.mark.parametrize("event", ["agent", "boot"])
 def test_standby_node_takes_over_after_a_restart_of_its_agent_or_after_a_boot_and_a_new_connection(event):
+    """Fails if the VM does not answer on the standby node within 30 s after its agent has started again, although the
+    VM's host is off, or if an acknowledged write is lost."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         if event == "boot":

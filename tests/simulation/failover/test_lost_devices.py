@@ -169,6 +169,9 @@ def test_vm_returns_by_itself_only_when_the_link_is_back(monkeypatch):
     "fault", ["first-power", "second-power", "drbd-link", "pair-link", "first-agent-killed", "second-disk-error"]
 )
 def test_fault_during_the_migration_without_a_disk_keeps_promises(fault):
+    """Fails if the migration never reaches the step of the fault, two hosts ever answer for the VM, or a write is lost.
+    It also fails if the VM is not protected and writing again within 300 s of the repair."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         break_disk(cluster.first)

@@ -81,6 +81,9 @@ def test_drill_promises_no_failover_to_node_that_lacks_the_firmware():
 
 
 def test_migration_to_standby_node_needs_no_more_space():
+    """Fails if the migration is refused, or does not bring the VM to its standby node within 60 s, when the pool there
+    has no room for a second copy of the disk."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm(disk_gb=90)  # each pool has 190 GiB for VMs
         create_vm(cluster.engine, "other", node=SECOND, disk_gb=20, start=False)

@@ -428,6 +428,8 @@ async def free_address(cluster, vm, request):
 
 
 def test_removal_of_an_interface_frees_no_address_that_the_old_guest_still_uses():
+    """Fails if the address is freed while the guest on the isolated host still answers, or is not freed within 90 s."""
+
     async def scenario(cluster):
         (vm,) = await create_vms(cluster)
         isolate(cluster.first)
@@ -462,6 +464,9 @@ def test_deletion_waits_for_leases_that_are_granted_after_it_has_begun():
 
 @pytest.mark.parametrize("broken", [(), ("replicas.ensure",)], ids=["closed", "no-lease"])
 def test_deletion_after_a_boot_waits_as_long_as_the_policy_of_the_cluster_says(broken):
+    """Fails if the deleted VM's address is freed while the guest on the isolated host still answers under its long
+    lease, or is not freed within 90 s."""
+
     async def scenario(cluster):
         (vm,) = await create_vms(cluster)
         cluster.run(ReportHaSettings(node=THIRD, policy=Policy(stale_after_s=60)))
@@ -495,6 +500,8 @@ async def fail_after_migration(cluster):
 
 
 def test_old_lease_of_the_standby_node_opens_nothing():
+    """Fails if both hosts ever answer for the VM when it fails over to the node that it has just migrated from, or if
+    it does not answer there within 25 s."""
     simulate(fail_after_migration)
 
 

@@ -52,6 +52,9 @@ def test_vm_would_lose_its_network_if_guard_and_agent_were_down_together():
 
 @pytest.mark.parametrize("agent_s", [1, 60])
 def test_host_that_fails_in_its_own_turn_is_failed_over(agent_s):
+    """Fails if the VM does not answer on the standby node within 40 s of its host's power loss, if two hosts ever
+    answer for the VM, or if an acknowledged write is lost."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         await restart_guard(cluster, cluster.first, 1)
@@ -64,6 +67,9 @@ def test_host_that_fails_in_its_own_turn_is_failed_over(agent_s):
 
 
 def test_host_that_fails_while_its_standby_node_restarts_is_failed_over():
+    """Fails if the VM does not answer on the standby node within 60 s of that node's return, if two hosts ever answer
+    for the VM, or if an acknowledged write is lost."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         await restart_guard(cluster, cluster.second, 1)

@@ -143,6 +143,8 @@ def test_warm_standby_outlasts_a_restart_of_the_agent_and_a_short_time_without_p
 
 
 def test_warm_standby_ends_after_a_long_time_without_protection():
+    """Fails if the warm standby still exists `KEEP_MS` and one minute after high availability was disarmed."""
+
     async def scenario(cluster):
         await create_vm(cluster)
         cluster.run(DisarmHa())
@@ -161,6 +163,8 @@ def test_warm_standby_ends_after_a_long_time_without_protection():
     ids=["unprepare", "stop", "destroy"],
 )
 def test_warm_standby_ends_when_the_vm_cannot_need_it(command):
+    """Fails if the warm standby still exists 5 s after the command's operation has ended."""
+
     async def scenario(cluster):
         vm = await create_vm(cluster)
         del cluster.acknowledged[vm]

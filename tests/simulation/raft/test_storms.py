@@ -56,6 +56,7 @@ def test_storm_of_seed_46_keeps_raft_invariants() -> None:
     """This seed failed once: a member without a database waited for a snapshot from another one without a database.
 
     The run of a seed changes with the code, so `test_missing_database.py` tests that case directly.
+    Fails if the storm breaks an invariant of Raft, loses an acknowledged write, or allows no write afterwards.
     """
     run_storm(46)
 

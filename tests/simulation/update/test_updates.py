@@ -52,6 +52,8 @@ async def update_and_roll_back(cluster):
 
 @pytest.mark.parametrize(("voters", "observers"), [(1, 0), (2, 0), (3, 1), (5, 2)])
 def test_each_node_restarts_once_for_the_update_and_once_for_the_rollback(simulate, voters, observers):
+    """Fails if a node does not get the new release and then the old one with two restarts in all, if it restarts out of
+    its turn or before the backup, or if a cluster of three or more voters loses its quorum."""
     simulate(update_and_roll_back, voters=voters, observers=observers)
 
 
@@ -75,6 +77,9 @@ FAULTS = {
 @pytest.mark.parametrize("stride", [17, pytest.param(1, marks=pytest.mark.soak)])
 @pytest.mark.parametrize("fault", FAULTS)
 def test_update_and_rollback_continue_after_a_fault_at_any_step(simulate, fault, stride):
+    """Fails if, after the fault, the update or the rollback does not end within 400 s with its release on all nodes, if
+    a node does not restart exactly twice, or if a voter shares its turn with another node."""
+
     async def scenario(number, cluster):
         cluster.has_faults = True
         at_step(cluster, number, partial(FAULTS[fault], cluster))
@@ -157,6 +162,9 @@ def test_each_node_refuses_a_bundle_that_another_node_has_changed(simulate):
 
 
 def test_findings_of_doctor_can_be_overridden(simulate):
+    """Fails if a node's critical finding does not stop the update, or if the update is not installed within 400 s after
+    it was resumed with `force`."""
+
     async def scenario(cluster):
         cluster.nodes[1].findings = [phrase("{text}", text="a fault that the release corrects")]
         await cluster.apply()
@@ -247,6 +255,9 @@ def test_turn_outlasts_a_report_of_progress_that_fails(simulate):
 
 
 def test_update_stops_for_a_node_that_is_off_in_its_turn_and_continues_when_that_has_ended(simulate):
+    """Fails if the update does not report `update-node-silent` while the node is off, or is not installed without a
+    user's request after the node is back."""
+
     async def scenario(cluster):
         cluster.has_faults = True
         await cluster.apply()

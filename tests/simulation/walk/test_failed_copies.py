@@ -15,6 +15,9 @@ from tests.simulation.walk.sequences import run_sequence, step
     ("command", "fields"), [("DestroyVm", {"force": True}), ("UnprepareVm", {}), ("MigrateVm", {})]
 )
 def test_command_loses_no_write_whether_or_not_a_failed_copy_is_reported_yet(command, fields, node, seconds):
+    """The command may be refused. Fails if afterwards an operation does not end, the cluster's lists or bookings differ
+    from the hosts, or a disk loses its last write."""
+
     async def sequence(run):
         await step(run, "PrepareVm", vm="web")
         await run.do("break_disks", node=node)

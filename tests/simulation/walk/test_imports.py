@@ -93,6 +93,8 @@ async def test_credentials_are_only_in_memory_and_only_while_needed(run):
 @pytest.mark.parametrize(("outage_s", "expected"), [(30, "done"), (600, "paused ssh-unreachable")])
 @with_destination
 async def test_lost_connection_is_tried_again_for_some_minutes(run, outage_s, expected):
+    """Fails if the import is not done after an outage of 30 s, or not paused with `ssh-unreachable` after one of 600
+    s."""
     run.world.source_host.fault = "ssh-unreachable"
     await reach(run, "copying", "StartImport", **SOURCE)
     await asyncio.sleep(outage_s)
@@ -118,6 +120,8 @@ async def test_import_that_ends_early_leaves_nothing(run, command, code):
 @pytest.mark.parametrize("code", ["import-source-invalid", "import-unsupported"])
 @with_destination
 async def test_read_error_does_not_cost_a_complete_pass(run, has_copy, result, code):
+    """Fails if a read error does not pause an import that has a complete pass and keep its VM, or does not end one
+    without such a pass as failed and remove its VM."""
     if has_copy:
         await first_pass(run)
         shut_source_down(run)
@@ -131,6 +135,8 @@ async def test_read_error_does_not_cost_a_complete_pass(run, has_copy, result, c
 
 @with_destination
 async def test_pool_that_does_not_answer_at_the_end_does_not_cost_the_copy(run):
+    """Fails if the operation's step does not show the pool's error, or if the import is not done within 120 s after the
+    pool answers again."""
     await first_pass(run)
     shut_source_down(run)
     failure = HostError("program-timeout", "lvs did not end")

@@ -18,6 +18,7 @@ class KnownSymptom(Exception):
 @pytest.mark.xfail(raises=KnownSymptom, strict=True, reason="a known fault of the product")
 @pytest.mark.parametrize("fault", KNOWN_FAULTS, ids=lambda fault: fault.sequence.__name__)
 def test_invariants_hold_after(fault):
+    """Fails if the sequence of a known fault breaks no invariant any more, or only others than its symptom names."""
     try:
         run_sequence(fault.sequence)
     except BrokenInvariant as broken:

@@ -186,6 +186,9 @@ def test_migration_names_the_image_that_the_target_fetches():
 
 @pytest.mark.parametrize(("node", "fields"), [("h2", {"target": "h2"}), ("h1", {"pool": "big"})])
 def test_cancellation_does_not_wait_for_a_volume_that_is_being_zeroed(node, fields):
+    """Fails if the cancellation is refused, or the operation or its leftover volumes remain, while the call that
+    creates a volume still hangs."""
+
     async def sequence(run):
         await add_data_disk(run)
         with held(run, node, "volumes.ensure") as calls:
@@ -323,6 +326,9 @@ def test_disks_keep_their_pools_through_evacuation_return_and_replication():
 
 
 def test_evacuation_passes_vms_whose_migration_is_refused_although_a_node_has_room():
+    """Fails if "web" does not reach h2 within 30 s while snapshots keep two other VMs from migrating, or if those do
+    not follow within 120 s of the end of the snapshots."""
+
     async def sequence(run):
         for name in ("a", "b"):
             await step(run, "CreateVm", name=name, image="linux", node="h1", memory_mb=64)

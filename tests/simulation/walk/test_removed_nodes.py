@@ -21,6 +21,8 @@ def test_migration_to_a_lost_node_fails():
 
 
 def test_target_deletes_the_disks_of_a_migration_from_a_lost_node():
+    """Fails if the target has no disk of the VM when the source is lost, or still has it after the source's removal."""
+
     async def sequence(run):
         await step(run, "CreateVm", name="db", image="linux", node="h2")
         vm, target = run.find_vm("web").id, run.cluster.node("h2").host.state

@@ -211,6 +211,9 @@ class ReplacingWalk(Walk):
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 21))])
 def test_random_commands_and_faults_during_replacements_lose_no_write(seed):
+    """Fails if, after one of ten random steps, an operation does not end, the cluster's lists or bookings differ from
+    the hosts, or a disk loses its last write."""
+
     async def scenario(world):
         run = await Run.start(world)
         await step(run, "upload_image", node="h1", name="linux")

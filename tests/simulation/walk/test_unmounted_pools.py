@@ -124,6 +124,8 @@ def test_snapshot_stays_listed_while_its_memory_cannot_be_deleted():
 
 
 def test_pool_that_is_added_again_needs_no_acceptance():
+    """Fails if a pool that is removed and added again on another disk has a problem, or refuses a new VM."""
+
     async def sequence(run):
         await step(run, "AddPool", name="data", path="/srv/data")
         await step(run, "RemovePool", pool="data")

@@ -54,6 +54,8 @@ def test_invariants_hold_and_every_action_succeeds():
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(101, 110))
 def test_invariants_hold_in_long_walk(seed):
+    """Fails if, after one of 200 random steps, an operation does not end, the cluster's lists or bookings differ from
+    the hosts, or a disk loses its last write. The other checks of `Run.settle` apply, too."""
     walk(seed, steps=200)
 
 

@@ -165,6 +165,8 @@ _ALWAYS = {
     [pytest.param(*pair, marks=() if pair in _ALWAYS else pytest.mark.soak) for pair in product(WORK, INTERRUPTIONS)],
 )
 def test_work_that_has_just_begun(work, interruption):
+    """Fails if the interruption is accepted or refused other than its function asserts, or if afterwards an operation
+    does not end, the cluster's lists or bookings differ from the hosts, or a disk loses its last write."""
     interrupt(work, interruption, after_s=0)
 
 
@@ -172,4 +174,6 @@ def test_work_that_has_just_begun(work, interruption):
 @pytest.mark.parametrize("interruption", list(INTERRUPTIONS)[1:])
 @pytest.mark.parametrize("work", WORK)
 def test_work_that_is_under_way(work, interruption):
+    """Fails if the interruption is accepted or refused other than its function asserts, or if afterwards an operation
+    does not end, the cluster's lists or bookings differ from the hosts, or a disk loses its last write."""
     interrupt(work, interruption, after_s=0.7)

@@ -122,4 +122,6 @@ def test_failing_seed_fails_again(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("seed", [268])  # a voter became a candidate while its vote was removed
 def test_former_failing_seeds_pass(seed: int) -> None:
+    """Fails if the storm breaks an invariant of Raft, allows no write afterwards, or ends with replicas that differ,
+    inconsistent rows, or an answer to a client that disagrees with the log."""
     run_storm(seed)

@@ -76,6 +76,8 @@ def check(read, text):
 @settings(max_examples=100)
 @given(changes=st.dictionaries(st.sampled_from(KEYS), VALUES, max_size=2))
 def test_any_value_at_any_key(read, entry, changes):
+    """Fails if a file with arbitrary values raises anything but a short `Invalid`, or gives a result that changes when
+    it is encoded and read again."""
     for document in ([entry | changes], changes):
         check(read, json.dumps(document))
 
@@ -84,6 +86,8 @@ def test_any_value_at_any_key(read, entry, changes):
 @settings(max_examples=100)
 @given(edits=st.lists(st.tuples(st.integers(0, 120), st.integers(0, 9), PIECES), max_size=3), is_json=st.booleans())
 def test_damaged_text(read, entry, edits, is_json):
+    """Fails if a file with random edits raises anything but a short `Invalid`, or gives a result that changes when it
+    is encoded and read again."""
     text = json.dumps([entry]) if is_json else "-\n" + "".join(f"  {key}: {value}\n" for key, value in entry.items())
     for position, length, piece in edits:
         text = text[:position] + piece + text[position + length :]

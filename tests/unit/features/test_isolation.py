@@ -55,6 +55,8 @@ async def test_vm_whose_rows_cannot_be_read_is_left_alone_and_named(harness, mon
 
 
 async def test_schedule_that_is_refused_does_not_stop_later_ones(node):
+    """Fails if the second schedule does not run within 10 s while the first one is refused, or if that refusal is not
+    among the reconciler's errors."""
     vms = [create_vm(node.engine, name)["vm"] for name in ("one", "two")]
     schedules = sorted(node.run(AddSchedule(vm=vm, what="stop", cron="* * * * *"))["schedule"] for vm in vms)
     propose = node.context.propose
@@ -84,6 +86,7 @@ def hang_for(monkeypatch, driver, method, word):
 
 
 async def test_pool_that_hangs_is_reported_and_so_are_later_ones(impatient, node, monkeypatch):
+    """Fails if the pool that hangs is not reported as not answering, and the next one as healthy, within 10 s."""
     dead, later = (node.run(AddPool(name=name, path=f"/srv/{name}"))["pool"] for name in ("dead", "later"))
     hang_for(monkeypatch, node.host.volumes, "facts", "/srv/dead")
     sql = "SELECT 1 FROM pool_found WHERE pool = ? AND problem LIKE ?"
@@ -110,6 +113,8 @@ async def test_agent_starts_although_a_pool_hangs(node, monkeypatch):
 
 
 async def test_deletion_of_a_disk_that_hangs_does_not_stop_another_one(node, monkeypatch):
+    """Fails if the second disk is not deleted within 10 s while the deletion of the first one hangs, or if the first
+    one leaves the list."""
     await run_round(StorageReconciler(node.context))  # creates the pool
     paths = [f"/var/lib/girginosvm/storage/{name}.qcow2" for name in ("one", "two")]
     for path in paths:

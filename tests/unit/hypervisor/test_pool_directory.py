@@ -40,6 +40,7 @@ async def test_pool_refuses_file_and_nonempty_directory(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", ["etc/new", "var/lib/girginosvm/pki"])
 async def test_pool_refuses_reserved_directory(tmp_path: Path, name: str) -> None:
+    """Fails if the directory is not refused with `pool-unsuitable`, or if its owner, mode or contents change."""
     (tmp_path / name).mkdir(parents=True)
     await refused(tmp_path, tmp_path / name)
 

@@ -302,6 +302,8 @@ def test_unexpected_setting_types_never_crash(name: str) -> None:
 
 
 def test_damaged_ssh_key_is_accepted_beside_a_valid_one() -> None:
+    """Fails if the check refuses user data with a truncated SSH key although a valid one is in the same list, or is
+    given separately."""
     cut = "#cloud-config\nssh_authorized_keys: [ssh-ed25519 AAAA a]\n"
     user_data.check(cut, has_separate_keys=True)
     user_data.check(cut.replace("[", f"[{KEY}, "))

@@ -58,6 +58,8 @@ def test_filter_is_refused_or_selects_what_all_of_its_conditions_select(cluster,
 
 
 def test_every_field_of_every_list_takes_extreme_values(cluster):
+    """Fails if a filter with an extreme value raises anything but `list-invalid` for `/filter`, or if a list does not
+    name its fields."""
     kinds = [kind for kind in REGISTRY.actions if issubclass(kind, ListQuery) and not kind.action.path_fields]
     assert kinds
     for kind in kinds:

@@ -240,6 +240,8 @@ def test_tpm_and_replication_are_combined_in_either_order(engine):
 
 
 async def test_other_vms_keep_off_used_cores_but_not_those_kept_for_a_failover(engine, tmp_path):
+    """Fails if a VM without pinning does not avoid exactly the cores of the pinned VM that runs on its node, or still
+    avoids any 10 s after that VM is deleted."""
     harness, shared = ReconcilerHarness(engine, tmp_path, node="n2"), run_vm(engine, "shared", "", node="n2")
     replicate(engine, run_vm(engine, "standby", "vds-8"))
     own = run_vm(engine, "own", "vds-2", node="n2")

@@ -67,6 +67,7 @@ def test_other_directories_can_be_pools(engine: Engine, path: str) -> None:
 
 
 def test_joining_node_imports_pools_at_any_path(engine: Engine) -> None:
+    """Fails if a node cannot add a pool at a path that is refused to users."""
     engine.furnish()
     node = Actor(kind="node", id="node:n1", name="h1", role=Role.ADMIN)
     engine.run(AddPool(name="old", path="/root/vms"), actor=node)

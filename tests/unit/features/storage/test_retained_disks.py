@@ -95,6 +95,8 @@ async def test_no_disk_is_deleted_while_the_disks_of_a_domain_are_unknown(engine
 
 
 async def test_failed_deletion_can_be_requested_again(engine: Engine, tmp_path: Path) -> None:
+    """Fails if the host's error does not fail the first deletion, or if a second request is refused or does not remove
+    the disk within 10 s."""
     engine.furnish()
     harness, disk = ReconcilerHarness(engine, tmp_path), create_retained_disk(engine)
     errors = [HostError("volume-failed", "Input/output error")]

@@ -46,6 +46,8 @@ async def test_old_size_is_booked_until_the_guest_ends(harness, vm, command, lef
 
 
 async def test_guest_that_crashes_comes_back_with_the_new_size(harness, vm):
+    """Fails if the guest does not run again after its crash, or if its domain or the node's booking keeps the old
+    size."""
     await shrink(harness, vm)
     harness.kill_vm(vm)
     harness.trigger()

@@ -31,6 +31,7 @@ async def test_no_guest_starts_until_the_shutdown_is_over(harness: ReconcilerHar
 
 
 async def test_paused_guest_is_resumed_so_that_it_can_shut_down(harness: ReconcilerHarness) -> None:
+    """Fails if a paused VM is not reported as running within 10 s after the shutdown of its host has begun."""
     vm = await running(harness, "web")
     FakeDomains(harness.host.state).pause(vm)
     harness.trigger()

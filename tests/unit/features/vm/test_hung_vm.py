@@ -32,6 +32,7 @@ async def test_request_for_a_hung_vm_waits_until_it_answers(harness):
 
 
 async def test_forced_stop_comes_before_the_definition(harness):
+    """Fails if a forced stop does not power the guest off within 10 s while the call that defines its domain hangs."""
     vm = await running(harness, "web")
     harness.host.state.delay("domains.define", LONG_MS)  # a QEMU that has only just begun to hang
     harness.run(StopVm(vm=vm, force=True))

@@ -33,6 +33,8 @@ def domains(count: int) -> tuple[ObservedDomain, ...]:
 
 
 async def test_many_unmanaged_vms_do_not_delay_other_vms(engine: Engine, tmp_path: Path) -> None:
+    """Fails if a new VM does not run within 10 s beside 1,001 unmanaged domains, or if not all of those are listed 10 s
+    later."""
     engine.furnish()
     harness, unmanaged = ReconcilerHarness(engine, tmp_path), domains(1001)
     with harness.host.state.edit("domains") as section:
@@ -60,6 +62,8 @@ def test_list_in_parts_replaces_the_previous_one(engine: Engine) -> None:
 
 
 async def test_refused_list_of_unmanaged_vms_delays_no_vm(engine: Engine, tmp_path: Path) -> None:
+    """Fails if a new VM does not run within 10 s while each report of the unmanaged VMs is refused, or if no such
+    report is sent."""
     engine.furnish()
     harness = ReconcilerHarness(engine, tmp_path)
     propose, refused = harness.context.propose, []

@@ -46,7 +46,8 @@ async def test_guest_on_full_disk_resumes_when_space_is_free(engine: Engine, tmp
 
 
 async def test_guest_on_thick_volume_resumes_though_its_volume_group_is_full(engine: Engine, tmp_path: Path) -> None:
-    """The volume has all of its space, so the error had another reason."""
+    """The volume has all of its space, so the error had another reason. Fails if the guest that an I/O error has paused
+    does not run within 10 s of the request to start it."""
     engine.furnish()
     engine.run(AddPool(name="thick", volume_group="vg0"))
     add_pool(engine, NODE, pool="thick")

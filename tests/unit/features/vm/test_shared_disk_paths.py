@@ -80,6 +80,7 @@ def test_adopted_retained_disk_keeps_pool_and_image(engine: Engine) -> None:
 
 
 async def test_disks_of_adopted_vm_have_a_size(engine: Engine, tmp_path: Path) -> None:
+    """Fails if the adopted VM's disk is not recorded with its size on the host, 10 GiB, within 10 s."""
     engine.furnish()
     harness = ReconcilerHarness(engine, tmp_path)
     domain = ObservedDomain(

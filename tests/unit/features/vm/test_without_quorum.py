@@ -52,6 +52,7 @@ async def vm(harness: ReconcilerHarness) -> str:
 
 
 async def test_crashed_vm_is_started_again(harness: ReconcilerHarness, vm: str) -> None:
+    """Fails if a node without a quorum does not start its VM again within 10 s of each of two crashes."""
     async with harness.run_reconcilers(VmReconciler(harness.context)):
         for _ in range(2):
             harness.kill_vm(vm)
@@ -60,6 +61,9 @@ async def test_crashed_vm_is_started_again(harness: ReconcilerHarness, vm: str) 
 
 
 async def test_crash_is_logged_when_the_quorum_is_back(harness: ReconcilerHarness, vm: str) -> None:
+    """Fails if the crashed VM is not started without a quorum, or if `vm.crashed` and `vm.running` are not its last
+    events within 10 s of the quorum's return."""
+
     def last_events():
         rows = harness.engine.rows("SELECT kind FROM event WHERE kind LIKE 'vm.%' ORDER BY log_index, n")
         return [row["kind"] for row in rows][-2:]
@@ -73,6 +77,7 @@ async def test_crash_is_logged_when_the_quorum_is_back(harness: ReconcilerHarnes
 
 
 async def test_vms_start_after_a_reboot_of_the_host(harness: ReconcilerHarness, vm: str) -> None:
+    """Fails if a node without a quorum does not run its VM within 10 s after guest, bridges and filters were lost."""
     harness.kill_vm(vm)
     for lost in ("bridges", "guards"):
         with harness.host.state.edit(lost) as section:

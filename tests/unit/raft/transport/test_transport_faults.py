@@ -46,6 +46,8 @@ def no_free_descriptor() -> Iterator[None]:
     "address", ["[fe80::1%nosuch0]:1995", "[fe80::1%\0]:1995", "[fe80::1]:1995", "255.255.255.255:1995", "0.0.0.0:1995"]
 )
 def test_undiallable_address_does_not_affect_other_peers(authority: Authority, address: str) -> None:
+    """Fails if polling raises an error, or n1 and n2 do not connect within 30 s, when a third member has this
+    address."""
     harness = TransportHarness(authority, "a1", "n1", "n2")
     harness.ends.pop("a1").close()  # nothing listens on its port now
     set_members(harness, a0=address)
@@ -54,6 +56,8 @@ def test_undiallable_address_does_not_affect_other_peers(authority: Authority, a
 
 
 def test_host_without_ipv6_connects_to_ipv4_peers(authority: Authority, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Fails if polling raises an error, or n1 and n2 do not connect within 30 s, when a third member has an IPv6
+    address and no IPv6 socket can be created."""
     create_socket = socket.socket
 
     def without_ipv6(family: int = socket.AF_INET, *rest: object, **more: object) -> socket.socket:

@@ -168,10 +168,15 @@ class LeaveHandler:
             proposal.cancel()
 
     async def _wait_until_non_voter(self, rows: tuple[MemberRow, ...]) -> None:
-        """Keep running while this node votes: the others need its vote, even to take it away."""
+        """Keep running while this node votes: the others need its vote, even to take it away.
+
+        A nominated node waits too, since the leader may promote it before it sees the removal. Other members report a
+        removal before the vote is gone, so their report counts only when no leader talks to this node any more.
+        """
         for _ in range(_MAX_VOTE_CHECKS):
             status = await self._client.status()
-            if self._is_removed() or self._identity.member not in status.voters:
+            may_vote = self._identity.member in (*status.voters, *status.latest_voters, *status.nominated)
+            if not may_vote or (self._is_removed() and status.leader not in status.connected):
                 return
             await asyncio.sleep(_POLL_INTERVAL_S)
         detail = phrase("this node was removed from its cluster, but is still a voting node")

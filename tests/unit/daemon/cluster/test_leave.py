@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from girginosvm.core import settings
 from girginosvm.core.access import Actor, Role
@@ -182,6 +183,28 @@ def test_observer_leaves_without_waiting_for_others(tmp_path: Path) -> None:
     node = LeavingNode(tmp_path, [status("observer", 3, ("n2", "n3"), ())])
     asyncio.run(node.leave())
     assert node.staged_state.exists()
+
+
+@pytest.mark.parametrize("pending", ["nominated", "latest_voters"])
+def test_observer_that_is_about_to_vote_stays_until_the_leader_has_decided(tmp_path: Path, pending: str) -> None:
+    """If it left, its promotion would leave the other node as one of two voters, without a quorum for good."""
+    settled = status("observer", 3, ("n2",))
+    node = LeavingNode(tmp_path, [replace(settled, **{pending: ("n1",)})])
+    with pytest.raises(Unavailable) as refused:
+        asyncio.run(node.leave())
+    assert (refused.value.code, node.staged_state.exists()) == ("votes-still", False)
+    node.statuses = [settled]
+    asyncio.run(node.leave())
+    assert node.staged_state.exists()
+
+
+def test_voter_with_a_leader_stays_although_other_members_report_its_removal(tmp_path: Path) -> None:
+    """They report it as soon as its row is deleted, and its vote is taken away after that."""
+    node = LeavingNode(tmp_path, [replace(status("follower", 3), leader="n2")])
+    node.reported_removed = True
+    with pytest.raises(Unavailable) as refused:
+        asyncio.run(node.leave())
+    assert (refused.value.code, node.staged_state.exists()) == ("votes-still", False)
 
 
 def test_leave_can_be_retried_after_a_failure(tmp_path: Path) -> None:

@@ -18,7 +18,8 @@ TESTS_target := tests/drivers tests/e2e tests/integration
 
 # What each level runs. `unit` needs nothing; `host` root, libvirt, QEMU and Chromium; `lab` boots guests.
 # tests/conftest.py marks as `always` what is not left to `make soak`.
-MARK_unit := always and not host and not lab and not web and not build
+NEEDS_NOTHING := not host and not lab and not web and not build
+MARK_unit := always and $(NEEDS_NOTHING)
 MARK_host := always and (host or web) and not lab
 MARK_lab := always and lab
 MARK_build := always and build
@@ -58,7 +59,7 @@ test: $(if $(filter unit,$(LEVEL)),tools,setup) ## all checks and tests; LEVEL=u
 	@case "$(LEVEL)" in unit|all) $(MAKE) -s lint types imports;; esac
 	@$(COMPILE)
 	@# The executable is compiled beside the tests on the machine. Its own tests run in the target system.
-	@$(MAKE) -s -j2 $(if $(filter build,$(LEVEL)),,test-on-machine) $(if $(filter build all,$(LEVEL)),compile)
+	@[ "$(LEVEL)" = lab ] || $(MAKE) -s -j2 $(if $(filter build,$(LEVEL)),,test-on-machine) $(if $(filter build all,$(LEVEL)),compile)
 	@[ "$(LEVEL)" = unit ] || $(COMPILE_target)
 	@[ "$(LEVEL)" = unit ] || $(MAKE) -s test-on-target
 
@@ -96,7 +97,7 @@ demo-failover: tools ## switch off a host with DRBD, and see its VM continue on 
 golden: tools ## write the golden files; look at the difference before you commit it
 	@# The help texts are made from the catalogue of verbs as it is on disk when the process starts: that comes first.
 	@GOLDEN=write $(PY) -m pytest tests/unit/cli/test_command_table.py
-	@GOLDEN=write $(PY) -m pytest tests -m "$(MARK_unit)" -k "golden"
+	@GOLDEN=write $(PY) -m pytest tests -m "$(NEEDS_NOTHING) and not soak" -k "golden"
 
 pictures: tools ## renew the pictures of the panel in docs/images; ONLY="overview vm" renews these
 	@$(PY) -m tests.support.pictures $(ONLY)

@@ -17,7 +17,7 @@ from hypothesis import settings
 from xdist.scheduler import LoadScopeScheduling
 
 from tests.support.lab.machine import IN_TARGET_SYSTEM
-from tests.support.selection import runs_always
+from tests.support.selection import LIST, runs_always, section_of, unknown_entries
 
 pytest_plugins = ("tests.support.node_cluster",)  # fixtures that several folders use
 settings.load_profile("ci")  # Hypothesis's own profile: the same examples in every run, and no limits of time
@@ -149,13 +149,28 @@ def pytest_collection() -> Generator[None, object, object]:
 
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Mark where a test runs (in the target system, on the machine, or in both), and whether `make test` runs it."""
-    is_for_target = item.nodeid.startswith(TARGET_TESTS) and (level_of(item) != "unit" or "soak" in mark_names(item))
+    is_for_target = item.nodeid.startswith(TARGET_TESTS) and not mark_names(item).isdisjoint((*LEVELS, "soak"))
     if is_for_target:
         item.add_marker("target")
     if not is_for_target or item.nodeid.startswith(MACHINE_TESTS):
         item.add_marker("machine")
-    if runs_always(mark_names(item), "target" if IN_TARGET_SYSTEM else "machine"):
+    marks = mark_names(item)
+    if runs_always(item.nodeid, marks, "target" if IN_TARGET_SYSTEM else "machine"):
         item.add_marker("always")
+    if section_of(item.nodeid, marks) == "guards":
+        item.add_marker("guard")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(
+    collector: pytest.Collector,
+) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
+    """Fail for a listed test that its file no longer has: a guard must not drop out because it was renamed."""
+    report = yield
+    is_file = isinstance(collector, pytest.Module) and report.passed
+    if is_file and (unknown := unknown_entries(collector.nodeid, [item.nodeid for item in report.result])):
+        report.outcome, report.longrepr = "failed", f"{LIST} names tests that do not exist; correct them: {unknown}"
+    return report
 
 
 @pytest.hookimpl(trylast=True)

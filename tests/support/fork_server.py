@@ -11,6 +11,7 @@ import gc
 import importlib
 import json
 import os
+import pkgutil
 import runpy
 import select
 import signal
@@ -94,9 +95,17 @@ def _serve(requests: socket.socket) -> Any:
             children[os.pidfd_open(pid)] = pid, descriptors[0]
 
 
+def _import_modules(daemon: str) -> None:
+    """Import the daemon, and for an agent also the modules that it would import while it starts."""
+    importlib.import_module(daemon)
+    for name in ("girginosvm.features", "girginosvm.hypervisor.fake") if ".agent." in daemon else ():
+        for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
+            importlib.import_module(module.name)
+
+
 def main() -> None:
     gc.disable()
-    importlib.import_module(sys.argv[1])
+    _import_modules(sys.argv[1])
     gc.freeze()
     server = os.getpid()
     with socket.socket(fileno=os.dup(0)) as requests:

@@ -26,7 +26,7 @@ class Listing:
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         for item in session.items:
             path, marks = item.nodeid.partition("::")[0], {mark.name for mark in item.iter_markers()}
-            self.systems[path] |= {system for system in SYSTEMS if is_left_to_soak(marks, system)}
+            self.systems[path] |= {system for system in SYSTEMS if is_left_to_soak(item.nodeid, marks, system)}
             if "alone" in marks:
                 self.alone.add(path)
 

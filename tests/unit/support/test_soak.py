@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.lab.namespaces import wait_until
+from tests.support.selection import LIST
 from tests.support.soak.results import RESULTS, Result, read_results, write_results
 
 ROOT = Path(__file__).parents[3]
@@ -39,6 +40,7 @@ class Repository:
             shutil.copy(ROOT / name, self.root / name)
         shutil.copy(ROOT / "tests/conftest.py", self.root / "tests")
         (self.root / "tests/support/node_cluster.py").touch()
+        (self.root / LIST).write_text('[guards]\nlost-data = ["tests/test_e.py::test_it"]\n[main]\n')
         (self.root / "girginosvm").mkdir()
         (self.root / "girginosvm/__init__.py").touch()
         self.environment = {"PATH": os.environ["PATH"], "NOTES": str(self.notes)}
@@ -70,8 +72,7 @@ def repository(tmp_path):
 
 def test_run_goes_on_after_failures_and_records_each_file_for_its_commit(repository):
     skipped = "@pytest.mark.soak\ndef test_it():\n    pytest.skip()\n"
-    guard = "pytestmark = pytest.mark.soak\n@pytest.mark.guard('It holds.')\ndef test_it():\n    assert False\n"
-    commit = repository.commit(a=FAILING, b="import missing_module", c=skipped, d=PASSING, e=guard)
+    commit = repository.commit(a=FAILING, b="import missing_module", c=skipped, d=PASSING, e=FAILING)
     before = Result("0" * 8, True, 1, "2020-01-02T03:04Z")
     write_results(repository.root / RESULTS, {"tests/test_a.py": before, "tests/test_deleted.py": before})
     (repository.root / "tests/test_d.py").write_text(HEAD + FAILING)
@@ -109,6 +110,14 @@ def test_interruption_removes_what_a_test_has_made_and_records_no_result_for_it(
     assert (second.returncode, "it already runs" in second.stderr) == (2, True)
     assert (process.returncode, list(repository.results())) == (130, ["a"])
     assert not (repository.notes / "disk").exists()
+
+
+def test_guard_that_was_renamed_fails_the_run(repository):
+    repository.commit(e=PASSING.replace("test_it", "test_renamed"))
+    command = [sys.executable, "-m", "pytest", "-m", "always"]
+    done = subprocess.run(command, cwd=repository.root, env=repository.environment, capture_output=True, check=False)
+    assert done.returncode == pytest.ExitCode.INTERRUPTED
+    assert b"names tests that do not exist; correct them: ['tests/test_e.py::test_it']" in done.stdout
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.selection import SYSTEMS, is_left_to_soak, runs_always
+from tests.support import selection
 from tests.support.soak.areas import areas_of
 from tests.support.soak.plan import SoakFile, choose_paths, next_file, order_files
 from tests.support.soak.results import RESULTS, Result, SoakError, read_results
@@ -17,20 +17,31 @@ def file(name, *, alone=False):
 
 
 @pytest.mark.parametrize(
-    ("marks", "always", "soak"),
+    ("test", "marks", "always", "soak"),
     [
-        ("machine", ["machine"], []),
-        ("machine soak", [], ["machine"]),
-        ("target soak", [], ["target"]),
-        ("target soak guard", ["target"], []),
-        ("machine soak smoke", ["machine"], []),
-        ("machine target", ["target"], ["machine"]),
-        ("machine target soak", [], ["machine", "target"]),
+        ("unit/test_a.py::test", "machine host", ["machine"], []),
+        ("unit/test_a.py::test", "machine soak", [], ["machine"]),
+        ("drivers/test_a.py::test[fake]", "machine", ["machine"], []),
+        ("drivers/test_a.py::test[qemu]", "target host", [], ["target"]),
+        ("integration/test_a.py::test", "machine", [], ["machine"]),
+        ("e2e/test_listed.py::test", "target lab", ["target"], []),
+        ("e2e/test_listed.py::test", "target lab soak", [], ["target"]),
+        ("e2e/test_listed.py::test", "machine target lab", ["target"], ["machine"]),
+        ("e2e/test_a.py::test_listed[one]", "target lab", ["target"], []),
+        ("e2e/test_a.py::test_listed[two]", "target lab soak", [], ["target"]),
+        ("e2e/test_a.py::test[listed]", "target lab soak", ["target"], []),
     ],
 )
-def test_each_test_runs_in_each_of_its_systems_either_always_or_in_turn(marks, always, soak):
-    assert [system for system in SYSTEMS if runs_always(set(marks.split()), system)] == always
-    assert [system for system in SYSTEMS if is_left_to_soak(set(marks.split()), system)] == soak
+def test_each_test_runs_in_each_of_its_systems_either_always_or_in_turn(monkeypatch, test, marks, always, soak):
+    entries = ("e2e/test_listed.py", "e2e/test_a.py::test_listed", "e2e/test_a.py::test[listed]")
+    monkeypatch.setattr(selection, "listed_tests", lambda: {f"tests/{entry}": "main" for entry in entries})
+    case = (f"tests/{test}", set(marks.split()))
+    assert [system for system in selection.SYSTEMS if selection.runs_always(*case, system)] == always
+    assert [system for system in selection.SYSTEMS if selection.is_left_to_soak(*case, system)] == soak
+
+
+def test_each_listed_file_exists():
+    assert [entry for entry in selection.listed_tests() if not (ROOT / entry.partition("::")[0]).is_file()] == []
 
 
 def test_files_without_a_pass_come_first_then_changed_areas_then_the_oldest_passes():

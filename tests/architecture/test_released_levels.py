@@ -1,25 +1,28 @@
-"""A released feature level gets no further schema change.
+"""A released feature level gets no further schema change, and the files that its release has written never change.
 
-Such a step would run as soon as the first node of an update leads, although the update holds the level. The old release
-could then no longer read the database, and a rollback would fail.
+A further step would run as soon as the first node of an update leads, although the update holds the level. The old
+release could then no longer read the database, and a rollback would fail.
 """
 
 import hashlib
 from collections.abc import Iterable
-from pathlib import Path
 
 import msgspec
 import pytest
 
 from girginosvm import __version__
+from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.features.registry import REGISTRY
 from girginosvm.state.schema_changes import checksum
+from tests.support.old_release import PREVIOUS
+from tests.support.released_files import CHECKSUMS, GOLDEN, files_of_release
 
 # Each release with its level, and the digest of its steps. `make golden` does not write this: add a line at a release.
 RELEASED = {
     "0.1.0": (1, "5e11dc9218f9de4f"),
     "0.2.0": (2, "ae5c5de7b021a9cd"),
+    "0.3.0": (3, "e7332b87aa5607d7"),
 }
 
 
@@ -40,8 +43,23 @@ def test_released_level_has_the_schema_changes_of_its_release(release: str) -> N
 
 
 def test_each_earlier_release_is_listed() -> None:
-    recorded = {path.stem for path in (Path(__file__).parents[1] / "golden/log").glob("*.log")}
+    recorded = {path.stem for path in (GOLDEN / "log").glob("*.log")}
     assert recorded - {__version__} <= set(RELEASED)
+
+
+def test_this_release_follows_the_last_listed_one() -> None:
+    """With the version of a release, `make golden` would write its recorded log again."""
+    assert list(RELEASED)[-1] == PREVIOUS.version
+    assert __version__ not in RELEASED
+    assert RELEASED[PREVIOUS.version][0] == PREVIOUS.level < HIGHEST_SUPPORTED
+
+
+def test_files_of_releases_are_unchanged() -> None:
+    expected = {name: value for value, name in map(str.split, CHECKSUMS.read_text().splitlines())}
+    files = [*GOLDEN.glob("center-archives/*"), *(file for release in RELEASED for file in files_of_release(release))]
+    assert {str(file.relative_to(GOLDEN)): hashlib.sha256(file.read_bytes()).hexdigest() for file in files} == expected
+    folders = {file.parent.name for file in files_of_release(PREVIOUS.version)}
+    assert folders == {"log", "data", "backups", "interface"}, "run tests/support/make_released_data.py"
 
 
 def test_step_that_is_added_to_a_released_level_is_found() -> None:

@@ -63,7 +63,7 @@ BENCHMARKS = {
     "fleet": "concurrent creates on three nodes, and a joining node",
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",
-    "level": "the change to feature level 3 with up to 100,000 VMs",
+    "level": "the change from feature level 2 to the newest with up to 100,000 VMs",
     "metrics": "the agent of a host with up to 10,000 running VMs, with and without measuring their load",
     "agent": "the agent of the leader with 256 nodes and 100,000 VMs: idle, and for each change",
     "alerts": "the rules of alerts with 256 nodes and 100,000 VMs",

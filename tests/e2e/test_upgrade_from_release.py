@@ -1,4 +1,4 @@
-"""Two hosts with real DRBD, libvirt and nftables and a witness are upgraded from the real release 0.2.0."""
+"""Two hosts with real DRBD, libvirt and nftables and a witness are upgraded from a real earlier release."""
 
 from __future__ import annotations
 
@@ -17,18 +17,23 @@ from tests.support.lab.kernel_cluster import KernelCluster
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 
+@pytest.fixture(params=old_release.RELEASES)
+def release(request):
+    return old_release.RELEASES[request.param]
+
+
 @pytest.fixture
-def cluster():
+def cluster(release):
     with tempfile.TemporaryDirectory(prefix="gvm-release-", dir="/var/tmp") as directory:  # hosts have their own /tmp
-        old_release.unpack_source(Path(directory, "source"))
+        old_release.unpack_source(release, Path(directory, "source"))
         with KernelCluster(source=Path(directory, "source")) as running:
             yield running
 
 
-def test_protected_guest_writes_through_the_upgrade_and_fails_over_afterwards(cluster, request):
+def test_protected_guest_writes_through_the_upgrade_and_fails_over_afterwards(cluster, release, request):
     vm = CountingVm(cluster)
     own, standby, pids = vm.node, vm.standby, vm.node.qemu_pids()
-    assert set(releases(cluster.api).values()) == {(old_release.RELEASE, old_release.LEVEL)}
+    assert set(releases(cluster.api).values()) == {(release.version, release.level)}
     writer = Writer(lambda _: cluster.api)
     request.addfinalizer(writer.end)
     for name, upgrade in (("h1", own.upgrade), ("witness", cluster.upgrade_witness), ("h2", standby.upgrade)):

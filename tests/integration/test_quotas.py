@@ -9,7 +9,7 @@ from girginosvm.core.parsing.units import GIB
 from tests.integration.test_center_certificate import run_cli
 from tests.support.crash_cases import run_operation
 from tests.support.node_processes import Node, create_qcow2
-from tests.support.old_release import LEVEL, unpack_old_release
+from tests.support.old_release import RELEASES, unpack_old_release
 
 REQUESTS = 200
 
@@ -45,9 +45,9 @@ def test_free_text_project_of_0_2_0_becomes_one_that_a_customer_can_get(tmp_path
     root, project = tmp_path / "node", "Müşteri 1"
     root.mkdir()
     vm = {"image": "tiny", "vcpu": 2, "memory_mb": 64, "disk_gb": 1}
-    with Node(root, prefix=unpack_old_release(tmp_path / "old")) as old:
+    with Node(root, prefix=unpack_old_release(RELEASES["0.2.0"], tmp_path / "old")) as old:
         old.ready().upload_image("tiny", create_qcow2(tmp_path / "tiny.qcow2"))
-        assert old.call("GET", "/v1/membership")["level"] == LEVEL
+        assert old.call("GET", "/v1/membership")["level"] == 2
         for name, text in (("web", project), ("db", project), ("shop", "acme"), ("dns", "default")):
             run_operation(old, "POST", "/v1/vms", vm | {"name": name, "project": text})
     with Node(root) as node:

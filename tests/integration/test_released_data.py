@@ -7,17 +7,15 @@
 from __future__ import annotations
 
 import json
-import tarfile
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
-from tests.support.node_processes import REPO, Node
+from tests.support.node_processes import Node
+from tests.support.released_files import GOLDEN, HOST, releases_in, unpack_node
 
-DATA = REPO / "tests/golden/data"
-RELEASES = sorted(path.name.removesuffix(".tar.xz") for path in DATA.glob("*.tar.xz"))
 # Fields that differ in every run: log position, times, release, free resources of the host.
 CHANGING_FIELDS = {
     "applied_index",
@@ -47,18 +45,14 @@ CHANGING_FIELDS = {
 CHANGING_IN = {"/v1/membership/tokens": "state", "/v1/centers": "problem"}
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=releases_in("data"))
 def released_node(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[tuple[Node, Any]]:
     root = tmp_path_factory.mktemp("released")
-    with tarfile.open(DATA / f"{request.param}.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.4 has added it
-        archive.extractall(root)
-    host_file = root / "var/lib/girginosvm/fake-host.json"
-    host_file.write_text(host_file.read_text().replace(f"/tmp/girginosvm-{request.param}", str(root)))
-    answers = json.loads((DATA / f"{request.param}.json").read_text())
-    with Node(root, GIRGINOSVM_NODE_NAME="h1", GIRGINOSVM_ADDRESS="127.0.0.1", GIRGINOSVM_BIND="127.0.0.1") as node:
+    unpack_node(request.param, root)
+    answers = json.loads((GOLDEN / f"data/{request.param}.json").read_text(encoding="utf-8"))
+    with Node(root, **HOST) as node:
         node.wait_for("/v1/membership", lambda answer: answer.get("level") == HIGHEST_SUPPORTED)
         yield node, answers
 

@@ -1,4 +1,4 @@
-"""Three nodes of the real release 0.2.0 are upgraded as ``docs/upgrade.md`` says, with writes and a protected VM."""
+"""Three nodes of a real earlier release are upgraded as ``docs/upgrade.md`` says, with writes and a protected VM."""
 
 from __future__ import annotations
 
@@ -17,14 +17,20 @@ from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from tests.integration.test_center_certificate import run_cli
 from tests.integration.test_replicas import count_reported_voters, lose_power, resource_of
 from tests.integration.test_upgrade import Writer, have_equal_state, releases, token_names
-from tests.support import old_release
 from tests.support.node_cluster import StartNode, membership, start_voters, wait_for_voters
 from tests.support.node_processes import Node, create_qcow2
+from tests.support.old_release import RELEASES, unpack_old_release
 from tests.support.vm_pair import host_of, power_of, request_until_accepted, run_vm, wait_for_end
 
 OLD_RULES = {"dead_after_ms": 0, "lease_wait_ms": 20_000, "reserve": "none"}
+NEW_RULES = {"dead_after_ms": 800, "lease_wait_ms": 6000, "reserve": "node"}
+# The rules with which each release arms failover, and the one by which a host without power is found.
+ARMED_BY = {"0.2.0": (OLD_RULES, "slow"), "0.3.0": (NEW_RULES, "fast")}
+# The codes of an old node's answers to a new one. 0.2.0 has neither request, and a fake host has no journal.
+LOG_AND_METRICS = {"0.2.0": ["level-low", "level-low"], "0.3.0": ["system-log-missing", None]}
 
 
+@pytest.mark.parametrize("version", ["0.3.0", pytest.param("0.2.0", marks=pytest.mark.soak)])
 @pytest.mark.parametrize(
     ("order", "down_s"),
     [
@@ -34,18 +40,19 @@ OLD_RULES = {"dead_after_ms": 0, "lease_wait_ms": 20_000, "reserve": "none"}
     ],
 )
 def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
-    request: pytest.FixtureRequest, start_node: StartNode, tmp_path: Path, order: str, down_s: int
+    request: pytest.FixtureRequest, start_node: StartNode, tmp_path: Path, version: str, order: str, down_s: int
 ) -> None:
     """The VM runs on n1, and n2 is its standby node."""
-    nodes = start_voters(partial(start_node, prefix=old_release.unpack_old_release(tmp_path / "old")), 3)
-    expected = dict.fromkeys(nodes, (old_release.RELEASE, old_release.LEVEL))
+    old, (rules, rule) = RELEASES[version], ARMED_BY[version]
+    nodes = start_voters(partial(start_node, prefix=unpack_old_release(old, tmp_path / "old")), 3)
+    expected = dict.fromkeys(nodes, (old.version, old.level))
     vm = _run_protected_vm(nodes)
     before = _domain_events(nodes["n1"])
     writer = Writer(lambda number: nodes[f"n{number % 3 + 1}"])
     request.addfinalizer(writer.end)
     for name in order.split():
         writer.wait_for_writes(nodes[name])
-        assert membership(nodes[name])["level"] == old_release.LEVEL
+        assert membership(nodes[name])["level"] == old.level
         nodes[name].stop()
         time.sleep(down_s)
         node = nodes[name] = start_node(name, again=True)
@@ -54,9 +61,11 @@ def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
         wait_for_voters(node, 3)
         _wait_for_protection(nodes, vm)
         _check_health(node)
-        for old in (other for other, (release, _) in expected.items() if release == old_release.RELEASE):
-            for path in ("log", "metrics?range=year"):
-                assert node.call("GET", f"/v1/nodes/{old}/{path}")["code"] == "level-low"
+        for other in (other for other, (release, _) in expected.items() if release == version):
+            codes = [
+                node.call("GET", f"/v1/nodes/{other}/{path}").get("code") for path in ("log", "metrics?range=year")
+            ]
+            assert codes == LOG_AND_METRICS[version]
         FakeReplicas(host_of(nodes["n1"])).write(vm, f"after {name}")
         assert _domain_events(nodes["n1"]) == before
     for node in nodes.values():
@@ -70,15 +79,15 @@ def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
     assert token_names(third) >= set(writer.acknowledged)
     assert _domain_events(nodes["n1"]) == before
     assert third.call("GET", "/v1/ha/summary")["failovers"] == 0
-    assert _rules(third) == OLD_RULES
+    assert _rules(third) == rules
 
     failover = _fail_first_node(nodes, vm)
-    assert failover["facts"]["rule"] == "slow"
+    assert failover["facts"]["rule"] == rule
     assert FakeReplicas(host_of(nodes["n2"])).read(vm) == f"after {name}"
 
-    assert (run_cli(third, "ha", "arm").returncode, _rules(third)) == (0, OLD_RULES)
+    assert (run_cli(third, "ha", "arm").returncode, _rules(third)) == (0, rules)
     armed = run_cli(third, "ha", "arm", "--dead-after", "800ms", "--reserve", "node")
-    assert (armed.returncode, _rules(third)) == (0, {"dead_after_ms": 800, "lease_wait_ms": 6000, "reserve": "node"})
+    assert (armed.returncode, _rules(third)) == (0, NEW_RULES)
     nodes["n2"].stop()
     resource_of(vm).path.unlink()
 

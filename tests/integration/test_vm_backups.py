@@ -34,7 +34,7 @@ class BackupNode(Node):
     """A cluster of one, whose destination "nas" is the directory ``share``."""
 
     def __init__(self, root: Path, share: Path, **environment: str) -> None:
-        root.mkdir()
+        root.mkdir(exist_ok=True)
         super().__init__(root, GIRGINOSVM_POINTS_FUSE=str(root / "fuse"), **environment)
         self.share = share
 

@@ -1,22 +1,38 @@
-"""Stores a data directory of this release in ``tests/golden/data/``: ``python -m tests.support.make_released_data``.
+"""Stores what the last release writes: ``python -m tests.support.make_released_data``.
 
-Run it once for each release. ``tests/integration/test_released_data.py`` opens the result with every later release.
+Run it once for each release, after adding that to ``old_release.py``. It runs the unchanged code of the release's
+commit, and writes into ``tests/golden/``:
+
+* ``data/``: the data directory of a node, and its REST answers;
+* ``backups/``: a destination with backups of a VM and an archive of the center, their key, and what they must contain;
+* ``interface/``: the list of ``public_interface.py``;
+* ``released.sha256``: the checksums of these files and of the recorded log.
+
+Every later release has to open them: ``tests/integration/test_released_data.py`` and ``test_released_backups.py``.
 """
 
 from __future__ import annotations
 
+import hashlib
 import json
+import lzma
 import shutil
+import subprocess
 import sys
 import tarfile
+import tempfile
 from pathlib import Path
 from typing import Any
 
-from girginosvm import __version__
+from girginosvm.core.parsing.units import MIB
+from tests.support import public_interface
+from tests.support.center_archives import recovery_key
 from tests.support.crash_cases import add_unmanaged_domain
-from tests.support.node_processes import REPO, Node, create_qcow2
+from tests.support.node_processes import Node, create_qcow2
+from tests.support.old_release import PREVIOUS, prefix_for, unpack_source
+from tests.support.released_files import ADA, CHECKSUMS, GOLDEN, HOST, files_of_release, recorded_root, saved_state
+from tests.support.vm_pair import host_of
 
-DATA = REPO / "tests/golden/data"
 RECORDED_PATHS = (
     "vms",
     "images",
@@ -43,6 +59,28 @@ RECORDED_PATHS = (
     "vms/db/schedules",
     "vms/web01/firewall",
     "vms/web01/cloud-init",
+    "vms/web01/addresses",
+    "vms/shop",
+    "vm-disks",
+    "customers",
+    "customers/acme/users",
+    "projects",
+    "quotas",
+    "offers",
+    "traffic-volumes",
+    "port-forwards",
+    "reverse-names",
+    "dcim/sites",
+    "dcim/racks",
+    "dcim/devices",
+    "dcim/cables",
+    "alert-rules",
+    "auth/settings",
+    "backup-destinations",
+    "backup-keys",
+    "backup-policies",
+    "vm-backups",
+    "backups",
 )
 OFFICE_NETWORK = {
     "name": "office",
@@ -60,7 +98,16 @@ WEB_VM = {
     "notes": "Büro, İstanbul",
     "user_data": "#cloud-config\npackages: [nginx]\n",
 }
-ADA = {"email": "ada@example.org", "password": "a long enough password", "role": "operator", "must_change": False}
+SHOP_VM = {
+    "name": "shop",
+    "image": "tiny",
+    "vcpu": 2,
+    "memory_mb": 128,
+    "firmware": "uefi",
+    "tpm": True,
+    "user_data": "#cloud-config\npackages: [postgresql]\n",
+}
+NOT_RUN = {"destination": "nas", "enabled": False}
 CENTER = {"bind": "127.0.113.7:2997", "public_url": "https://center.example.org:2997"}
 
 
@@ -70,10 +117,11 @@ def call_ok(node: Node, method: str, path: str, body: Any) -> Any:
     return answer
 
 
-def run_operation(node: Node, path: str, body: Any) -> None:
-    operation = call_ok(node, "POST", path, body)["operation"]
-    ended = node.wait_for(f"/v1/operations/{operation}", lambda answer: answer["state"] != "running")
+def run_operation(node: Node, path: str, body: Any) -> Any:
+    started = call_ok(node, "POST", path, body)
+    ended = node.wait_for(f"/v1/operations/{started['operation']}", lambda answer: answer["state"] != "running")
     assert ended["state"] == "done", ended
+    return started
 
 
 def create_objects_of_level_2(node: Node) -> None:
@@ -89,6 +137,61 @@ def create_objects_of_level_2(node: Node) -> None:
     run_operation(node, "vms/db/snapshots", {"name": "warm", "memory": True})
     run_operation(node, "vms/mail/clone", {"name": "mail2"})
     run_operation(node, "vms", {"name": "planned", "image": "tiny", "plan": "small"})
+
+
+def create_objects_of_level_3(node: Node) -> None:
+    """Alert channels and identity providers are left out: each node that opens the data would contact their servers."""
+    call_ok(node, "POST", "customers", {"name": "acme", "email": "ops@acme.example", "external_id": "whmcs-17"})
+    call_ok(node, "POST", "projects", {"name": "webshop", "customer": "acme", "notes": "Müşteri"})
+    call_ok(node, "PATCH", "customers/acme/quota", {"vcpu": 16, "vms": 8})
+    call_ok(node, "POST", "customers/acme/users", {"email": "bob@acme.example", "password": ADA["password"]})
+    call_ok(node, "POST", "offers", {"plans": ["small"], "images": ["tiny"]})
+    call_ok(node, "POST", "plans/small/traffic", {"volume_gb": 1000})
+    run_operation(node, "vms", {"name": "inner", "image": "tiny", "network": "behind", "project": "webshop"})
+    call_ok(node, "POST", "port-forwards", {"vm": "inner", "port": 2222, "vm_port": 22})
+    call_ok(node, "POST", "vms/web01/reverse-names", {"name": "www.example.org"})
+    call_ok(node, "POST", "vms/web01/addresses", {"address": "10.9.0.77"})
+    call_ok(node, "POST", "dcim/sites", {"name": "ist1", "address": "Esenyurt, İstanbul"})
+    rack = call_ok(node, "POST", "dcim/racks", {"site": "ist1", "name": "R03"})["id"]
+    call_ok(node, "POST", "dcim/devices", {"rack": rack, "unit": 12, "name": "host", "node": "h1"})
+    call_ok(node, "POST", "dcim/devices", {"rack": rack, "unit": 40, "name": "sw1", "kind": "switch"})
+    call_ok(node, "POST", "dcim/cables", {"a": "host:eth0", "b": "sw1:12", "label": "blue"})
+    call_ok(node, "POST", "auth/settings", {"session_length": "4h"})
+
+
+def disk_text(label: str, mib: int) -> str:
+    """Return a text that takes little room, although no two of its blocks of 4 KiB are equal."""
+    return "".join(f"{label} {number} ".ljust(4096, ".") for number in range(mib * MIB // 4096))
+
+
+def write_guest(node: Node, vm: str, disks: tuple[str, str], firmware: str) -> None:
+    """Write to the disks, the UEFI variables and the TPM of a VM, as its guest would."""
+    paths = [str(node.root / disk["path"].lstrip("/")) for disk in call_ok(node, "GET", f"vms/{vm}", None)["disks"]]
+    with host_of(node).edit("contents") as contents:
+        contents.update(zip(paths, disks, strict=True))
+    for section in ("uefi_variables", "tpms"):
+        with host_of(node).edit(section) as entries:
+            entries[vm] = f"{section} {firmware}"
+
+
+def back_up_vm(node: Node, share: Path) -> list[Any]:
+    """Make a full backup of a new VM, and one of its changes. Return each with what the VM had at that time."""
+    share.mkdir()
+    call_ok(node, "POST", "backup-destinations", {"name": "nas", "kind": "local", "path": str(share)})
+    call_ok(node, "POST", "backup-policies", {"name": "leap-day", "tags": ["prod"], "cron": "0 3 29 2 *"} | NOT_RUN)
+    vm = run_operation(node, "vms", SHOP_VM)["vm"]
+    run_operation(node, "vms/shop/disks", {"size_gb": 1})
+    system, data = disk_text("system", 3), disk_text("data", 1)
+    changed = f"{system[:MIB]}changed{system[MIB + 7 :]}"
+    backups = []
+    for disks, firmware in (((system, data), "first"), ((changed, data + disk_text("more", 1)), "second")):
+        write_guest(node, vm, disks, firmware)
+        backup = run_operation(node, "vms/shop/backups", {})["backup"]
+        backups.append({"answer": call_ok(node, "GET", f"vm-backups/{backup}", None), "state": saved_state(node, vm)})
+    assert [backup["answer"]["read_bytes"] for backup in backups] == [4 * MIB, 2 * MIB]
+    write_guest(node, vm, ("written after the backups", "this, too"), "third")
+    run_operation(node, "vms/shop/stop", {"force": True})
+    return backups
 
 
 def create_objects(node: Node) -> None:
@@ -111,30 +214,64 @@ def create_objects(node: Node) -> None:
     call_ok(node, "POST", f"vms/{add_unmanaged_domain(node)}/adopt", {"name": "legacy"})
     node.wait_for("/v1/vms", lambda vms: len(vms["items"]) == 5)
     create_objects_of_level_2(node)
-    call_ok(node, "POST", "users", ADA)
+    create_objects_of_level_3(node)
+    call_ok(node, "POST", "users", ADA | {"role": "operator", "must_change": False})
     call_ok(node, "POST", "tokens", {"name": "billing", "role": "viewer"})
     call_ok(node, "POST", "center/promote", CENTER)
-    call_ok(node, "POST", "nodes/h1/cordon", {})
-    call_ok(node, "POST", "retention", {"event_days": 400})
+    call_ok(node, "POST", "retention", {"event_days": 36_500, "operation_days": 36_500})
     call_ok(node, "POST", "membership/tokens", {})
 
 
-def main() -> int:
-    """Store the directory without sockets and locks, and the REST answers that belong to it."""
-    root = Path(f"/tmp/girginosvm-{__version__}")
-    root.mkdir()
-    node = Node(root, GIRGINOSVM_NODE_NAME="h1", GIRGINOSVM_ADDRESS="127.0.0.1", GIRGINOSVM_BIND="127.0.0.1")
-    try:
+def _without_owner(file: tarfile.TarInfo) -> tarfile.TarInfo | None:
+    file.uid, file.gid, file.uname, file.gname = 0, 0, "", ""
+    return None if file.name.endswith(".lock") else file
+
+
+def _store(folder: str, directory: Path, facts: Any) -> None:
+    """Store a directory without its sockets and locks, and the facts that belong to it."""
+    (GOLDEN / folder).mkdir(exist_ok=True)
+    text = json.dumps(facts, indent=1, ensure_ascii=False, sort_keys=True)
+    (GOLDEN / folder / f"{PREVIOUS.version}.json").write_text(text, encoding="utf-8")
+    with tarfile.open(GOLDEN / folder / f"{PREVIOUS.version}.tar.xz", "w:xz", preset=9) as archive:
+        archive.add(directory, directory.name, filter=_without_owner)
+
+
+def store_data_and_backups(root: Path, prefix: list[str]) -> None:
+    with Node(root, prefix=prefix, **HOST) as node:
         create_objects(node)
-        answers = {f"/v1/{path}": node.call("GET", f"/v1/{path}") for path in RECORDED_PATHS}
-        node.stop()
-        DATA.mkdir(exist_ok=True)
-        (DATA / f"{__version__}.json").write_text(json.dumps(answers, indent=1, ensure_ascii=False, sort_keys=True))
-        with tarfile.open(DATA / f"{__version__}.tar.xz", "w:xz", preset=9) as archive:
-            archive.add(root / "var", "var", filter=lambda file: None if file.name.endswith(".lock") else file)
+        assert node.call("GET", "/v1/health")["version"] == PREVIOUS.version
+        backups = {"vm_backups": back_up_vm(node, root / "share"), "key": recovery_key(node)}
+        call_ok(node, "POST", "nodes/h1/cordon", {})
+        backups["archive"] = run_operation(node, "backups", {"destination": "nas"})["name"]
+        answers = {f"/v1/{path}": call_ok(node, "GET", path, None) for path in RECORDED_PATHS}
+    _store("data", root / "var", answers)
+    _store("backups", root / "share", backups)
+
+
+def store_interface(prefix: list[str]) -> None:
+    listed = subprocess.run(
+        [*prefix, sys.executable, "-P", public_interface.__file__], stdout=subprocess.PIPE, check=True
+    )
+    (GOLDEN / "interface").mkdir(exist_ok=True)
+    (GOLDEN / f"interface/{PREVIOUS.version}.json.xz").write_bytes(lzma.compress(listed.stdout))
+
+
+def main() -> int:
+    """Store all files of the release, unless that was done before."""
+    if f"/{PREVIOUS.version}." in CHECKSUMS.read_text():
+        sys.exit(f"The files of release {PREVIOUS.version} exist, and never change.")
+    root = recorded_root(PREVIOUS.version)
+    root.mkdir()
+    try:
+        with tempfile.TemporaryDirectory() as directory:
+            unpack_source(PREVIOUS, source := Path(directory, "source"))
+            store_interface(prefix_for(source))
+            store_data_and_backups(root, prefix_for(source))
     finally:
-        node.stop()
         shutil.rmtree(root)
+    with CHECKSUMS.open("a") as checksums:
+        for file in files_of_release(PREVIOUS.version):
+            checksums.write(f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.relative_to(GOLDEN)}\n")
     return 0
 
 

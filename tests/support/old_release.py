@@ -1,17 +1,35 @@
-"""Unpacks release 0.2.0 from the history of the repository, to run it beside this release."""
+"""Unpacks an earlier release from the history of the repository, to run it beside this release."""
 
 from __future__ import annotations
 
 import shutil
 import subprocess
 from pathlib import Path
+from typing import Final, NamedTuple
 
 from tests.support.node_processes import REPO
 
-RELEASE, LEVEL, COMMIT = "0.2.0", 2, "81cbd59ad520cd5b4e2fa205572709614168fa8d"
+
+class Release(NamedTuple):
+    """A release with its feature level."""
+
+    version: str
+    level: int
+    commit: str
+
+
+RELEASES: Final = {
+    release.version: release
+    for release in (
+        Release("0.2.0", 2, "81cbd59ad520cd5b4e2fa205572709614168fa8d"),
+        Release("0.3.0", 3, "b468461a0a9bd3f9a4b9e6135cc83cfdc166fc2a"),
+    )
+}
+PREVIOUS: Final = max(RELEASES.values(), key=lambda release: release.level)
 FAKES = "girginosvm/hypervisor/fake"
 
-# An upgrade does not change the kernel. So the old fake driver gets today's simulated DRBD, with these changes.
+# An upgrade does not change the kernel. So an old fake driver gets today's simulated DRBD. That of 0.2.0 needs these
+# changes for it.
 _FAKE_DRIVER_CHANGES = {
     "ReplicaLink(spec.vm, spec.port)": "ReplicaLink(spec.vm)",
     "copy.secret = True, True, spec.secret": (
@@ -32,23 +50,29 @@ _FAKE_DRIVER_CHANGES = {
 }
 
 
-def unpack_source(directory: Path) -> None:
+def unpack_source(release: Release, directory: Path) -> None:
     """Unpack the release into a new directory, unchanged."""
     directory.mkdir()
-    command = ["git", "archive", COMMIT, "girginosvm", "assets", "docs", "tests/support"]
+    command = ["git", "archive", release.commit, "girginosvm", "assets", "docs", "tests/support"]
     archive = subprocess.run(command, cwd=REPO, capture_output=True, check=False)
     assert archive.returncode == 0, f"this needs a clone with the whole history: {archive.stderr.decode()}"
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
 
 
-def unpack_old_release(directory: Path) -> list[str]:
-    """Unpack the release into a new directory, and return the ``prefix`` with which a ``Node`` runs it."""
-    unpack_source(directory)
-    shutil.copy(REPO / FAKES / "replica_link.py", directory / FAKES)
-    driver = directory / FAKES / "replicas.py"
-    source = driver.read_text()
-    for old, new in _FAKE_DRIVER_CHANGES.items():
-        assert source.count(old) == 1, old
-        source = source.replace(old, new)
-    driver.write_text(source)
+def prefix_for(directory: Path) -> list[str]:
+    """Return the ``prefix`` with which a ``Node`` runs the release in this directory."""
     return ["env", f"--chdir={directory}", f"PYTHONPATH={directory}", "PYTHONDONTWRITEBYTECODE="]
+
+
+def unpack_old_release(release: Release, directory: Path) -> list[str]:
+    """Unpack the release into a new directory, to run it beside this one on fake hosts. Returns its ``prefix``."""
+    unpack_source(release, directory)
+    shutil.copy(REPO / FAKES / "replica_link.py", directory / FAKES)
+    if release.version == "0.2.0":
+        driver = directory / FAKES / "replicas.py"
+        source = driver.read_text()
+        for old, new in _FAKE_DRIVER_CHANGES.items():
+            assert source.count(old) == 1, old
+            source = source.replace(old, new)
+        driver.write_text(source)
+    return prefix_for(directory)

@@ -30,13 +30,15 @@ ARMED_BY = {"0.2.0": (OLD_RULES, "slow"), "0.3.0": (NEW_RULES, "fast")}
 LOG_AND_METRICS = {"0.2.0": ["level-low", "level-low"], "0.3.0": ["system-log-missing", None]}
 
 
-@pytest.mark.parametrize("version", ["0.3.0", pytest.param("0.2.0", marks=pytest.mark.soak)])
 @pytest.mark.parametrize(
-    ("order", "down_s"),
+    ("version", "order", "down_s"),
     [
-        pytest.param("n1 n3 n2", 0, id="own-node-first"),
-        pytest.param("n2 n3 n1", 0, id="standby-node-first", marks=pytest.mark.soak),
-        pytest.param("n2 n1 n3", 25, id="services-down-for-longer-than-stale-after", marks=pytest.mark.soak),
+        pytest.param("0.3.0", "n1 n3 n2", 0, id="0.3.0-own-node-first"),
+        pytest.param("0.3.0", "n2 n3 n1", 0, id="0.3.0-standby-node-first", marks=pytest.mark.soak),
+        pytest.param("0.2.0", "n1 n3 n2", 0, id="0.2.0-own-node-first", marks=pytest.mark.soak),
+        pytest.param("0.2.0", "n2 n3 n1", 0, id="0.2.0-standby-node-first", marks=pytest.mark.soak),
+        # From level 3 on, a node whose services are down for so long counts as hung, and its VM fails over.
+        pytest.param("0.2.0", "n2 n1 n3", 25, id="0.2.0-down-for-longer-than-stale-after", marks=pytest.mark.soak),
     ],
 )
 def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(

@@ -14,6 +14,7 @@ from typing import Any
 import apsw
 
 from girginosvm.core.codec import Envelope
+from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.vm_list.refresh import refresh_changed_vms
 from girginosvm.features.vm_list.source import compute_rows, stored_rows
@@ -44,7 +45,7 @@ def refresh_vm_list(db: apsw.Connection) -> None:
     """Do for rows that were written by SQL what the end of a command does for the list of VMs."""
     unused: Any = None
     envelope = Envelope("", ADMIN, "", "", 1, unused, "", b"")
-    position = {"index": 0, "at_ms": 0, "node": NODE, "level": 3, "later_tables": NO_LATER_TABLES}
+    position = {"index": 0, "at_ms": 0, "node": NODE, "level": HIGHEST_SUPPORTED, "later_tables": NO_LATER_TABLES}
     refresh_changed_vms(Tx(db, envelope, **position, raise_level=unused, control=unused, run_hooks=unused))
 
 

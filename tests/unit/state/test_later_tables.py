@@ -192,7 +192,13 @@ def test_newest_level_never_builds_the_stand_ins(monkeypatch: pytest.MonkeyPatch
             newest.reader.all("SELECT * FROM caot")
 
 
-@pytest.mark.parametrize("level", range(1, REGISTRY.level))
+# The level of a release that has only begun has no table of its own yet.
+LAST_LEVEL_WITH_A_TABLE = max(
+    step.level for feature in REGISTRY.features for step in feature.schema if "CREATE TABLE" in step.sql
+)
+
+
+@pytest.mark.parametrize("level", range(1, LAST_LEVEL_WITH_A_TABLE))
 def test_every_table_of_the_release_can_be_read_at_every_level(level: int) -> None:
     with contextlib.closing(Engine()) as newest, contextlib.closing(Engine(level=level)) as older:
         later = fingerprint(newest.reader_db).tables.keys() - fingerprint(older.reader_db).tables.keys()

@@ -13,7 +13,7 @@ from tests.support.lab.guest_image import build_cached
 from tests.support.lab.kernel_cluster import GUEST, KernelCluster, build_guest
 from tests.support.lab.kernel_host import DATA_DISKS
 
-pytestmark = [pytest.mark.lab, pytest.mark.soak]
+pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
 POOLS = f"""
 modprobe --all xfs dm_thin_pool

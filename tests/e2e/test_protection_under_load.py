@@ -15,7 +15,7 @@ from tests.support.lab import full_load
 from tests.support.lab.counting_vm import ADDRESS, CountingVm
 from tests.support.lab.kernel_cluster import KernelCluster
 
-pytestmark = [pytest.mark.lab, pytest.mark.soak]
+pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
 PARTS = 6
 PART_S = int(os.environ.get("LOAD_MINUTES", "60")) * 60 // PARTS

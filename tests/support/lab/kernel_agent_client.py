@@ -52,7 +52,8 @@ class AgentClient:
             return self._replies.pop(number, None)
 
     def _receive(self) -> None:
-        with self._socket, contextlib.suppress(OSError), self._socket.makefile("rb") as stream:
+        # EOFError: the host was switched off in the middle of a reply.
+        with self._socket, contextlib.suppress(OSError, EOFError), self._socket.makefile("rb") as stream:
             while length := stream.read(LENGTH_BYTES):
                 reply = marshal.loads(stream.read(int.from_bytes(length, "big")))
                 with self._changed:

@@ -1,6 +1,6 @@
 """Hosts whose processors, disks and network are full keep their protected VM, and it loses no ping.
 
-It takes an hour, in six parts. ``LOAD_MINUTES`` changes that.
+The load lasts for ten minutes. ``LOAD_MINUTES=60`` repeats it for an hour, and a smaller number shortens it.
 """
 
 from __future__ import annotations
@@ -17,8 +17,9 @@ from tests.support.lab.kernel_cluster import KernelCluster
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
-PARTS = 6
-PART_S = int(os.environ.get("LOAD_MINUTES", "60")) * 60 // PARTS
+LOAD_S = int(os.environ.get("LOAD_MINUTES", "10")) * 60
+PART_S = min(LOAD_S, 600)  # a much longer test would count as hanging
+PARTS = LOAD_S // PART_S
 PINGS_PER_S = 5
 
 

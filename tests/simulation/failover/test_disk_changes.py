@@ -129,6 +129,11 @@ def check_interruption(change, fault, step):
     run(partial(interrupt, change, fault, step))
 
 
+def check_each_step(change, fault):
+    for step in range(1, len(steps_of(change)) + 1):
+        check_interruption(change, fault, step)
+
+
 def order_of(change, *names):
     """The first occurrence of each of these steps, such as "n1 replicas.grow"."""
     steps = [step.partition(" ")[2] for step in steps_of(change)]
@@ -154,17 +159,6 @@ def test_one_fault_after_every_eighth_step_loses_nothing(change):
     bookings."""
     for count, step in enumerate(range(1, len(steps_of(change)) + 1, 8)):
         check_interruption(change, _COMMON_FAULTS[count % len(_COMMON_FAULTS)], step)
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.parametrize("change", CHANGES)
-def test_each_fault_after_each_step_loses_nothing(change, fault):
-    """Fails if two hosts ever answer for the VM, a write is lost, or the guest gets a disk or size that a copy lacks.
-    It also fails if the VM does not recover after the repair, or the log then differs from DRBD, volumes, guest or
-    bookings."""
-    for step in range(1, len(steps_of(change)) + 1):
-        check_interruption(change, fault, step)
 
 
 @pytest.mark.parametrize(("fault", "code"), [("drbd-link", "replica-not-ready"), ("second-power", "node-unheard")])

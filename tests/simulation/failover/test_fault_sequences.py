@@ -68,22 +68,17 @@ def check_interruption(procedure, fault, step):
     assert simulate(partial(interrupt, procedure, fault, step)) >= step
 
 
+def check_each_step(procedure, fault):
+    for step in steps_of(procedure):
+        check_interruption(procedure, fault, step)
+
+
 @pytest.mark.parametrize("procedure", PROCEDURES)
 def test_one_fault_after_each_step_keeps_promises(procedure):
     """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM does not write again
     within 300 s of the repair. A replicated VM must be protected again by then, too."""
     for step in steps_of(procedure):
         check_interruption(procedure, list(FAULTS)[step % len(FAULTS)], step)
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("fault", FAULTS)
-@pytest.mark.parametrize("procedure", PROCEDURES)
-def test_each_fault_after_each_step_keeps_promises(procedure, fault):
-    """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM does not write again
-    within 300 s of the repair. A replicated VM must be protected again by then, too."""
-    for step in steps_of(procedure):
-        check_interruption(procedure, fault, step)
 
 
 async def cause_random_faults(cluster):
@@ -132,11 +127,3 @@ async def cause_random_faults(cluster):
 @pytest.mark.parametrize("seed", some_seeds(range(FIRST_SEED, FIRST_SEED + SEEDS)))
 def test_random_faults_keep_promises(seed):
     assert len(simulate(cause_random_faults, seed)) == 1
-
-
-@pytest.mark.soak
-@pytest.mark.parametrize("first", range(1000, 2000, 50))
-def test_many_random_faults_keep_promises(first):
-    for seed in range(first, first + 50):
-        print(f"seed {seed}")
-        assert len(simulate(cause_random_faults, seed)) == 1

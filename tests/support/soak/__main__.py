@@ -1,4 +1,4 @@
-"""`make soak`: runs the tests that `make test` leaves out, file by file. docs/development/contributing.md describes it."""
+"""`make soak`: runs the tests that `make test` leaves out, file by file. See docs/development/contributing.md."""
 
 from __future__ import annotations
 

@@ -64,9 +64,13 @@ class Checkout:
         """Write the bytecode, which the many processes of the tests would otherwise each compile again."""
         self._run(*_PYTHON[system], "-m", "compileall", "-q", "girginosvm", "tests/support")
 
-    def test_command(self, path: str, system: str) -> list[str]:
-        """Return the command that runs all tests of a file that belong in this system."""
-        return [*_PYTHON[system], "-m", "pytest", path, "-m", system, "--durations=5"]
+    def test_command(self, file: SoakFile, system: str) -> list[str]:
+        """Return the command that runs all tests of a file that belong in this system.
+
+        The tests of a simulation are independent, so one that has the machine to itself uses all cores.
+        """
+        workers = ("-n", "logical") if file.runs_alone and file.path.startswith("tests/simulation/") else ()
+        return [*_PYTHON[system], "-m", "pytest", file.path, "-m", system, "--durations=5", *workers]
 
     def _run(self, *command: str) -> str:
         done = subprocess.run(

@@ -48,7 +48,7 @@ class Turns:
         log.parent.mkdir(parents=True, exist_ok=True)
         log.write_text("")
         began = time.monotonic()
-        codes = [await self._run_pytest(file.path, system, slot, log) for system in file.systems]
+        codes = [await self._run_pytest(file, system, slot, log) for system in file.systems]
         seconds, has_passed = time.monotonic() - began, not any(codes)
         record_result(self._results, file.path, self._checkout.commit, seconds, has_passed=has_passed)
         self.outcomes[file.path] = has_passed
@@ -57,11 +57,11 @@ class Turns:
             causes = [line for line in log.read_text(errors="replace").splitlines() if line.startswith("failed: ")]
             print(*(f"    {line}" for line in (*causes[:3], f"output: {log}")), sep="\n", flush=True)
 
-    async def _run_pytest(self, path: str, system: str, slot: int, log: Path) -> int:
+    async def _run_pytest(self, file: SoakFile, system: str, slot: int, log: Path) -> int:
         """Return the exit code. When the run is interrupted, the tests get time to remove their hosts and disks."""
         with log.open("ab") as output:
             process = await asyncio.create_subprocess_exec(
-                *self._checkout.test_command(path, system),
+                *self._checkout.test_command(file, system),
                 cwd=self._checkout.directory,
                 env=self._checkout.environment | {"TEST_PORT_RANGE": str(slot)},
                 stdin=asyncio.subprocess.DEVNULL,

@@ -20,7 +20,9 @@ from tests.support.lab.warm_standbys import has_warm_standby
 pytestmark = pytest.mark.lab
 
 
-@pytest.fixture(scope="module", params=[SplitNode, pytest.param(EmulatedNode, marks=pytest.mark.soak)])
+@pytest.fixture(
+    scope="module", params=[SplitNode, pytest.param(EmulatedNode, marks=[pytest.mark.soak, pytest.mark.alone])]
+)
 def shared_vm(request: pytest.FixtureRequest) -> Iterator[CountingVm]:
     with KernelCluster(request.param) as cluster:
         yield CountingVm(cluster)

@@ -16,7 +16,7 @@ from tests.support.lab.kernel_host import KernelHosts
 from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import wait_until
 
-pytestmark = [pytest.mark.lab, pytest.mark.soak]
+pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
 LIMIT_MBIT_S = 1
 TOLERANCE = 1.2

@@ -2,6 +2,9 @@
 
 Without hardware virtualization, a host with another kernel is 30 times slower. ``EmulatedNode`` has everything in such
 a host. ``SplitNode`` has only DRBD and its driver there; girginosvm, libvirt and nftables run in namespaces.
+
+An ``EmulatedNode`` needs a whole core for two minutes until it is ready, and misses its time limits on a busy machine.
+So its tests are marked ``alone``.
 """
 
 from __future__ import annotations

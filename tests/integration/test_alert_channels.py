@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from tests.support.alert_receivers import MailServer, WebhookReceiver
-from tests.support.kill_points import kill_points
 from tests.support.node_cluster import StartNode, join, membership, wait_for_voters
 from tests.support.node_processes import REPO, Node
 
@@ -108,7 +107,7 @@ def test_channels_are_added_tested_changed_and_removed_and_keep_their_secrets(
     assert [channel["name"] for channel in node.call("GET", CHANNELS)["items"]] == ["mail"]
 
 
-@pytest.mark.parametrize("failpoint", kill_points(OUTAGE_FAILPOINTS))
+@pytest.mark.parametrize("failpoint", OUTAGE_FAILPOINTS)
 @pytest.mark.soak
 def test_alerts_outlive_the_leader_and_the_quorum(
     start_node: StartNode, server: MailServer, receiver: WebhookReceiver, tmp_path: Path, failpoint: str

@@ -51,7 +51,6 @@ from tests.support.crash_cases import (
     create_running_vm,
     restart_agent,
 )
-from tests.support.kill_points import kill_points, marks_of
 from tests.support.node_processes import REPO, Node, create_qcow2
 from tests.unit.features.image.test_iso_files import ISO_FAILPOINTS
 
@@ -186,11 +185,7 @@ def domain_events(node: Node, vm: str) -> list[Any]:
 @pytest.mark.host
 @pytest.mark.parametrize(
     ("case", "point"),
-    [
-        pytest.param(case, point, marks=marks_of(point, case.failpoints()))
-        for case in CRASH_CASES
-        for point in case.failpoints()
-    ],
+    [(case, point) for case in CRASH_CASES for point in case.failpoints()],
     ids=lambda part: part.name if isinstance(part, CrashCase) else part,
 )
 def test_action_survives_kill_at_failpoint(case: CrashCase, point: str, crash_node: CrashNode) -> None:
@@ -214,7 +209,7 @@ def test_action_survives_kill_at_failpoint(case: CrashCase, point: str, crash_no
 
 
 @pytest.mark.host
-@pytest.mark.parametrize("point", kill_points(FIRST_START.failpoints()))
+@pytest.mark.parametrize("point", FIRST_START.failpoints())
 def test_first_start_survives_kill_at_failpoint(point: str, tmp_path: Path) -> None:
     fuse = tmp_path / "fuse"
     fuse.write_text(point)

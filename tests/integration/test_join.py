@@ -14,7 +14,6 @@ import pytest
 from cryptography import x509
 
 from tests.support.crash_cases import create_running_vm, create_vm
-from tests.support.kill_points import kill_points
 from tests.support.node_cluster import StartNode, create_join_token, is_member, join, membership, request_join
 from tests.support.node_processes import Node, create_qcow2
 
@@ -323,7 +322,7 @@ def port_refuses(port: int, context: ssl.SSLContext) -> bool:
             return False
 
 
-@pytest.mark.parametrize("point", kill_points(JOIN_FAILPOINTS))
+@pytest.mark.parametrize("point", JOIN_FAILPOINTS)
 def test_join_survives_kill_at_every_step(start_node: StartNode, point: str) -> None:
     first, second = start_node("n1").ready(), start_node("n2").ready()
     own_cluster = membership(second)["cluster"]

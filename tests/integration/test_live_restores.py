@@ -13,7 +13,6 @@ import pytest
 from tests.integration.test_replicas import failpoints
 from tests.integration.test_vm_backups import USER_DATA, BackupNode, workers_of
 from tests.integration.test_vm_restores import CONTENT, assert_has, wait_until_consistent, write
-from tests.support.kill_points import kill_points
 from tests.support.repositories import change_byte, files_of
 from tests.support.vm_pair import host_of, power_of, wait_for_end
 
@@ -69,7 +68,7 @@ def assert_completes(node: BackupNode, answer: Any, content: str, firmware: str,
     node.finish("DELETE", "/v1/vms/copy", force=True, purge=True)
 
 
-@pytest.mark.parametrize("point", kill_points(LIVE_RESTORE_FAILPOINTS))
+@pytest.mark.parametrize("point", LIVE_RESTORE_FAILPOINTS)
 def test_live_restore_survives_a_kill_of_the_agent(node: BackupNode, backup: Any, point: str) -> None:
     killed = len(node.killed)
     (node.root / "fuse.new").write_text(point)

@@ -11,7 +11,6 @@ import pytest
 
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.hypervisor.fake.domains import FakeDomains
-from tests.support.kill_points import kill_points
 from tests.support.node_processes import Node
 from tests.support.vm_pair import (
     Pair,
@@ -196,7 +195,7 @@ def start_slow_migration(node: Node, vm: str) -> Any:
     return answer
 
 
-@pytest.mark.parametrize("point", kill_points(MIGRATION_FAILPOINTS))
+@pytest.mark.parametrize("point", MIGRATION_FAILPOINTS)
 def test_killed_process_leaves_vm_on_one_node(pair: Pair, vm: str, point: str) -> None:
     first = pair["n1"]
     victim = pair["n2" if "_target" in point or "receive" in point else "n1"]
@@ -218,7 +217,7 @@ def test_killed_process_leaves_vm_on_one_node(pair: Pair, vm: str, point: str) -
     wait_until_empty(pair["n1" if here == "n2" else "n2"], vm)
 
 
-@pytest.mark.parametrize("point", kill_points(STOPPED_FAILPOINTS))
+@pytest.mark.parametrize("point", STOPPED_FAILPOINTS)
 def test_killed_process_leaves_stopped_vm_with_its_data_on_one_node(pair: Pair, vm: str, point: str) -> None:
     first, victim = pair["n1"], pair["n2" if "receive" in point else "n1"]
     wait_for_end(first, first.call("POST", f"/v1/vms/{vm}/stop", {"force": True}))

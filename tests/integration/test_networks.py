@@ -6,7 +6,6 @@ import pytest
 
 from girginosvm.features.vm.desired_state import tap_name
 from girginosvm.hypervisor.fake.state import FakeHostState
-from tests.support.kill_points import kill_points
 from tests.support.node_cluster import join, run_nodes
 from tests.support.node_processes import create_qcow2
 
@@ -62,7 +61,7 @@ def test_vm_joins_with_its_addresses_and_its_firewall(nodes):
     assert first.call("POST", "/v1/leases/repair", {})["complete"]
 
 
-@pytest.mark.parametrize("point", kill_points(NETWORK_FAILPOINTS))
+@pytest.mark.parametrize("point", NETWORK_FAILPOINTS)
 def test_request_completes_after_kill(nodes, point):
     node, number = nodes[1], NETWORK_FAILPOINTS.index(point)
     method, path, body = REQUESTS[point.removeprefix("agent/").partition(":")[0]]

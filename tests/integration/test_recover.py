@@ -8,7 +8,6 @@ import json
 import pytest
 
 from tests.support.crash_cases import create_running_vm
-from tests.support.kill_points import kill_points
 from tests.support.node_cluster import StartNode, join, membership, wait_for_voters
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.ports import free_port
@@ -173,7 +172,7 @@ def test_recovery_commits_unacknowledged_entries(start_node: StartNode) -> None:
     assert "unacknowledged" in token_names(leader)
 
 
-@pytest.mark.parametrize("point", kill_points(RECOVERY_FAILPOINTS))
+@pytest.mark.parametrize("point", RECOVERY_FAILPOINTS)
 def test_recovery_survives_kill_at_every_step(start_node: StartNode, point: str) -> None:
     first, second = start_voting_nodes(start_node, 2)
     create_token(first, "before")

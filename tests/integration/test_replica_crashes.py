@@ -10,7 +10,6 @@ import pytest
 from girginosvm.core.host.selftest_names import DRILL_VM
 from girginosvm.state import sqlite
 from tests.integration.test_replicas import failpoints, prepare, resource_of, wait_until_in_sync
-from tests.support.kill_points import kill_points
 from tests.support.node_processes import Node
 from tests.support.vm_pair import (
     Pair,
@@ -53,7 +52,7 @@ def killed_at(node: Node, point: str) -> Iterator[None]:
     node.wait_until(lambda: len(node.killed) > killed, f"the kill at {point}")
 
 
-@pytest.mark.parametrize("point", kill_points(GROW_FAILPOINTS))
+@pytest.mark.parametrize("point", GROW_FAILPOINTS)
 def test_disk_grows_on_both_nodes_after_a_kill(pair: Pair, point: str) -> None:
     """The standby node makes room, and the VM's node lets the disk grow."""
     first, vm = pair["n1"], run_replicated_vm(pair, disk_gb=1)
@@ -67,7 +66,7 @@ def test_disk_grows_on_both_nodes_after_a_kill(pair: Pair, point: str) -> None:
     assert power_of(first, vm) == "running"
 
 
-@pytest.mark.parametrize("point", kill_points(ADD_FAILPOINTS))
+@pytest.mark.parametrize("point", ADD_FAILPOINTS)
 def test_disk_is_added_once_on_both_nodes_after_a_kill(pair: Pair, point: str) -> None:
     first, vm = pair["n1"], run_replicated_vm(pair)
     with killed_at(first, point):
@@ -81,7 +80,7 @@ def test_disk_is_added_once_on_both_nodes_after_a_kill(pair: Pair, point: str) -
     assert power_of(first, vm) == "running"
 
 
-@pytest.mark.parametrize("point", kill_points(UPLINK_FAILPOINTS))
+@pytest.mark.parametrize("point", UPLINK_FAILPOINTS)
 def test_loss_and_return_of_an_uplink_are_reported_after_a_kill(pair: Pair, point: str) -> None:
     first, second = pair.values()
     bridge = f"br-lan{UPLINK_FAILPOINTS.index(point)}"
@@ -102,7 +101,7 @@ def reported_losses(node: Node) -> list[str]:
         return [row["bridge"] for row in sqlite.fetch_all(reader, "SELECT bridge FROM lost_uplink ORDER BY bridge")]
 
 
-@pytest.mark.parametrize("point", kill_points((*DRILL_FAILPOINTS, "agent/guest_probes.ask_agent:before")))
+@pytest.mark.parametrize("point", [*DRILL_FAILPOINTS, "agent/guest_probes.ask_agent:before"])
 def test_drill_passes_and_leaves_nothing(pair: Pair, point: str) -> None:
     vm = run_replicated_vm(pair)
     node, depth = (pair["n1"], "compare") if "compare" in point else (pair["n2"], "boot")

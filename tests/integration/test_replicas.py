@@ -15,7 +15,6 @@ import pytest
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.replica_link import ReplicaLink
 from girginosvm.state import sqlite
-from tests.support.kill_points import kill_points
 from tests.support.node_cluster import StartNode, start_voters
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.vm_pair import (
@@ -171,7 +170,7 @@ def test_failed_preparation_leaves_vm_on_its_old_disk(pair: Pair, vm: str) -> No
     assert power_of(first, vm) == "running"
 
 
-@pytest.mark.parametrize("point", kill_points(PREPARE_FAILPOINTS))
+@pytest.mark.parametrize("point", PREPARE_FAILPOINTS)
 def test_killed_process_leaves_vm_with_its_data(pair: Pair, vm: str, point: str) -> None:
     """Either the VM has a replicated disk afterwards, or it has its old one and nothing else."""
     first, second = pair.values()
@@ -189,7 +188,7 @@ def test_killed_process_leaves_vm_with_its_data(pair: Pair, vm: str, point: str)
     assert first.call("GET", f"/v1/vms/{vm}")["disks"][0]["path"] in (used[0], used[0].removeprefix(str(first.root)))
 
 
-@pytest.mark.parametrize("point", kill_points(MOVE_FAILPOINTS))
+@pytest.mark.parametrize("point", MOVE_FAILPOINTS)
 def test_killed_process_leaves_replicated_vm_on_one_node(pair: Pair, vm: str, point: str) -> None:
     """Fails if the migration never reaches the failpoint or never ends, or if the VM does not then run only on the node
     that the operation's result implies, with two up-to-date copies of which one is primary."""
@@ -207,7 +206,7 @@ def test_killed_process_leaves_replicated_vm_on_one_node(pair: Pair, vm: str, po
     )
 
 
-@pytest.mark.parametrize("point", kill_points(REMOVE_FAILPOINTS))
+@pytest.mark.parametrize("point", REMOVE_FAILPOINTS)
 def test_killed_process_deletes_its_copy_afterwards(pair: Pair, vm: str, point: str) -> None:
     first, second = pair.values()
     prepare(first, vm)
@@ -218,7 +217,7 @@ def test_killed_process_deletes_its_copy_afterwards(pair: Pair, vm: str, point: 
     assert not (second.root / "fuse").exists()
 
 
-@pytest.mark.parametrize("point", kill_points(RECONNECT_FAILPOINTS))
+@pytest.mark.parametrize("point", RECONNECT_FAILPOINTS)
 def test_split_copies_are_connected_after_one_was_chosen(pair: Pair, vm: str, point: str) -> None:
     first, second = pair.values()
     prepare(first, vm)
@@ -263,7 +262,7 @@ def test_other_node_takes_vm_over_when_its_host_fails(start_node: StartNode) -> 
     assert not resource_of(vm).read().copies[old_node].primary
 
 
-@pytest.mark.parametrize("takeover_point", kill_points(TAKEOVER_FAILPOINTS))
+@pytest.mark.parametrize("takeover_point", TAKEOVER_FAILPOINTS)
 def test_protected_vm_fails_over_after_kills_of_both_agents(start_node: StartNode, takeover_point: str) -> None:
     """The VM's node is also the leader of Raft, and the settings switch failover on."""
     start = partial(start_node, GIRGINOSVM_HA_VM_LIVE="true", GIRGINOSVM_STALE_AFTER="10s")

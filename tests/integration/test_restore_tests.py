@@ -17,7 +17,6 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.integration.test_replicas import failpoints
 from tests.integration.test_vm_backups import USER_DATA, BackupNode, text
 from tests.integration.test_vm_restores import assert_has, wait_until_consistent, write
-from tests.support.kill_points import kill_points
 from tests.support.node_processes import REPO
 from tests.support.repositories import change_byte, files_of
 from tests.support.vm_pair import host_of, power_of, wait_for_end
@@ -144,7 +143,7 @@ def test_changed_byte_is_a_failure(node: BackupNode, backup: Any) -> None:
     assert result_after_clean_up(node, backup)[0] == "failed"
 
 
-@pytest.mark.parametrize("point", kill_points(RESTORE_TEST_FAILPOINTS))
+@pytest.mark.parametrize("point", RESTORE_TEST_FAILPOINTS)
 def test_kill_of_the_agent_changes_nothing(node: BackupNode, backup: Any, point: str) -> None:
     killed = len(node.killed)
     (node.root / "fuse.new").write_text(point)

@@ -10,7 +10,6 @@ import pytest
 
 from girginosvm.cli.main import CommandLine
 from tests.integration.test_uefi_variables import RESTORE_FAILPOINTS, install, name_of, run
-from tests.support.kill_points import kill_points
 from tests.support.node_cluster import run_nodes
 from tests.support.node_processes import REPO, Node, create_qcow2
 from tests.support.vm_pair import host_of, request_until_accepted, wait_for_end
@@ -62,7 +61,7 @@ def test_stopped_vms_are_refreshed_and_one_with_a_tpm_only_by_its_name(node: Nod
     ]
 
 
-@pytest.mark.parametrize("point", kill_points([point for point in RESTORE_FAILPOINTS if "variables" in point]))
+@pytest.mark.parametrize("point", [point for point in RESTORE_FAILPOINTS if "variables" in point])
 def test_reset_and_undo_continue_after_a_kill(node: Node, point: str) -> None:
     vm = stopped_vm(node, name_of(point))
     for undo, expected in ((False, None), (True, "entry")):

@@ -10,7 +10,6 @@ from collections.abc import Iterator
 import pytest
 
 from tests.integration.test_replicas import failpoints, lose_power, wait_until_in_sync
-from tests.support.kill_points import kill_points
 from tests.support.node_cluster import StartNode, start_voters
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.vm_pair import Pair, create_vm, host_of, power_of, request_until_accepted, run_pair, wait_for_end
@@ -58,7 +57,7 @@ def wait_for_report(node: Node, vm: str) -> None:
     node.wait_until(lambda: node.call("POST", path, {})["warnings"] == [], "the report of the variables")
 
 
-@pytest.mark.parametrize("point", kill_points(CLONE_FAILPOINTS))
+@pytest.mark.parametrize("point", CLONE_FAILPOINTS)
 def test_clone_has_the_variables_and_the_tpm(pair: Pair, point: str) -> None:
     node = pair["n1"]
     vm = install(node, name_of(point), tpm=True)
@@ -70,7 +69,7 @@ def test_clone_has_the_variables_and_the_tpm(pair: Pair, point: str) -> None:
     assert [host_of(node).section(name)[clone] for name in ("uefi_variables", "tpms")] == ["entry", "key"]
 
 
-@pytest.mark.parametrize("point", kill_points(REPORT_FAILPOINTS))
+@pytest.mark.parametrize("point", REPORT_FAILPOINTS)
 def test_variables_are_reported(pair: Pair, point: str) -> None:
     """Fails if the agent never reaches the failpoint, or if a drill of the VM still has warnings 90 s after the copies
     are in sync, as it has while the UEFI variables are not reported."""
@@ -83,7 +82,7 @@ def test_variables_are_reported(pair: Pair, point: str) -> None:
     wait_for_report(node, vm)
 
 
-@pytest.mark.parametrize("point", kill_points(RESTORE_FAILPOINTS))
+@pytest.mark.parametrize("point", RESTORE_FAILPOINTS)
 def test_standby_node_starts_vm_with_its_variables(start_node: StartNode, point: str) -> None:
     nodes = start_voters(start_node, 3)
     first, second = nodes["n1"], nodes["n2"]

@@ -18,7 +18,6 @@ from girginosvm.backup.stores import open_destination
 from girginosvm.core.backup.destinations import MARKER_NAME, DestinationSpec
 from girginosvm.core.parsing.units import MIB
 from tests.integration.test_replicas import failpoints
-from tests.support.kill_points import kill_points
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.repositories import change_byte, files_of
 from tests.support.vm_pair import host_of, power_of, wait_for_end
@@ -127,7 +126,7 @@ def test_each_backup_is_complete_and_the_last_deletion_removes_the_repository(no
     assert not (node.share / second["repository"]).exists()
 
 
-@pytest.mark.parametrize("point", kill_points(BACKUP_FAILPOINTS))
+@pytest.mark.parametrize("point", BACKUP_FAILPOINTS)
 def test_backup_survives_a_kill_of_the_agent(node: BackupNode, web: str, point: str) -> None:
     node.write(web, point)
     before, killed, events = node.listed(web), len(node.killed), node.host_state()["happened"]["events"]

@@ -17,7 +17,6 @@ import pytest
 from tests.integration.test_replicas import failpoints
 from tests.integration.test_vm_backups import USER_DATA, BackupNode, text, workers_of
 from tests.support import node_audit
-from tests.support.kill_points import kill_points
 from tests.support.node_processes import REPO
 from tests.support.repositories import change_byte, directory_store, files_of, open_repository
 from tests.support.vm_pair import host_of, power_of, wait_for_end
@@ -93,7 +92,7 @@ def test_copy_has_the_data_and_shows_no_secret(node: BackupNode, backup: Any) ->
     node.finish("DELETE", "/v1/vms/copy", purge=True)
 
 
-@pytest.mark.parametrize("point", kill_points(VM_RESTORE_FAILPOINTS))
+@pytest.mark.parametrize("point", VM_RESTORE_FAILPOINTS)
 def test_restore_in_place_survives_a_kill_of_the_agent(node: BackupNode, backup: Any, point: str) -> None:
     write(node, backup["vm"], point, "later")
     killed = len(node.killed)

@@ -11,7 +11,7 @@ HERE = Path(__file__).parents[1] / "panel"
 AXE = HERE / "node_modules" / "axe-core" / "axe.min.js"
 # Each width, colour scheme and language once: a page takes as long as all its other tests together.
 LOOKS = [(1440, "light", "en-US"), (390, "dark", "tr-TR")]
-# As parameters for the pages of one feature. Every run checks the narrow look, which has the longer texts.
+# As parameters for the pages of one feature. The narrow look is the main one, since it has the longer texts.
 LOOK_PARAMS = [pytest.param(LOOKS[0], marks=pytest.mark.soak), LOOKS[1]]
 UNPACKED_LOOK_PARAMS = [pytest.param(*LOOKS[0], marks=pytest.mark.soak), LOOKS[1]]
 # Resolves when all finite animations have ended. Those of invisible elements never end. One is cancelled when its

@@ -131,7 +131,7 @@ $(OPENTOFU)/bin/tofu:
 	micromamba create -q -y -p $(OPENTOFU) --override-channels -c conda-forge opentofu terraform-provider-restapi=3.0
 
 soak: setup $(BACKUP_SERVERS)/bin/weed $(OPENTOFU)/bin/tofu ## all other tests, in turns; MINUTES=30 ONLY=backup, see docs/development/contributing.md
-	@exec $(PY) -m tests.support.soak --minutes "$(MINUTES)" --only "$(ONLY)" --jobs $(JOBS_target)
+	@exec $(PY) -m tests.support.soak --minutes "$(MINUTES)" --only "$(ONLY)" --jobs $(JOBS)
 
 lock: ## write the lock files from requirements/*.in (needs uv)
 	@for name in run dev build client; do \

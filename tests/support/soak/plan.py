@@ -66,10 +66,13 @@ def _has_changed(path: str, changed: Collection[str] | None) -> bool:
 
 
 def next_file(
-    waiting: Sequence[SoakFile], running: Collection[SoakFile], results: Mapping[str, Result], left_s: float
+    waiting: Sequence[SoakFile], running: Collection[SoakFile], results: Mapping[str, Result], left_s: float, jobs: int
 ) -> SoakFile | None:
     """Return the first waiting file that is expected to end in time; None if there is none or if it has to wait."""
     file = next((file for file in waiting if expected_seconds(file, results) <= left_s), None)
-    if file is None or (running and any(other.runs_alone for other in (file, *running))):
-        return None
-    return file
+    if file is None or not running:
+        return file
+    together = (file, *running)
+    # An emulated guest takes a whole core while it boots, so fewer files run beside those of the target system.
+    limit = jobs - 1 if any("target" in each.systems for each in together) else jobs
+    return file if len(together) <= limit and not any(each.runs_alone for each in together) else None

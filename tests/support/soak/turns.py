@@ -27,14 +27,14 @@ class Turns:
         self.outcomes: dict[str, bool] = {}
 
     async def run(self, files: Sequence[SoakFile], jobs: int, deadline_s: float) -> None:
-        """Run ``jobs`` files at a time. A file begins only if it is expected to end before the deadline."""
+        """Run up to ``jobs`` files at a time. A file begins only if it is expected to end before the deadline."""
         waiting, results = list(files), read_results(self._results)
         running: dict[int, SoakFile] = {}
         tasks: dict[asyncio.Task[None], int] = {}
         async with asyncio.TaskGroup() as group:
             while True:
                 for slot in set(range(jobs)) - set(running):
-                    if file := next_file(waiting, running.values(), results, deadline_s - time.monotonic()):
+                    if file := next_file(waiting, running.values(), results, deadline_s - time.monotonic(), jobs):
                         waiting.remove(file)
                         running[slot] = file
                         tasks[group.create_task(self._run_file(file, slot))] = slot

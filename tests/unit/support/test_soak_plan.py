@@ -62,10 +62,23 @@ def test_files_without_a_pass_come_first_then_changed_areas_then_the_oldest_pass
 
 def test_file_that_needs_an_idle_machine_runs_beside_no_other():
     alone, other = file("alone", alone=True), file("other")
-    assert next_file([alone, other], [], {}, 1000) == alone
-    assert next_file([alone, other], [file("running")], {}, 1000) is None
-    assert next_file([other], [alone], {}, 1000) is None
-    assert next_file([other], [file("running")], {}, 1000) == other
+    assert next_file([alone, other], [], {}, 1000, 4) == alone
+    assert next_file([alone, other], [file("running")], {}, 1000, 4) is None
+    assert next_file([other], [alone], {}, 1000, 4) is None
+    assert next_file([other], [file("running")], {}, 1000, 4) == other
+
+
+@pytest.mark.parametrize(("jobs", "on_machine", "with_target"), [(4, 4, 3), (1, 1, 1)])
+def test_one_file_less_runs_beside_those_of_the_target_system(jobs, on_machine, with_target):
+    plain = SoakFile("tests/integration/test_a.py", ("machine",))
+
+    def count_running(first):
+        running = []
+        while following := next_file([plain if running else first], running, {}, 1000, jobs):
+            running.append(following)
+        return len(running)
+
+    assert (count_running(plain), count_running(file("lab"))) == (on_machine, with_target)
 
 
 def test_only_takes_areas_and_paths():

@@ -17,7 +17,7 @@ from hypothesis import settings
 from xdist.scheduler import LoadScopeScheduling
 
 from tests.support.lab.machine import IN_TARGET_SYSTEM
-from tests.support.selection import LIST, runs_always, section_of, unknown_entries
+from tests.support.selection import LIST, runs_always, section_of, unused_entries
 
 pytest_plugins = ("tests.support.node_cluster",)  # fixtures that several folders use
 settings.load_profile("ci")  # Hypothesis's own profile: the same examples in every run, and no limits of time
@@ -50,7 +50,7 @@ def scope_of(nodeid: str) -> str:
     return nodeid if nodeid.startswith(INDEPENDENT_TESTS) else nodeid.partition("::")[0]
 
 
-def mark_names(item: pytest.Item) -> set[str]:
+def mark_names(item: pytest.Item | pytest.Collector) -> set[str]:
     return {mark.name for mark in item.iter_markers()}
 
 
@@ -165,11 +165,15 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 def pytest_make_collect_report(
     collector: pytest.Collector,
 ) -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    """Fail for a listed test that its file no longer has: a guard must not drop out because it was renamed."""
+    """Fail for a file that is skipped, and for a listed test that would not run, for example after it was renamed."""
     report = yield
-    is_file = isinstance(collector, pytest.Module) and report.passed
-    if is_file and (unknown := unknown_entries(collector.nodeid, [item.nodeid for item in report.result])):
-        report.outcome, report.longrepr = "failed", f"{LIST} names tests that do not exist; correct them: {unknown}"
+    if report.skipped:
+        report.outcome, report.longrepr = "failed", f"skipped, which counts as failed: {report.longrepr}"
+    elif report.passed and isinstance(collector, pytest.Module):
+        unused = unused_entries(collector.nodeid, {item.nodeid: mark_names(item) for item in report.result})
+        if unused:
+            report.outcome = "failed"
+            report.longrepr = f"these entries of {LIST} select no test; a `soak` case needs its full ID: {unused}"
     return report
 
 

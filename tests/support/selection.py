@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tomllib
-from collections.abc import Collection, Set
+from collections.abc import Mapping, Set
 from functools import cache
 from pathlib import Path
 
@@ -22,21 +22,20 @@ def listed_tests() -> dict[str, str]:
     return {entry: name for name in ("main", "guards") for group in sections[name].values() for entry in group}
 
 
-def names_of(nodeid: str) -> tuple[str, str, str]:
-    """Return the entries that would stand for a test: its own ID, that of its function, and its file."""
-    return nodeid, nodeid.partition("[")[0], nodeid.partition("::")[0]
+def _names_of(nodeid: str, marks: Set[str]) -> tuple[str, ...]:
+    """Return the entries that would select a test: its own ID, and without the mark `soak` its function and file."""
+    return (nodeid,) if "soak" in marks else (nodeid, nodeid.partition("[")[0], nodeid.partition("::")[0])
 
 
 def section_of(nodeid: str, marks: Set[str]) -> str:
     """Return the section of the list that has a test; an empty text if it is not listed."""
-    names = (nodeid,) if "soak" in marks else names_of(nodeid)
-    return next(filter(None, map(listed_tests().get, names)), "")
+    return next(filter(None, map(listed_tests().get, _names_of(nodeid, marks))), "")
 
 
-def unknown_entries(path: str, nodeids: Collection[str]) -> list[str]:
-    """Return the entries for a file that stand for none of its tests."""
-    names = {name for nodeid in nodeids for name in names_of(nodeid)}
-    return [entry for entry in listed_tests() if entry.startswith(f"{path}::") and entry not in names]
+def unused_entries(path: str, tests: Mapping[str, Set[str]]) -> list[str]:
+    """Return the entries for a file that select none of its tests. ``tests`` has the marks of each."""
+    names = {name for nodeid, marks in tests.items() for name in _names_of(nodeid, marks)}
+    return [entry for entry in listed_tests() if entry.partition("::")[0] == path and entry not in names]
 
 
 def runs_always(nodeid: str, marks: Set[str], system: str) -> bool:

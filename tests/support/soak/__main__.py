@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from tests.support.soak.checkout import Checkout
-from tests.support.soak.plan import SoakFile, choose_paths, order_files
+from tests.support.soak.plan import UNKNOWN_S, SoakFile, choose_paths, order_files
 from tests.support.soak.results import RESULTS, Result, SoakError, read_results, write_results
 from tests.support.soak.turns import Turns
 
@@ -46,7 +46,7 @@ def soak(root: Path, work: Path, only: str, jobs: int, deadline_s: float) -> int
     checkout = Checkout(root, work / "checkout")
     print(f"Testing commit {checkout.commit}{', without your other changes' * checkout.lacks_changes}", flush=True)
     paths = checkout.test_paths()
-    chosen = choose_paths(paths, only)
+    chosen = choose_paths(paths, only.replace(f"{root}/", ""))
     files = checkout.find_soak_files(chosen)
     if not files:
         raise SoakError(f"make test runs all tests of ONLY={only}, so there is nothing to do")
@@ -60,6 +60,8 @@ def soak(root: Path, work: Path, only: str, jobs: int, deadline_s: float) -> int
             asyncio.run(turns.run(order_files(files, read_results(results), checkout.changes_since), jobs, deadline_s))
         except KeyboardInterrupt:
             is_interrupted = True
+        if (left_out := len(files) - len(turns.outcomes)) and not is_interrupted:
+            print(f"{left_out} of the files did not fit into the time; a new one counts as {UNKNOWN_S} s")
     print(*describe_round(files, read_results(results)), sep="\n")
     failed = list(turns.outcomes.values()).count(False)
     print(f"{len(turns.outcomes) - failed} passed, {failed} failed")

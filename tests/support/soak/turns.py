@@ -49,12 +49,16 @@ class Turns:
         log.write_text("")
         began = time.monotonic()
         codes = [await self._run_pytest(file, system, slot, log) for system in file.systems]
-        seconds, has_passed = time.monotonic() - began, not any(codes)
+        seconds, lines = time.monotonic() - began, log.read_text(errors="replace").splitlines()
+        # A test that ends its process with the exit code 0 leaves no closing line.
+        has_passed = not any(codes) and sum(line.startswith("levels run: ") for line in lines) == len(codes)
         record_result(self._results, file.path, self._checkout.commit, seconds, has_passed=has_passed)
         self.outcomes[file.path] = has_passed
         print(f"{'passed' if has_passed else 'FAILED'} {seconds:5.0f} s  {file.path}", flush=True)
         if not has_passed:
-            causes = [line for line in log.read_text(errors="replace").splitlines() if line.startswith("failed: ")]
+            causes = [line for line in lines if line.startswith("failed: ")] or [
+                line for line in lines if line.startswith("E ")
+            ]
             print(*(f"    {line}" for line in (*causes[:3], f"output: {log}")), sep="\n", flush=True)
 
     async def _run_pytest(self, file: SoakFile, system: str, slot: int, log: Path) -> int:
@@ -72,8 +76,11 @@ class Turns:
         try:
             return await process.wait()
         except asyncio.CancelledError:
-            for number in (signal.SIGINT, signal.SIGKILL):
-                with contextlib.suppress(ProcessLookupError, TimeoutError):
-                    os.killpg(process.pid, number)
-                    await asyncio.wait_for(process.wait(), _TEARDOWN_S)
+            print(f"interrupting {file.path}, which has {_TEARDOWN_S} s to clean up", flush=True)
+            with contextlib.suppress(ProcessLookupError, TimeoutError):
+                os.killpg(process.pid, signal.SIGINT)
+                await asyncio.wait_for(process.wait(), _TEARDOWN_S)
             raise
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)  # also what the tests have left running

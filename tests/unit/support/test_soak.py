@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.lab.namespaces import wait_until
+from tests.support.lab.namespaces import start_ticks, wait_until
 from tests.support.selection import LIST
 from tests.support.soak.results import RESULTS, Result, read_results, write_results
 
@@ -72,20 +72,24 @@ def repository(tmp_path):
 
 def test_run_goes_on_after_failures_and_records_each_file_for_its_commit(repository):
     skipped = "@pytest.mark.soak\ndef test_it():\n    pytest.skip()\n"
-    commit = repository.commit(a=FAILING, b="import missing_module", c=skipped, d=PASSING, e=FAILING)
+    unfinished = {"f": "pytest.importorskip('missing_module')", "g": PASSING.replace("assert True", "os._exit(0)")}
+    leaving = PASSING + "    (NOTES / 'pid').write_text(str(os.spawnlp(os.P_NOWAIT, 'sleep', 'sleep', '120')))\n"
+    commit = repository.commit(a=FAILING, b="import missing_module", c=skipped, d=leaving, e=FAILING, **unfinished)
     before = Result("0" * 8, True, 1, "2020-01-02T03:04Z")
     write_results(repository.root / RESULTS, {"tests/test_a.py": before, "tests/test_deleted.py": before})
     (repository.root / "tests/test_d.py").write_text(HEAD + FAILING)
     done = repository.soak("--jobs", "2")
     results = repository.results()
     assert {name: (result.commit, result.has_passed) for name, result in results.items()} == {
-        name: (commit, name == "d") for name in "abcd"
+        name: (commit, name == "d") for name in "abcdfg"
     }
     assert (results["a"].last_pass, results["b"].last_pass) == (before.last_pass, "never")
     assert results["d"].last_pass > before.last_pass
     assert f"Testing commit {commit}, without your other changes" in done.stdout
     assert "failed: tests/test_a.py::test_it E       assert 1 == 2" in done.stdout
-    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "1 passed, 3 failed")
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "1 passed, 5 failed")
+    assert "No module named 'missing_module'" in done.stdout
+    wait_until(lambda: not start_ticks(int((repository.notes / "pid").read_text())), 30, "the end of a left process")
 
 
 def test_run_keeps_to_its_area_and_its_time(repository):
@@ -96,7 +100,7 @@ def test_run_keeps_to_its_area_and_its_time(repository):
     done = repository.soak("--only", "Backup", "--minutes", "10")
     assert [name for name, result in repository.results().items() if result != before[name]] == ["backup"]
     assert "failing: tests/test_long_backup.py, last pass never\n1 of 2 files have passed" in done.stdout
-    assert done.returncode == 0
+    assert ("1 of the files did not fit into the time" in done.stdout, done.returncode) == (True, 0)
 
 
 def test_interruption_removes_what_a_test_has_made_and_records_no_result_for_it(repository):
@@ -112,12 +116,17 @@ def test_interruption_removes_what_a_test_has_made_and_records_no_result_for_it(
     assert not (repository.notes / "disk").exists()
 
 
-def test_guard_that_was_renamed_fails_the_run(repository):
-    repository.commit(e=PASSING.replace("test_it", "test_renamed"))
+@pytest.mark.parametrize(
+    "guard",
+    [PASSING.replace("test_it", "test_renamed"), "@pytest.mark.parametrize('n', [1])\n" + PASSING.replace("()", "(n)")],
+    ids=["renamed", "only-soak-cases"],
+)
+def test_listed_guard_that_would_not_run_fails_the_run(repository, guard):
+    repository.commit(e=guard)
     command = [sys.executable, "-m", "pytest", "-m", "always"]
     done = subprocess.run(command, cwd=repository.root, env=repository.environment, capture_output=True, check=False)
     assert done.returncode == pytest.ExitCode.INTERRUPTED
-    assert b"names tests that do not exist; correct them: ['tests/test_e.py::test_it']" in done.stdout
+    assert b"select no test; a `soak` case needs its full ID: ['tests/test_e.py::test_it']" in done.stdout
 
 
 @pytest.mark.parametrize(

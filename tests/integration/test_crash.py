@@ -15,7 +15,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, get_type_hints
+from typing import get_type_hints
 
 import pytest
 
@@ -177,11 +177,6 @@ def wait_for_kill(node: Node, killed_before: int, point: str) -> None:
     wait_until_consistent(node)
 
 
-def domain_events(node: Node, vm: str) -> list[Any]:
-    """Return all events of a VM on the fake host."""
-    return [event for event in node.host_state()["happened"]["events"] if event[1] == vm]
-
-
 @pytest.mark.host
 @pytest.mark.parametrize(
     ("case", "point"),
@@ -192,7 +187,7 @@ def test_action_survives_kill_at_failpoint(case: CrashCase, point: str, crash_no
     node = crash_node.node()
     prepared = case.set_up(node)
     wait_until_consistent(node)
-    events_before, killed_before = domain_events(node, crash_node.bystander), len(node.killed)
+    last_event, killed_before = node.last_domain_event(), len(node.killed)
     fuse = node.root / "fuse"
     key = f"{case.name}-{point}".replace(" ", "-")
     fuse.with_suffix(".new").write_text(point)
@@ -204,7 +199,7 @@ def test_action_survives_kill_at_failpoint(case: CrashCase, point: str, crash_no
         assert case.run(node, key, prepared) == answer
     case.clean_up(node, answer)
     wait_until_consistent(node)
-    assert domain_events(node, crash_node.bystander) == events_before
+    assert [kind for vm, kind in node.domain_events_after(last_event) if vm == crash_node.bystander] == []
     crash_node.is_intact = True
 
 

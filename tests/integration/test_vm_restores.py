@@ -110,7 +110,7 @@ def test_restore_in_place_survives_a_kill_of_the_agent(node: BackupNode, backup:
 @pytest.mark.parametrize("options", [{"name": "copy", "start": True}, {"replace": True}], ids=["new", "in place"])
 def test_changed_byte_leaves_the_old_state(node: BackupNode, backup: Any, options: Any) -> None:
     write(node, backup["vm"], "present", "later")
-    events = len(node.host_state()["happened"]["events"])
+    last_event = node.last_domain_event()
     pack = files_of(node.share / backup["repository"], "data")[0]
     change_byte(pack, position := pack.stat().st_size // 2)
     try:
@@ -119,7 +119,7 @@ def test_changed_byte_leaves_the_old_state(node: BackupNode, backup: Any, option
         change_byte(pack, position)
     node.wait_for("/v1/vms", lambda page: [vm["name"] for vm in page["items"]] == ["web"])
     assert_has(node, backup["vm"], "present", "later")
-    assert (take_retained_disks(node), node.host_state()["happened"]["events"][events:]) == ([], [])
+    assert (take_retained_disks(node), node.domain_events_after(last_event)) == ([], [])
     wait_until_consistent(node)
 
 

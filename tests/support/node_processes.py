@@ -236,6 +236,16 @@ class Node(LocalApi):
         """Return the state of the fake host."""
         return dict(json.loads((self.root / "var/lib/girginosvm/fake-host.json").read_text()))
 
+    def last_domain_event(self) -> int:
+        """Return the number of the last event of a domain on the fake host."""
+        return int(self.host_state()["happened"]["last"])
+
+    def domain_events_after(self, number: int) -> list[tuple[str, str]]:
+        """Return the later events, each as VM and kind. Fails if the fake host no longer keeps all of them."""
+        events = self.host_state()["happened"]["events"]
+        assert events[0][0] <= number + 1, "the fake host has dropped some of these events"
+        return [(vm, kind) for later, vm, kind in events if later > number]
+
     def stop(self) -> None:
         """End both processes, paused ones too, the agent first."""
         self._stopping = True

@@ -54,12 +54,20 @@ async def restore_into(volumes: HostVolumes, pool: str) -> list[str]:
     return [f"{found.start()} {found[0][:20]!r}" for found in re.finditer(rb"[^\0]+", content)]
 
 
+def text_of(content: bytes) -> str:
+    """Return a disk's content without the zeros at its end, cut off a little behind the length of the tests' image.
+
+    A whole disk of old data would take minutes to leave the emulated host.
+    """
+    return content.rstrip(b"\0")[: MIB + 100].decode("latin-1")
+
+
 async def grow_in_use(path: str) -> tuple[int, str]:
     """Enlarge a disk that is open. Returns its size, and its content without the zeros at the end."""
     with await asyncio.to_thread(open, path, "rb") as disk:
         await lvm_growth.grow(path, 16 * MIB)
         content = disk.read()
-    return len(content), content.rstrip(b"\0").decode("latin-1")
+    return len(content), text_of(content)
 
 
 async def use_pools(image: str) -> dict[str, Any]:
@@ -71,7 +79,7 @@ async def use_pools(image: str) -> dict[str, Any]:
     ]
     for disk in disks:
         await volumes.ensure(disk)
-    seen["contents"] = {disk.pool: Path(disk.path).read_bytes().rstrip(b"\0").decode("latin-1") for disk in disks}
+    seen["contents"] = {disk.pool: text_of(Path(disk.path).read_bytes()) for disk in disks}
     seen["observed"] = await volumes.observe(POOLS[0])
     seen["thin_pool"] = await volumes.facts(POOLS[1])
     seen["leftovers"] = await volumes.remove_leftovers(POOLS[0])

@@ -32,7 +32,9 @@ def choose_paths(paths: Sequence[str], only: str) -> list[str]:
             path for path in paths if name.lower() in areas_of(path) or path.startswith(name.removeprefix("./"))
         }
         if not matching:
-            raise SoakError(f"ONLY={name} is no area, and no committed test has this path. Areas: {', '.join(AREAS)}")
+            raise SoakError(
+                f"ONLY={name} is neither an area nor the path of a committed test. Areas: {', '.join(AREAS)}"
+            )
         chosen |= matching
     return sorted(chosen or paths)
 
@@ -58,7 +60,7 @@ def order_files(files: Iterable[SoakFile], results: Mapping[str, Result], change
 
 
 def _has_changed(path: str, changed: Collection[str] | None) -> bool:
-    """Return whether the file itself has changed, or something in one of its areas that is no other test or manual."""
+    """Return whether the file itself has changed, or a file of its areas other than tests and manuals."""
     if changed is None or path in changed:
         return True
     areas = areas_of(path)

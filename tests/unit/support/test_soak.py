@@ -131,7 +131,7 @@ def test_listed_guard_that_would_not_run_fails_the_run(repository, guard):
 
 @pytest.mark.parametrize(
     ("options", "message"),
-    [(("--minutes", "1h"), "MINUTES=1h is not a whole number"), (("--only", "bakup"), "ONLY=bakup is no area")],
+    [(("--minutes", "1h"), "MINUTES=1h is not a whole number"), (("--only", "bakup"), "ONLY=bakup is neither")],
 )
 def test_wrong_option_is_refused_with_its_cause(repository, options, message):
     repository.commit(a=PASSING)

@@ -318,6 +318,8 @@ async def test_libvirtd_restart_is_one_event_and_keeps_vms(driver: QemuDriver, h
         domain = await driver.observe(spec.id)
         assert domain is not None
         assert domain.power is PowerState.RUNNING
+        # This waits until libvirtd has reconnected to the QEMU. One that ends before that gets no event "stopped".
+        host.run("virsh", "dommemstat", spec.id)
         events.clear()
         await driver.domains.power_off(spec.id, generation=1)
 

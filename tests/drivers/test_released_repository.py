@@ -1,4 +1,4 @@
-"""An upgraded node goes on with the repository that its earlier release has written, with the real restic."""
+"""An upgraded node keeps using the repository that its earlier release has written, with the real restic."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.lab.kernel_host import DATA_DISKS, KernelHosts
 
-pytestmark = [pytest.mark.lab, pytest.mark.soak]  # the tests of DRBD and LVM use such hosts in every run
+pytestmark = [pytest.mark.lab, pytest.mark.soak]  # the tests of DRBD and LVM in `make test` use such hosts, too
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""The files that releases have written, in ``tests/golden/``. ``make_released_data.py`` says what they are."""
+"""The files that releases have written, in ``tests/golden/``. ``make_released_data.py`` describes their contents."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from girginosvm.core.system import child_process
 from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import service_manager
 from girginosvm.hypervisor.lease.files import LeaseFiles
-from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
+from girginosvm.hypervisor.lease.frame_filter import FrameFilter, NftFrameFilter
 from girginosvm.hypervisor.lease.guard import Guard
 from girginosvm.hypervisor.lease.nft_library import NftLibrary
 
@@ -32,17 +32,28 @@ def main(argv: list[str]) -> int:
         metavar="DIR",
         help="use DIR as the file system root (GIRGINOSVM_ROOT; default: /)",
     )
+    parser.add_argument("--fake-host", action="store_true", help="serve the simulated host of agent --fake-host")
     parser.add_argument(child_process.CHILD_FLAG, type=int, dest="parent", help=argparse.SUPPRESS)
     arguments = parser.parse_args(argv)
     if arguments.parent:
         child_process.exit_with_parent(arguments.parent)
     signal.signal(signal.SIGINT, signal.SIG_DFL)
-    runtime_dir = Path(resolve_root(arguments.root, os.environ), "run/girginosvm")
-    files, log = LeaseFiles(runtime_dir / "leases"), Logger().bind(process="guard")
-    guard = Guard(files, _frame_filter(log), SystemClock(), log, HostShutdown(runtime_dir))
+    root, log = Path(resolve_root(arguments.root, os.environ)), Logger().bind(process="guard")
+    runtime_dir = root / "run/girginosvm"
+    directory, frame_filter = _fake_parts(root) if arguments.fake_host else (runtime_dir / "leases", _frame_filter(log))
+    guard = Guard(LeaseFiles(directory), frame_filter, SystemClock(), log, HostShutdown(runtime_dir))
     service_manager.report_ready()
     asyncio.run(service_manager.run_with_watchdog(guard.run()))
     return 0
+
+
+def _fake_parts(root: Path) -> tuple[Path, FrameFilter]:
+    """Return the directory of the leases and the filter of a fake host. Only such a host imports them."""
+    from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY, FakeFrameFilter
+    from girginosvm.hypervisor.fake.state import FakeHostState
+
+    home = root / "var/lib/girginosvm"
+    return home / LEASE_DIRECTORY, FakeFrameFilter(FakeHostState(home / "fake-host.json"), SystemClock())
 
 
 def _frame_filter(log: Logger) -> NftFrameFilter:

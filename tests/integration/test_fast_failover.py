@@ -1,9 +1,12 @@
-"""The fast rule with real processes and a real election, on fake hosts."""
+"""The fast and the slow rule with real processes and a real election, on fake hosts."""
 
 from __future__ import annotations
 
+import os
+import signal
 from functools import partial
 
+from girginosvm.core.clock import SystemClock
 from girginosvm.hypervisor.fake.probes import silence_path
 from tests.integration.test_center_certificate import run_cli
 from tests.integration.test_replicas import count_reported_voters, resource_of
@@ -38,3 +41,23 @@ def test_vm_of_a_leader_that_loses_power_is_taken_over_by_the_fast_rule(start_no
     assert (history["items"][0]["facts"]["rule"], power_of(second, vm)) == ("fast", "running")
     second.stop()
     link.path.unlink()
+
+
+def test_guard_keeps_a_vm_protected_and_connected_while_its_agent_hangs(start_node: StartNode) -> None:
+    nodes = start_voters(partial(start_node, GIRGINOSVM_HA_VM_LIVE="true", GIRGINOSVM_STALE_AFTER="10s"), 3)
+    first, second, third = nodes.values()
+    first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))
+    vm = run_vm(nodes)
+    wait_for_end(first, request_until_accepted(first, f"/v1/vms/{vm}/replicas", target="n2"))
+    second.wait_for(f"/v1/vms/{vm}/ha/explanation", lambda reply: reply["facts"]["protected"])
+    renewed, began_ms = first.root / f"var/lib/girginosvm/fake-leases/{vm}.renewed", SystemClock().monotonic_ms()
+    os.kill(first.pid("agent"), signal.SIGSTOP)
+    first.wait_until(lambda: int(renewed.read_text()) > began_ms + 15_000, "a lease after more than stale_after")
+    assert [row for row in third.call("GET", "/v1/ha/history")["items"] if row["action"] == "failover"] == []
+
+    os.kill(first.pid("guard"), signal.SIGSTOP)
+    history = third.wait_for("/v1/ha/history", lambda reply: any(row["running_at"] for row in reply["items"]))
+    assert (history["items"][0]["facts"]["rule"], power_of(second, vm)) == ("slow", "running")
+    for node in nodes.values():
+        node.stop()
+    resource_of(vm).path.unlink()

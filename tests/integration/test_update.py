@@ -116,9 +116,7 @@ def run(node: Node, *arguments: object, code: int = 0) -> str:
 def test_three_nodes_are_updated_from_a_mirror_during_writes_and_with_a_protected_vm(
     start_node: StartNode, publisher: Publisher, mirror: Mirror
 ) -> None:
-    """The guard of a fake host is inside its agent, so a slow restart would meet the slow rule. Only the fast one
-    applies here; ``tests/simulation/failover/test_update_turns.py`` has both."""
-    settings = {"GIRGINOSVM_STALE_AFTER": "1h", "GIRGINOSVM_HA_DEAD_AFTER": "900ms"}
+    settings = {"GIRGINOSVM_HA_DEAD_AFTER": "900ms"}
     nodes = start_voters(partial(start_node, **settings), 3)
     first = nodes["n1"]
     install(nodes, publisher)

@@ -5,6 +5,7 @@ The server ends with the process that has started it, and its children end with 
 
 from __future__ import annotations
 
+import atexit
 import contextlib
 import functools
 import gc
@@ -64,12 +65,15 @@ class ForkedDaemon:
 
 @functools.cache
 def _connect(daemon: str) -> socket.socket:
-    """Start the server for ``raft`` or for ``agent``."""
-    module = {"raft": "girginosvm.daemon.raft_process.main", "agent": "girginosvm.daemon.agent.main"}[daemon]
+    """Start the server for ``raft``, ``agent`` or ``guard``."""
+    module = (
+        "girginosvm.daemon." + {"raft": "raft_process.main", "agent": "agent.main", "guard": "guard_process"}[daemon]
+    )
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:
         command = [sys.executable, "-m", __name__, module]
         _servers.append(subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, cwd=REPOSITORY))
+    atexit.register(ours.close)
     return ours
 
 

@@ -20,6 +20,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Self
 
+from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY
 from tests.support.fork_server import ForkedDaemon
 from tests.support.polling import poll_interval_s
 from tests.support.ports import free_port
@@ -128,7 +129,10 @@ class LocalApi:
 
 
 class Node(LocalApi):
-    """The raft and agent processes of one node under ``root``, with extra variables in ``environment``."""
+    """The processes of one node under ``root``, with extra variables in ``environment``.
+
+    The guard starts with the first lease. A node with a ``prefix`` gets none: old releases have it in their agent.
+    """
 
     def __init__(
         self,
@@ -150,10 +154,12 @@ class Node(LocalApi):
         self.killed: list[str] = []
         self.unexpected_exits: list[str] = []  # all exits except by SIGKILL
         self.allowed_exit = ""  # the unexpected exit that the test causes on purpose
-        self._supervisors = [
-            threading.Thread(target=self._supervise, args=(name,), daemon=True) for name in ("raft", "agent")
-        ]
-        for supervisor in self._supervisors:
+        self._stop_requested = threading.Event()
+        self._supervisors = {
+            name: threading.Thread(target=self._supervise, args=(name,), daemon=True)
+            for name in (*(() if prefix else ("guard",)), "raft", "agent")
+        }
+        for supervisor in self._supervisors.values():
             supervisor.start()
 
     def __enter__(self) -> Self:
@@ -163,17 +169,21 @@ class Node(LocalApi):
         self.stop()
 
     def _start(self, name: str) -> subprocess.Popen[bytes] | ForkedDaemon:
-        options = ["--fake-host", "--port", str(self.port)] if name == "agent" else []
+        options = {"agent": ["--fake-host", "--port", str(self.port)], "guard": ["--fake-host"]}.get(name, [])
+        module = "girginosvm" if name == "guard" else self.module
         arguments = [name, "--root", str(self.root), *options]
         # Benchmarks measure processes that have started as they do for users.
-        if "pytest" in sys.modules and self.module == "girginosvm" and not self._compiled and not self._prefix:
+        if "pytest" in sys.modules and module == "girginosvm" and not self._compiled and not self._prefix:
             return ForkedDaemon(arguments, self._environment, self.root / "log")
-        program = [str(self._compiled)] if self._compiled else [sys.executable, "-m", self.module]
+        program = [str(self._compiled)] if self._compiled else [sys.executable, "-m", module]
         command = [*self._prefix, *program, *arguments, "--child-of", str(os.getpid())]
         with open(self.root / "log", "ab") as log:
             return subprocess.Popen(command, cwd=REPO, env=self._environment, stderr=log)
 
     def _supervise(self, name: str) -> None:
+        while name == "guard" and not (self.root / "var/lib/girginosvm" / LEASE_DIRECTORY).exists():
+            if self._stop_requested.wait(0.2):
+                return
         while not self._stopping:
             process = self._start(name)
             self._processes[name] = process
@@ -209,13 +219,13 @@ class Node(LocalApi):
         self._stopping = True
 
     def pause(self) -> None:
-        """Stop both processes with SIGSTOP, so that the node is unreachable for the others."""
-        for process in self._processes.values():
+        """Stop all processes with SIGSTOP, so that the node is unreachable for the others."""
+        for process in list(self._processes.values()):
             process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Continue both processes after ``pause``."""
-        for process in self._processes.values():
+        """Continue all processes after ``pause``."""
+        for process in list(self._processes.values()):
             process.send_signal(signal.SIGCONT)
 
     def pid(self, name: str) -> int:
@@ -247,14 +257,15 @@ class Node(LocalApi):
         return [(vm, kind) for later, vm, kind in events if later > number]
 
     def stop(self) -> None:
-        """End both processes, paused ones too, the agent first."""
+        """End all processes, paused ones too, the agent first."""
         self._stopping = True
+        self._stop_requested.set()
         self.resume()
-        for name, supervisor in reversed(list(zip(("raft", "agent"), self._supervisors, strict=True))):
+        for name, supervisor in reversed(self._supervisors.items()):
             if name in self._processes:
                 self._processes[name].terminate()
             supervisor.join(20)
-        for process in self._processes.values():
+        for process in list(self._processes.values()):
             process.kill()
             process.wait()
 

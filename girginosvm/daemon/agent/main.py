@@ -115,11 +115,11 @@ async def _supervise(arguments: argparse.Namespace, config: Settings, log: Logge
     agent_arguments = ["--fake-host"] if arguments.fake_host else []
     if arguments.port:
         agent_arguments += ["--port", str(arguments.port)]
-    names = ("raft", "agent") if config.fake_host or config.witness else ("guard", "raft", "agent")
+    names = ("raft", "agent") if config.witness else ("guard", "raft", "agent")
     return await supervisor.supervise(
         (*names, "portal"),
         ["--root", config.root],
         log,
-        extra={"agent": agent_arguments, "portal": ["--serve"]},
+        extra={"agent": agent_arguments, "portal": ["--serve"], "guard": ["--fake-host"] if config.fake_host else []},
         conditions={"portal": PortalFiles(config.runtime_path()).config.exists},
     )

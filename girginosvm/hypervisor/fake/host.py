@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from girginosvm.core.clock import SystemClock
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.drivers import (
     CloudInitSeeds,
@@ -26,7 +27,7 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
-from girginosvm.hypervisor.fake.leases import FakeLeases
+from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY, FakeFrameFilter
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.overlays import FakeOverlays
@@ -34,6 +35,7 @@ from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents, FakeSnapshots, FakeUsage
 from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
+from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage.image_store import ImageStore
@@ -62,8 +64,8 @@ class FakeHost:
         self.volumes: Volumes = with_failpoints(FakeVolumes(self.state), "volumes")
         replicas = FakeReplicas(self.state)
         self.replicas: Replicas = with_failpoints(replicas, "replicas")
-        self._leases = FakeLeases(self.state, LeaseFiles(path.with_name("fake-leases")))
-        self.leases: Leases = with_failpoints(self._leases, "leases")
+        leases = HostLeases(LeaseFiles(path.with_name(LEASE_DIRECTORY)), FakeFrameFilter(self.state, SystemClock()))
+        self.leases: Leases = with_failpoints(leases, "leases")
         self.images: Images = with_failpoints(ImageStore(image_sources), "images")
         self.seeds: CloudInitSeeds = with_failpoints(CloudInitIso(), "seeds")
         self.bridges: Bridges = with_failpoints(FakeBridges(self.state), "bridges")
@@ -85,6 +87,5 @@ class FakeHost:
         self.warm_standbys: WarmStandbys = with_failpoints(FakeWarmStandbys(self.state, domains), "warm_standbys")
 
     async def close(self) -> None:
-        """Stop listening for migrations and leases."""
-        self._leases.close()
+        """Stop listening for migrations."""
         self._migrations.close()

@@ -1,18 +1,15 @@
-"""Interface leases on a fake host: the real guard, inside the agent, and a filter in the host's state."""
+"""Interface leases on a fake host: the real guard and the real driver use a filter in the host's state."""
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Mapping, Sequence
+from typing import Final
 
-from girginosvm.core.clock import Clock, SystemClock
-from girginosvm.core.host.leases import ObservedLease
-from girginosvm.core.logger import Logger
+from girginosvm.core.clock import Clock
 from girginosvm.hypervisor.fake.state import FakeHostState
-from girginosvm.hypervisor.lease.driver import HostLeases
-from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import RENEWALS
-from girginosvm.hypervisor.lease.guard import Guard
+
+LEASE_DIRECTORY: Final = "fake-leases"  # beside the state file of the fake host
 
 
 class FakeFrameFilter:
@@ -52,23 +49,3 @@ class FakeFrameFilter:
         leases = self._state.section("leases")
         is_leased = leases.get("until_ms", {}).get(tap, 0) > self._clock.monotonic_ms()
         return tap not in leases.get("closed", ()) and (is_leased or tap not in leases.get("enforced", ()))
-
-
-class FakeLeases(HostLeases):
-    """The interface ``Leases``. The guard starts when there is a lease."""
-
-    def __init__(self, state: FakeHostState, files: LeaseFiles) -> None:
-        super().__init__(files, FakeFrameFilter(state, SystemClock()))
-        self._guard: asyncio.Task[None] | None = None
-
-    async def observe(self) -> dict[str, ObservedLease]:
-        """See ``Leases``."""
-        leases = await super().observe()
-        if leases and self._guard is None:
-            self._guard = asyncio.create_task(Guard(self._files, self._filter, SystemClock(), Logger()).run())
-        return leases
-
-    def close(self) -> None:
-        """End the guard."""
-        if self._guard is not None:
-            self._guard.cancel()

@@ -19,7 +19,7 @@ from girginosvm.core.portal_files import PortalFiles
 from girginosvm.core.settings import Settings
 from girginosvm.core.system import start_failure
 from girginosvm.core.system.package_data import ASSETS, DOCS
-from girginosvm.daemon import service_manager
+from girginosvm.daemon import seen_entry, service_manager
 from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.change_feed import ChangeFeed
 from girginosvm.daemon.agent.cluster_reconcilers import certificate_order_reconcilers, membership_reconcilers
@@ -165,7 +165,9 @@ class Agent:
             cluster_exists=cluster_exists,
             fingerprint=fingerprint,
         )
-        components = build_components(self._dependencies, self._identity, keyring, restart=self._request_restart)
+        seen_path = self._config.path("raft", seen_entry.FILE_NAME)
+        seen = seen_entry.SeenEntry(seen_path, self._identity.member, self._readers.read, self._log)
+        components = build_components(self._dependencies, self._identity, keyring, seen, restart=self._request_restart)
         self._components, context = components, components.node_context
         hub = await self._start_change_feed(group)
         # A member of a larger cluster may have no contact with the others. Its panel and its VMs do not wait for them,
@@ -174,6 +176,10 @@ class Agent:
         import_path = self._config.path("raft", "bring")
         certificates = await self._start_api(components, hub) if has_peers else None
         starts_vms_early = has_peers and not self._config.witness and not import_path.exists()
+        if starts_vms_early and await seen.is_database_behind():
+            detail = "the database lacks changes that this node has acted on, so it manages no VM before it has them"
+            self._log.warning("agent.database-behind", detail=detail)
+            starts_vms_early = False
         self._controllers.start(group, channel_reconcilers(context, components.membership))
         if self._config.witness:  # it has the whole database, and may be the only voter that survives
             self._controllers.start(group, center_backup.MANIFEST.reconcilers(context))

@@ -37,6 +37,7 @@ from girginosvm.daemon.diagnostics.doctor import Doctor
 from girginosvm.daemon.diagnostics.health import HealthCheck
 from girginosvm.daemon.installation.service import InstallationService
 from girginosvm.daemon.secrets import HashingLimiter, Keyring, hash_password
+from girginosvm.daemon.seen_entry import SeenEntry
 from girginosvm.daemon.tenants.backend import TenantApiBackend
 from girginosvm.daemon.tenants.call import AgentAccess
 from girginosvm.daemon.tenants.sign_in import TenantSignIn
@@ -100,7 +101,7 @@ class Components(NamedTuple):
 
 
 def build_components(
-    base: Dependencies, identity: NodeIdentity, keyring: Keyring, *, restart: Callable[[], None]
+    base: Dependencies, identity: NodeIdentity, keyring: Keyring, seen: SeenEntry, *, restart: Callable[[], None]
 ) -> Components:
     """Create everything that depends on the node's identity. ``restart`` restarts the agent."""
     hashing_limiter, leader_contact = HashingLimiter(), LeaderContact(base.raft_client.status, base.clock)
@@ -117,7 +118,7 @@ def build_components(
         certificates.client_context,
         cluster=identity.cluster,
     )
-    context = _build_context(base, identity, keyring, reporter, membership, peers)
+    context = _build_context(base, identity, keyring, reporter, membership, peers, seen)
     register_preflight_checks(executor, context, leader_contact.is_isolated)
     auth = _build_auth(base, propose, keyring, hashing_limiter, leader_contact)
     bootstrap = ClusterBootstrap(
@@ -175,9 +176,10 @@ def _build_context(
     reporter: Reporter,
     membership: MembershipService,
     peers: PeerClient,
+    seen: SeenEntry,
 ) -> NodeContext:
     """Create what the reconcilers of all features use."""
-    query_database, raft_client = base.readers.read, base.raft_client
+    query_database, raft_client = seen.read, base.raft_client
     ownership = VmOwnership(
         membership, raft_client.status, raft_client.read_barrier, query_database=query_database, clock=base.clock
     )
@@ -189,7 +191,7 @@ def _build_context(
         settings=base.config,
         host=_open_host(base.config),
         query_database=query_database,
-        propose=reporter.report,
+        propose=partial(seen.propose, reporter.report),
         decrypt=keyring.decrypt,
         clock=base.clock,
         log=base.log,

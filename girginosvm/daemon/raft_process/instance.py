@@ -11,10 +11,11 @@ from typing import Final
 from girginosvm import __version__
 from girginosvm.core.clock import SystemClock, SystemRandomSource
 from girginosvm.core.errors import HostError
+from girginosvm.core.log_entries import ApplyHalted
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.core.system import start_failure
-from girginosvm.daemon import service_manager
+from girginosvm.daemon import seen_entry, service_manager
 from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.raft_process import recovery, restore
@@ -75,6 +76,7 @@ class RaftInstance:
             conf_state = identity.load_initial_conf_state(self._directory / "roster") or initial_conf_state(
                 {self.member: cluster_address}, {self.member}
             )
+            self._repeat_seen_entries(journal, files)
             self.raft = self._open_cluster_node(journal, files, conf_state)
         else:
             files.close()
@@ -263,6 +265,20 @@ class RaftInstance:
             except HostError:
                 self._state_machine.close()
                 raise
+
+    def _repeat_seen_entries(self, journal: Journal, files: SnapshotFiles) -> None:
+        """Apply the entries that the agent has acted on, if a power failure has taken them from the database."""
+        seen = seen_entry.read_position(self._directory / seen_entry.FILE_NAME, self.member)
+        lost = seen_entry.entries_to_repeat(seen, journal.recovered_entries, self._state_machine.applied_index())
+        if not lost or files.halt_reason:
+            return
+        self._log.info("raft.entries-repeated", first=lost[0].index, last=lost[-1].index)
+        try:
+            for entry in lost:
+                self._state_machine.apply(entry)
+        except ApplyHalted as error:
+            files.halt_reason = str(error)
+            self._log.error("raft.halted", reason=files.halt_reason)
 
     def _load_conf_state(self, journal: Journal) -> ConfState:
         return conf_state_of(journal) or identity.load_initial_conf_state(self._directory / "roster") or ConfState(())

@@ -6,12 +6,14 @@ import asyncio
 import inspect
 import io
 import shutil
+from functools import partial
 from types import SimpleNamespace
 
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
+from girginosvm.daemon import seen_entry
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.daemon.agent.own_changes import own_changes
 from girginosvm.features.context import NodeContext
@@ -63,6 +65,7 @@ RECONCILERS = (
 )
 READS = ("observe", "read_variables", "read_tpm", "problem", "progress", "facts", "networks")
 COMMIT_TIMEOUT_S = 3
+WRITEBACK_S = 30  # after which the kernel has written a commit of the database to the disk
 CLOCK_ERROR = 0.083  # the most by which chrony slews a clock
 
 
@@ -124,9 +127,9 @@ class SimulatedNode:
         self._log = Logger(self.output, level="warning")
         self.lease_files = LeaseFiles(root / "leases")
         self.shutdown = HostShutdown(root / "run/girginosvm")
-        copy_new_database(root / "state.db")
-        self._database = SqliteStateMachine(root / "state.db", REGISTRY, self._log, incarnation="test")
-        self._reader = sqlite.open_reader(root / "state.db")
+        self._seen_path = root / seen_entry.FILE_NAME
+        self._create_database(0)
+        self._commits = []  # the time and the index of each one that a power failure could take
         self._controllers = ControllerManager(self._log)
         self._booted_s, self.clock_rate = -100, cluster.random.choice((1 - CLOCK_ERROR, 1, 1 + CLOCK_ERROR))
 
@@ -156,7 +159,8 @@ class SimulatedNode:
             task.cancel()
         setattr(self, process, None)
 
-    def lose_power(self):
+    def lose_power(self, *, keeps_seen_entry=True):
+        """``keeps_seen_entry``: the disk has done the agent's last flush. One that hangs or lies has not."""
         self.kill("agent")
         self.kill("guard")
         self.is_on = False
@@ -169,6 +173,29 @@ class SimulatedNode:
         forget_network(self.state)
         shutil.rmtree(self._root / "run", ignore_errors=True)
         shutil.rmtree(self._root / "leases", ignore_errors=True)
+        if not keeps_seen_entry:
+            self._seen_path.unlink(missing_ok=True)
+        self._lose_last_commits()
+
+    def _lose_last_commits(self):
+        """Keep what the kernel has written, and what the Raft process applies again at its start."""
+        applied, log = self._database.applied_index(), self.cluster.engine.log
+        kept = next((index - 1 for at_s, index in self._commits if at_s > self.cluster.now_s - WRITEBACK_S), applied)
+        kept += len(seen_entry.entries_to_repeat(seen_entry.read_position(self._seen_path, self.id), log, kept))
+        self._commits.clear()
+        if kept < applied:
+            self.close()
+            self._create_database(kept)
+
+    def _create_database(self, applied_index):
+        path = self._root / "state.db"
+        for file in self._root.glob("state.db*"):
+            file.unlink()
+        copy_new_database(path)
+        self._database = SqliteStateMachine(path, REGISTRY, self._log, incarnation="test")
+        self._reader = sqlite.open_reader(path)
+        for entry in self.cluster.engine.log[self._database.applied_index() : applied_index]:
+            self._database.apply(entry)
 
     def close(self):
         self._reader.close()
@@ -180,6 +207,8 @@ class SimulatedNode:
             return
         for entry in self.cluster.engine.log[self._database.applied_index() :]:
             result = self._database.apply(entry)
+            if self.context:  # the first entries are older than the simulation
+                self._commits.append((self.cluster.now_s, entry.index))
             own = result.changed_vms and own_changes(Reader(self._reader), self.id, [result.changed_vms])
             self._controllers.notify(result.changed_tables or ("none",), own)
 
@@ -221,14 +250,16 @@ class SimulatedNode:
             facts=FakeFacts(self.state),
         )
         self._controllers = controllers = ControllerManager(self._log)
+        seen = seen_entry.SeenEntry(self._seen_path, self.id, self._read, self._log)
         self.context = context = NodeContext(
             handlers=REGISTRY.handlers,
             node=self.id,
             node_name=self.id,
             settings=Settings(root=f"/proc/self/root{self._root}"),  # a pool below /dev would be a volume group
             host=host,
-            query_database=self._read,
-            propose=self._propose,
+            query_database=seen.read,
+            propose=partial(seen.propose, self._propose),
+            has_leader=self._has_leader,
             decrypt=lambda text: text,
             clock=self,
             workers=StandInWorkers(self),
@@ -246,6 +277,9 @@ class SimulatedNode:
         result = fetch(Reader(self._reader))
         await self.take_time()
         return result
+
+    async def _has_leader(self):
+        return self.cluster.reaches_leader(self)
 
     async def _propose(self, command):
         if not self.cluster.reaches_leader(self) or self.cluster.is_cut(f"{self.id} proposals"):

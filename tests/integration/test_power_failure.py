@@ -1,0 +1,49 @@
+"""A power failure takes the last commits of the database, and leaves Raft's journal. Real processes on fake hosts."""
+
+from __future__ import annotations
+
+import os
+from tempfile import TemporaryDirectory
+
+from girginosvm.hypervisor.fake.domains import FakeDomains
+from tests.support.node_cluster import join, run_nodes, wait_for_voters
+from tests.support.node_processes import create_qcow2
+from tests.support.vm_pair import host_of, migrate, power_of, run_vm, wait_for_end
+
+
+def lose_power(node, flushed_bytes):
+    """End the processes, and cut the write-ahead log back to the size that it had at the kernel's last writeback."""
+    node.end_after_kill()
+    node.pause()
+    for process in ("agent", "raft"):
+        node.kill(process)
+    database = node.root / "var/lib/girginosvm/db"
+    os.truncate(database / "state.db-wal", flushed_bytes)
+    (database / "state.db-shm").unlink()
+
+
+def test_host_that_boots_before_the_others_starts_its_vms_but_not_the_one_that_it_has_just_given_away(tmp_path):
+    with TemporaryDirectory(prefix="gvm-") as sockets, run_nodes(tmp_path) as start:
+        nodes = {name: start(name, TMPDIR=sockets).ready() for name in ("n1", "n2")}
+        source, target = nodes.values()
+        source.upload_image("tiny", create_qcow2(source.root / "tiny.qcow2"))
+        join(target, source, "n2")
+        wait_for_voters(source, 2)
+        source.wait_for("/v1/nodes", lambda reply: [node["state"] for node in reply["items"]] == ["ready"] * 2)
+        moved, kept = run_vm(nodes), run_vm(nodes)
+
+        flushed_bytes = (source.root / "var/lib/girginosvm/db/state.db-wal").stat().st_size
+        host_of(source).delay("migrations.discard", 60_000)  # the power fails before the source has cleaned up
+        assert wait_for_end(target, migrate(source, moved, target="n2"))["state"] == "done"
+        lose_power(source, flushed_bytes)
+        host_of(source).delay("migrations.discard", 0)
+        FakeDomains(host_of(source)).kill(kept, reason="")
+
+        target.pause()
+        source = start("n1", again=True, TMPDIR=sockets)
+        source.wait_until(lambda: power_of(source, kept) == "running", "the start of the VM that has stayed")
+        assert "raft.entries-repeated" in (source.root / "log").read_text()
+        assert power_of(source, moved) == "stopped"
+        target.resume()
+        source.wait_until(lambda: not power_of(source, moved), "the removal of the old domain")
+        assert power_of(target, moved) == "running"

@@ -49,7 +49,7 @@ from girginosvm.features.replica.readiness import wait_until_ready
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host.host_state import current_taps
-from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vm
+from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vm, moving_vms
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.options import get_options
 from girginosvm.features.vm.records import disks_of
@@ -92,10 +92,10 @@ class Arrival:
         The VM's reconciler does the same, but it observes more of the host and defines the domain first. It remains
         responsible: after a restart, after an error here, and for a guest that is no longer there.
         """
-        host, node, vm = self._context.host, self._context.node, self._prepared
+        host, vm = self._context.host, self._prepared
         if vm is None or self.row.is_offline:
             return
-        if await self._context.read(lambda reader: desired_generation(reader, vm.id, node)) != self.row.generation + 1:
+        if not await self._context.read(self._has_arrived):
             return
         with contextlib.suppress(Problem):
             may_write = not any(disk.is_replicated for disk in vm.disks) or any(
@@ -105,6 +105,12 @@ class Arrival:
                 await host.domains.start(vm.id, generation=self.row.generation, may_boot=False)
                 self._context.log.info("migration.resumed", vm=vm.name)
         self._context.hurry("vm")  # its report ends the operation
+
+    def _has_arrived(self, reader: Reader) -> bool:
+        """Return whether the migration is complete. A takeover also gives this node the next generation, but leaves the
+        paused guest to be ended: its memory is older than the disks."""
+        vm, node = self.row.vm, self._context.node
+        return desired_generation(reader, vm, node) == self.row.generation + 1 and vm not in moving_vms(reader, node)[0]
 
     async def _receive(self) -> None:
         try:

@@ -51,6 +51,33 @@ def test_promotion_does_not_stop_vm_that_its_standby_node_sees_running():
     simulate(scenario)
 
 
+def test_takeover_by_hand_does_not_resume_the_guest_of_a_failed_migration():
+    """The cluster network fails at the very end of a migration. The replication network goes on working."""
+
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        cluster.on_step = lambda: cluster.steps[-1].endswith("confirm") and cluster.set_cuts({FIRST, "migration"})
+        cluster.run(MigrateVm(vm=vm, target=SECOND))
+        await cluster.wait_until(lambda: cluster.is_cut("migration"))
+        await cluster.run_for(2)
+        in_paused_memory = cluster.acknowledged[vm]
+        with contextlib.suppress(Problem):  # libvirt does this when the target's answer does not come
+            await cluster.first.domains.start(vm, generation=cluster.value("SELECT generation FROM vm"), may_boot=False)
+        await cluster.run_for(60)
+        assert cluster.second.state.section("domains")[vm]["power"] == "paused"
+        assert cluster.acknowledged[vm] > in_paused_memory
+
+        cluster.first.lose_power()
+        await cluster.run_for(10)
+        reasons = []
+        cluster.on_step = lambda: reasons.append((cluster.second.domain(vm) or {}).get("reason"))
+        cluster.run(PromoteReplica(vm=vm))
+        await cluster.run_for(30)
+        assert set(reasons) - {None} == {"booted"}
+
+    simulate(scenario)
+
+
 def test_stopped_vm_of_lost_host_stays_off_when_it_is_taken_over():
     async def scenario(cluster):
         vm = await cluster.create_vm()

@@ -8,7 +8,7 @@ method is surrounded by failpoints (``failpoints.py``).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol
@@ -364,6 +364,10 @@ class Leases(Protocol):
 
     async def remove(self, vm: str) -> None:
         """Delete a lease, if it exists. The VM's interfaces no longer need one."""
+        ...
+
+    async def offer(self, vms: Sequence[str], now_ms: int) -> None:
+        """Let the guard tell the standby nodes of exactly these VMs, for a few seconds, that it cannot serve them."""
         ...
 
 

@@ -34,8 +34,12 @@ class Bridges(Protocol):
         """Return the addresses and routes that the host uses itself, those of its bridges included."""
         ...
 
-    async def has_lost_uplink(self, name: str) -> bool:
-        """Return whether a bridge has ports other than taps, such as cards or VLANs, and none of them has a carrier."""
+    async def lost_uplinks(self, kinds: Mapping[str, str], routing: RoutingSpec) -> tuple[str, ...]:
+        """Return the bridges whose guests cannot leave the host since a card has no link, ordered by name.
+
+        ``kinds`` has the kind of each bridge's network. A bridged one needs a card or VLAN of its bridge, a NAT or
+        routed one the uplink of ``routing``, and a VPC the card with its address.
+        """
         ...
 
     async def ensure(self, spec: BridgeSpec) -> None:

@@ -115,7 +115,8 @@ restorecon -R /var/lib/girginosvm /run/girginosvm || :
 if [ $1 -eq 1 ]; then
     %{systemd_helper} install-system-units %{units} || :
 fi
-# During a reload firewalld drops all packets between nodes, which can cause a failover. So an upgrade avoids it.
+# During a reload firewalld drops most packets between nodes. With a guard of 0.3.0 that can cause a failover, so an
+# upgrade avoids it.
 loaded=
 if [ $1 -gt 1 ] && [ -e %{firewalld_loaded} ]; then read -r loaded <%{firewalld_loaded} || :; fi
 if [ "$loaded" != %{firewalld_checksum} ]; then

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.network_types import BridgeSpec, HostNetwork
+from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, RoutingSpec
 from girginosvm.features.network.plan import EnsureBridge, RemoveBridge, plan
 from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -250,7 +250,7 @@ async def test_uplink_is_lost_when_no_card_of_the_bridge_has_a_carrier(namespace
     async def is_lost_after(*lines: str) -> bool:
         for line in lines:
             run_program("ip", *line.split())
-        return await bridges.has_lost_uplink("br-lan")
+        return await bridges.lost_uplinks({"br-lan": "bridge"}, RoutingSpec()) == ("br-lan",)
 
     def add_card(name: str) -> tuple[str, str]:
         return f"link add {name} type veth peer name {name}-switch", f"link set {name} master br-lan up"
@@ -262,3 +262,30 @@ async def test_uplink_is_lost_when_no_card_of_the_bridge_has_a_carrier(namespace
     assert not await is_lost_after(*add_card("two"), "link set two-switch up")
     assert await is_lost_after("link set two-switch down")
     assert not await is_lost_after("link set one-switch up")
+
+
+@pytest.mark.host
+@pytest.mark.parametrize("device", ["card", "br-host"])
+async def test_nat_and_routed_networks_need_the_uplink_and_a_vpc_the_card_with_the_address(
+    namespace: str, device: str
+) -> None:
+    bridges, kinds = NetlinkBridges(), {"br-nat": "nat", "br-routed": "routed", "br-vpc": "vpc"}
+
+    async def lost_after(*lines: str) -> set[str]:
+        for line in lines:
+            run_program("ip", *line.split())
+        return {kinds[name] for name in await bridges.lost_uplinks(kinds, RoutingSpec(address="10.1.0.2"))}
+
+    assert not await lost_after()
+    for card in ("card", "cluster"):
+        await lost_after(f"link add {card} up type veth peer name {card}-switch", f"link set {card}-switch up")
+    if device == "br-host":  # the port of a guest keeps the carrier of the bridge up
+        await lost_after("link add br-host up type bridge", "link set card master br-host", "tuntap add gvm1 mode tap")
+        await lost_after("link set gvm1 master br-host up")
+    addresses = (f"address add 192.0.2.2/24 dev {device}", "address add 10.1.0.2/24 dev cluster")
+    assert not await lost_after(*addresses, "route add default via 192.0.2.1")
+    assert await lost_after("link set card-switch down") == {"nat", "routed"}
+    assert await lost_after("link set card-switch up", "link set cluster-switch down") == {"vpc"}
+    # NetworkManager takes the addresses from cards without a link, and with them the default route.
+    flushes = (f"address flush dev {device}", "address flush dev cluster")
+    assert await lost_after("link set card-switch down", *flushes) == {"nat", "routed", "vpc"}

@@ -269,9 +269,10 @@ async def test_guard_grants_signed_requests_only(tmp_path: Path, peer: socket.so
         guard.datagram_received(data, None)
     assert files.observe(spec).granted_until_ms == 0
     files.write_spec(msgspec.structs.replace(spec, role="none"))  # before the guard's next round
-    guard.datagram_received(sign(msgspec.structs.replace(request, nonce="refused"), "secret"), None)
+    stranger = ("127.0.0.9", 9)  # it gets no answer, which goes to the host of the lease
+    guard.datagram_received(sign(msgspec.structs.replace(request, nonce="refused"), "secret"), stranger)
     files.write_spec(spec)
-    guard.datagram_received(sign(request, "secret"), None)
+    guard.datagram_received(sign(request, "secret"), stranger)
     assert await asyncio.get_running_loop().sock_recv(peer, 1000) == sign(grant, "secret")
     assert files.observe(spec).granted_until_ms > HOUR_MS
     task.cancel()

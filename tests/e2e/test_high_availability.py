@@ -14,6 +14,7 @@ from girginosvm.hypervisor.lease.frame_filter import TABLE
 from tests.support.lab.counting_vm import CountingVm
 from tests.support.lab.drbd_nodes import DrbdNode, EmulatedNode, SplitNode
 from tests.support.lab.kernel_cluster import KernelCluster
+from tests.support.lab.kernel_host import KernelHost
 from tests.support.lab.lab_node import LabNode
 from tests.support.lab.warm_standbys import has_warm_standby
 
@@ -119,6 +120,22 @@ def test_gap_that_is_shorter_than_dead_after_restarts_nothing(vm: CountingVm) ->
     vm.cluster.api.call("POST", "/v1/ha/arm", {"dead_after": "800ms"})
     assert (vm.node, node.qemu_pids(), is_in_set(vm, node, "closed")) == (node, pids, False)
     assert counts == list(range(counts[0], counts[-1] + 1))
+
+
+@pytest.mark.soak
+@pytest.mark.alone
+@pytest.mark.parametrize("shared_vm", [EmulatedNode], indirect=True)
+def test_step_of_a_clock_restarts_nothing(vm: CountingVm) -> None:
+    """Hosts of namespaces share the clock of this computer, so only those with a kernel of their own can step it."""
+    node, pids, before = vm.node, vm.node.qemu_pids(), vm.cluster.api.call("GET", "/v1/ha/history")["items"]
+    for host, step in ((node.host, "+1 hour"), (vm.standby.host, "-1 hour")):
+        assert isinstance(host, KernelHost)
+        for change in (step, f"{step} ago"):
+            host.run("date", "--set", change)
+            time.sleep(8)  # longer than a lease
+            vm.wait_for_write(node)
+            assert is_in_set(vm, node, "leased")
+    assert (node.qemu_pids(), vm.cluster.api.call("GET", "/v1/ha/history")["items"]) == (pids, before)
 
 
 @pytest.mark.soak

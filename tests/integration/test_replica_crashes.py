@@ -25,7 +25,7 @@ from tests.support.vm_pair import (
 GROW_FAILPOINTS = failpoints("replicas.make_room", "replicas.grow")
 ADD_FAILPOINTS = failpoints("replicas.activate_disk")
 DISK_CHANGE_FAILPOINTS = (*GROW_FAILPOINTS, *ADD_FAILPOINTS)
-UPLINK_FAILPOINTS = failpoints("bridges.has_lost_uplink")
+UPLINK_FAILPOINTS = failpoints("bridges.lost_uplinks")
 DRILL_FAILPOINTS = failpoints("replicas.compare", "replicas.erase_signature")
 GIB = 1 << 30
 

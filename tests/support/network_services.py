@@ -37,7 +37,7 @@ insert rule inet firewalld filter_PREROUTING meta mark & 0x100000 != 0 accept
 insert rule inet firewalld filter_FORWARD meta mark & 0x100000 != 0 accept
 """
 _FIREWALLD = "org.fedoraproject.FirewallD1"
-_RESTART_FIREWALLD = f"""
+RESTART_FIREWALLD = f"""
 pid=$(busctl call org.freedesktop.DBus / org.freedesktop.DBus GetConnectionUnixProcessID s {_FIREWALLD} | cut -c3-)
 kill $pid
 while grep -qs '^State:.[^Z]' /proc/$pid/status; do sleep 0.05; done
@@ -72,7 +72,7 @@ class HostServices:
         self._hide_bridged_frames()
 
     def restart_firewalld(self):
-        self.run("sh", "-ec", _RESTART_FIREWALLD)
+        self.run("sh", "-ec", RESTART_FIREWALLD)
         wait_until(lambda: self.run("sh", "-c", "firewall-cmd --state 2>&1 || :") == "running\n", 120, "firewalld")
         self._hide_bridged_frames()
 

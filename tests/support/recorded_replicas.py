@@ -151,9 +151,29 @@ def _fail_over(log: LogRecorder, vm: str) -> None:
         "failover",
     ] * 2
     log.run(EndHold(vm=vm), actor=ADA)
+    _leave_connected_hosts(log, vm)
     _hand_over(log, vm)
     _move_without_failover(log, vm)
     log.run(DisarmHa(), actor=ADA)
+
+
+def _leave_connected_hosts(log: LogRecorder, vm: str) -> None:
+    """A user takes the VM from an unreachable node whose host is on. Later the other node offers it back."""
+    for node, standby in ((NODE, OTHER), (OTHER, NODE)):
+        (row,) = log.engine.rows("SELECT epoch FROM replica_set")
+        log.run(ReportProtected(vm=vm, node=node, epoch=row["epoch"]), node=node)
+        log.run(ReportReachability(node=node, away=True), node=standby)
+        if node == NODE:
+            log.run(PromoteReplica(vm=vm, force=True), actor=ADA, node=standby)
+        else:
+            facts = {"epoch": row["epoch"] + 1, "disk": "up-to-date", "connected": True, "lease_left_ms": 5000}
+            answer = log.run(DecideFailover(vm=vm, node=standby, rule="offered", **facts), node=standby)
+            assert answer == {"action": "failover"}
+        log.run(ReportReachability(node=node, away=False), node=node)
+        _confirm(log, vm, standby, leftover=node)
+        _report_copies(log, vm, is_primary=True)
+        assert log.run(ReportNetworkOpen(vm=vm, node=standby), node=standby)["accepted"]
+    log.run(EndHold(vm=vm), actor=ADA)
 
 
 def _change_disks(log: LogRecorder, vm: str) -> None:

@@ -903,6 +903,7 @@ export default {
   "{hint}; or add --failover-only, if the VM need not migrate while it runs": "{hint}; ya da sanal makinenin çalışırken taşınması gerekmiyorsa --failover-only ekleyin",
   "the disks of VM {name} are not replicated": "{name} sanal makinesinin diskleri replike edilmiyor",
   "VM {name} stays on node {node}: its host is on, since the copy on {standby} is connected to it": "{name} sanal makinesi {node} düğümünde kalıyor: {standby} üzerindeki kopya ona bağlı olduğuna göre sunucusu açık",
+  "repair the node's connection to the cluster; or add --force, which restarts the VM with all its writes": "düğümün kümeyle bağlantısını onarın ya da --force ekleyin; bu, sanal makineyi veri kaybı olmadan yeniden başlatır",
   "repair the node's connection to the cluster, or switch host {node} off and try again": "düğümün kümeyle bağlantısını onarın ya da {node} sunucusunu kapatıp yeniden deneyin",
   "cannot migrate VM {name}: the copy on its node is down, and the other one may lack its last writes": "{name} sanal makinesi taşınamıyor: kendi düğümündeki kopya devre dışı, diğer kopyada ise son yazılanlar eksik olabilir",
   "repair its node, or use the other copy as it is: girginosvm drbd promote {name}": "düğümünü onarın ya da diğer kopyayı olduğu gibi kullanın: girginosvm drbd promote {name}",

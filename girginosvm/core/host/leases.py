@@ -17,6 +17,7 @@ RENEWAL_LIMIT: Final = 2 / 15  # a grant that is used later than this after the 
 DURATION: Final = 2 / 3
 # A node whose lease is older gives up the protection, before the VM would lose its network.
 MAX_AGE: Final = 1 / 3
+OFFER_MS: Final = 6000  # for so long the guard repeats an offer that the agent does not renew
 
 # grant: the standby node. request: the VM's node renews the lease. enforce: it also drops frames without one.
 LeaseRole = Literal["none", "grant", "request", "enforce"]
@@ -63,10 +64,16 @@ class ObservedLease(msgspec.Struct, frozen=True, kw_only=True):
     renewed_ms: int = 0
     granted_ms: int = 0
     granted_until_ms: int = 0
+    refused_ms: int = 0
+    offered_ms: int = 0
 
     def is_fresh(self, now_ms: int) -> bool:
         """Whether this host holds a lease that is not about to end."""
         return self.spec is not None and self.renewed_ms > 0 and now_ms - self.renewed_ms < self.spec.wait_ms * MAX_AGE
+
+    def is_offered(self, now_ms: int) -> bool:
+        """Whether the other host has just said that it cannot serve the VM."""
+        return self.spec is not None and self.offered_ms > 0 and now_ms - self.offered_ms < self.spec.wait_ms * MAX_AGE
 
     def covers(self, subjects: Iterable[str]) -> bool:
         """Whether these taps and addresses are cut off when the lease ends, in whichever role it has by then."""

@@ -71,6 +71,11 @@ MESSAGES: Final = {
     "processor.differ": "the nodes' processors differ, so VMs with the CPU model host cannot move to all of them",
     "processor.vendors": "the processors are of several vendors ({vendors}); no running VM can move between those",
     "ha.failover": "{node} has failed; the VM starts on {standby}, which has every write",
+    "ha.offered": "{node} is unreachable, and says that the VM has no network or no working guest there; the VM starts "
+    "on {standby}, which has every write",
+    "ha.forced": "{node} is unreachable, and a user has taken the VM from it; it starts on {standby}, which has every "
+    "write",
+    "ha.no-uplink": "a network of the VM has no link on {standby}, so the VM would be cut off from it there",
     "ha.start-failed": "the VM does not start on {node} ({why}), so it moves to {standby}; move {count} of {limit}",
     "ha.disk-lost": "the copy of its disks on {node} has failed, so the VM migrates to {standby}",
     "ha.uplink-lost": "the network card below bridge {bridge} on {node} has no link, so the VM migrates to {standby}",

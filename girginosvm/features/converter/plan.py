@@ -129,7 +129,7 @@ def choose_node(
         pool="",
         firmware=hardware.firmware,
         node=choices.node,
-        excluded=networks.nodes_without(db, [nic.network.id for nic in interfaces]),
+        excluded=networks.nodes_to_avoid(db, [nic.network.id for nic in interfaces], named=choices.node),
     )
     request = with_processor(db, with_requirements(db, request, hardware.options, None), default_processor(db))
     request, spaces = with_space(db, request, {choices.pool: sum(hardware.disk_sizes)})

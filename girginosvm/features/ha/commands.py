@@ -10,7 +10,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha import legacy
-from girginosvm.features.ha.failover import take_over
+from girginosvm.features.ha.failover import may_take_from_connected_host, take_from_connected_host, take_over
 from girginosvm.features.ha.standby import choose_standby
 from girginosvm.features.migration.disks import target_path
 from girginosvm.features.migration.start import start_disk_copy
@@ -201,7 +201,11 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
 
     vm: VmRef
     force: Annotated[
-        bool, field("Use the copy even if it is outdated or incomplete. Later writes of the VM are then lost.")
+        bool,
+        field(
+            "Use the copy even if it is outdated or incomplete; later writes of the VM are then lost. "
+            "Also takes a protected VM, with all its writes, from an unreachable node whose host is still on."
+        ),
     ] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
@@ -221,6 +225,8 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
                     name=row.name,
                 ),
             )
+        if self.force and not fallback and may_take_from_connected_host(tx, self.vm):
+            return take_from_connected_host(tx, self.vm)
         standby = replicas.other_node(tx, self.vm, row.node)
         other = fallback or standby
         if not (fallback and has_failed):
@@ -275,6 +281,11 @@ def _require_separated(tx: Tx, row: Vm, standby: str, *, force: bool) -> None:
     if connection != "connected" or (force and nodes.unreachable_name(tx, standby)):
         return
     node = nodes.node_name(tx, row.node)
+    hint = phrase("repair the node's connection to the cluster, or switch host {node} off and try again", node=node)
+    if may_take_from_connected_host(tx, row.id):
+        hint = phrase(
+            "repair the node's connection to the cluster; or add --force, which restarts the VM with all its writes"
+        )
     raise SafetyCheckFailed(
         "replica-connected",
         phrase(
@@ -283,7 +294,7 @@ def _require_separated(tx: Tx, row: Vm, standby: str, *, force: bool) -> None:
             node=node,
             standby=nodes.node_name(tx, standby),
         ),
-        hint=phrase("repair the node's connection to the cluster, or switch host {node} off and try again", node=node),
+        hint=hint,
     )
 
 

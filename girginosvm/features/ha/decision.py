@@ -15,8 +15,9 @@ from girginosvm.features.replica.failover_policy import Policy
 RECONNECT_MS: Final = 3000
 
 # Why the standby node takes a node for failed. fast: its kernel answers no probes. slow: it has had no lease for
-# ``stale_after``, and has not ended the protection.
-Rule = Literal["", "fast", "slow"]
+# ``stale_after``, and has not ended the protection. offered: it is unreachable, and its guard says that it cannot serve
+# the VM. forced: it is unreachable, and a user has asked for the takeover.
+Rule = Literal["", "fast", "slow", "offered", "forced"]
 
 
 class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -29,7 +30,7 @@ class FailoverFacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     standby node does not offer them. ``unmet_needs``: what else placement has against the standby node.
     ``was_in_sync``: the VM's node is unreachable, and the standby node's copy is not known to have missed writes.
     ``absent_voters``: the nodes whose absence had ended its protection. ``rule``: by which one the standby node
-    takes the VM's node for failed, fast or slow. ``lacks_tpm``: the log has no state of the VM's TPM.
+    takes the VM's node for failed. ``lacks_tpm``: the log has no state of the VM's TPM.
     """
 
     node: str
@@ -77,7 +78,8 @@ def decide(facts: FailoverFacts, policy: Policy) -> Decision:
         return Decision("hold", reasons[0])
     if not facts.rule and (facts.lease_left_ms > 0 or facts.unreachable_ms < RECONNECT_MS):
         return Decision("wait", message("ha.waiting", node=facts.node))
-    return Decision("failover", message("ha.failover", node=facts.node, standby=facts.standby))
+    code = "ha.offered" if facts.rule == "offered" else "ha.failover"
+    return Decision("failover", message(code, node=facts.node, standby=facts.standby))
 
 
 def obstacles(facts: FailoverFacts, policy: Policy) -> list[Message]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
 import msgspec
@@ -13,6 +13,7 @@ from girginosvm.features.ha import legacy
 from girginosvm.features.ha.decision import FailoverFacts
 from girginosvm.features.ha.records import WatchedVm
 from girginosvm.features.ha.standby import unmet_needs
+from girginosvm.features.migration.evacuation import lacks_uplink
 from girginosvm.features.migration.start import address_conflict
 from girginosvm.features.node.capabilities import IDLE_HUGE_PAGES
 from girginosvm.features.node.overcommitted_memory import overcommit_sql
@@ -80,6 +81,12 @@ def protected_vms(reader: Reader, standby: str) -> dict[str, str]:
         "WHERE r.node = ? AND vm.node <> r.node AND r.removing = 0 AND s.protected ORDER BY vm.id",
         (standby,),
     )
+
+
+@since(level=4, before=legacy.vms_with_uplinks)
+def vms_with_uplinks(reader: Reader, standby: str, vms: Iterable[str]) -> frozenset[str]:
+    """Return those of these VMs whose offer ``standby`` may take, since all their networks have a link there."""
+    return frozenset(vm for vm in vms if not lacks_uplink(reader, vm, standby))
 
 
 @since(level=3, before=legacy.closed_failovers)

@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
-from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.features.failback import service as failback
 from girginosvm.features.ha import legacy
 from girginosvm.features.ha.decision import RECONNECT_MS, Decision, FailoverFacts, Rule, decide
@@ -37,7 +37,7 @@ KEPT_DECISIONS: Final = 10_000
     summary="Decide whether the standby node takes a VM over",
     audit="decide about the failover of VM {vm}",
     response=dict[str, str],
-    levels=(2, 3),
+    levels=(2, 3, 4),
 )
 class DecideFailover(Command, frozen=True, kw_only=True):
     """Sent by the standby node, with what only it knows, when the VM's node seems to have failed. The decision is
@@ -51,6 +51,9 @@ class DecideFailover(Command, frozen=True, kw_only=True):
     lease_left_ms: Annotated[int, field("How long its last grant counts; negative afterwards.", ge=-(2**48), le=2**48)]
     rule: Annotated[Rule, field("The rule by which it takes the VM's node for failed, if any.", since=2)] = ""
     silent_ms: Annotated[int, field("How long that node has answered no probe.", ge=0, le=2**48, since=2)] = 0
+
+    def needs_version(self) -> int:
+        return 3 if self.rule in ("offered", "forced") else 1
 
     def facts(self, db: Reader | Tx, row: WatchedVm, now_ms: int) -> FailoverFacts:
         """Return the facts of the database, updated with what the standby node says in this command."""
@@ -75,22 +78,48 @@ class DecideFailover(Command, frozen=True, kw_only=True):
         contact_at_ms = tx.log_time_ms + self.lease_left_ms - policy.stale_after_s * 1000 if facts.protected else 0
         if self.silent_ms:
             contact_at_ms = tx.log_time_ms - self.silent_ms
+        if self.rule == "offered":  # the leases do not show when the outage began
+            contact_at_ms = 0
         if row.unreachable_at_ms is None:  # the standby node has noticed it before the leader
             row = msgspec.structs.replace(row, unreachable_at_ms=tx.log_time_ms)
         record_decision(tx, row, facts, decision, contact_at_ms=contact_at_ms)
         if decision.action == "failover":
-            self._fail_over(tx, row, policy)
+            _fail_over(tx, row)
+            count_failover(tx, row, policy)
         elif decision.action == "hold" and facts.running:
             text = event_text("vm.failover-held", name=row.name, node=facts.node, why=[decision.reason])
             tx.event("vm.failover-held", "vm", self.vm, text)
         return {"action": decision.action}
 
-    def _fail_over(self, tx: Tx, row: WatchedVm, policy: Policy) -> None:
-        text = event_text("vm.failed-over", name=row.name, node=row.standby_name, old=row.node_name)
-        tx.event("vm.failed-over", "vm", self.vm, text)
-        take_over(tx, get_vm(tx, self.vm), self.node, kind="vm.failover", force=False)
-        _outdate_old_copy(tx, self.vm)
-        count_failover(tx, row, policy)
+
+def _fail_over(tx: Tx, row: WatchedVm) -> None:
+    text = event_text("vm.failed-over", name=row.name, node=row.standby_name, old=row.node_name)
+    tx.event("vm.failed-over", "vm", row.id, text)
+    take_over(tx, get_vm(tx, row.id), row.standby, kind="vm.failover", force=False)
+    _outdate_old_copy(tx, row.id)
+
+
+@since(level=4, before=legacy.may_take_from_connected_host)
+def may_take_from_connected_host(db: Reader | Tx, vm: str) -> bool:
+    """Return whether a VM is protected, and its node is unreachable although the standby node is connected to it."""
+    row = load_vm(db, vm)
+    has_current_copy = row.protected and row.standby_disk == "up-to-date" and not row.standby_away
+    return has_current_copy and row.connected and row.unreachable_at_ms is not None
+
+
+def take_from_connected_host(tx: Tx, vm: str) -> OperationStarted:
+    """Give such a VM to its standby node, for a user.
+
+    The steps are those of a failover after a false alarm, so no write is lost, and the old guest loses its network.
+    """
+    row = load_vm(tx, vm)
+    facts = msgspec.structs.replace(load_facts(tx, row, tx.log_time_ms), rule="forced")
+    reason = message("ha.forced", node=facts.node, standby=facts.standby)
+    record_decision(tx, row, facts, Decision("failover", reason), contact_at_ms=0)
+    started = take_over(tx, get_vm(tx, vm), row.standby, kind="vm.promote", force=False)
+    replicas.record_lone_writes(tx, vm)
+    tx.event("vm.promoted", "vm", vm, event_text("vm.promoted", name=row.name, node=facts.standby, old=facts.node))
+    return started
 
 
 @since(version=2, level=3, before=legacy.with_rule)

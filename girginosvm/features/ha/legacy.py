@@ -1,7 +1,8 @@
-"""What failover does differently at feature level 2. Old log entries must give the same rows."""
+"""What failover does differently at feature levels 2 and 3. Old log entries must give the same rows."""
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
@@ -34,6 +35,16 @@ def with_rule(db: Reader | Tx, facts: FailoverFacts, rule: str) -> FailoverFacts
 def protected_vms(reader: Reader, standby: str) -> dict[str, str]:
     """Take no VM from a node that the leader reaches."""
     return {}
+
+
+def vms_with_uplinks(reader: Reader, standby: str, vms: Iterable[str]) -> frozenset[str]:
+    """Take no VM that its node offers."""
+    return frozenset()
+
+
+def may_take_from_connected_host(db: Reader | Tx, vm: str) -> bool:
+    """Take no VM from a host to which its standby node is connected."""
+    return False
 
 
 def closed_failovers(db: Reader | Tx, node: str) -> dict[str, int]:

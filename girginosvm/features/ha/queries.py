@@ -29,6 +29,7 @@ from girginosvm.features.ha.facts import (
 from girginosvm.features.ha.records import StoredDecision, WatchedVm
 from girginosvm.features.ha.timing import expected_times
 from girginosvm.features.liveness.service import gap_warnings
+from girginosvm.features.migration.evacuation import lacks_uplink
 from girginosvm.features.needed_copies import needed_node
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service as processors
@@ -103,6 +104,10 @@ def _domain_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
     return [message("ha.same-domain", standby=row.standby_name, domain=domain)] if domain else []
 
 
+def _uplink_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
+    return [message("ha.no-uplink", standby=row.standby_name)] if lacks_uplink(reader, row.id, row.standby) else []
+
+
 def all_protections(reader: Reader) -> list[responses.Protection]:
     """The protection of each VM with replicated disks."""
     return _protections(reader, reader.load(WatchedVm, _REPLICATED + " ORDER BY vm.id"))
@@ -132,6 +137,7 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
             *gaps,
             *_replacement_warnings(reader, row),
             *_domain_warnings(reader, row),
+            *_uplink_warnings(reader, row),
         ]
         times = None if reasons else expected_times(reader, row.id)
         proofs, drills = describe_proofs(reader, row.id)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from functools import partial
 from itertools import groupby
 from typing import Final
@@ -14,7 +15,13 @@ from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.context import NodeContext
 from girginosvm.features.ha.decision import Decision, decide
-from girginosvm.features.ha.facts import closed_failovers, load_vm, protected_vms, vms_of_unreachable_nodes
+from girginosvm.features.ha.facts import (
+    closed_failovers,
+    load_vm,
+    protected_vms,
+    vms_of_unreachable_nodes,
+    vms_with_uplinks,
+)
 from girginosvm.features.ha.failover import DecideFailover, ReportNetworkOpen, is_recorded
 from girginosvm.features.ha.policy import load_node_policy
 from girginosvm.features.ha.policy_commands import ReportHaSettings
@@ -27,6 +34,8 @@ _CHECK_INTERVAL_S: Final = 5.0
 _RETRY_S: Final = 0.5
 # The slow rule needs a leader for this long, in which a working node would have ended the protection.
 _LEADER_MS: Final = 8000
+# An offer has to last this long beside a leader. After the restart of a switch, its node has withdrawn it by then.
+_OFFERED_MS: Final = 9000
 
 
 # A VM, its epoch, and whether its copies are connected. A host that has just connected again gets new time.
@@ -71,6 +80,7 @@ class FailoverReconciler:
         self._overdue: set[str] = set()  # the VMs whose nodes have asked for no lease for a long time
         self._answered_ms: dict[_Situation, int] = {}  # the first answer about each of them
         self._asked: set[tuple[str, int]] = set()  # by the fast rule
+        self._offered_ms: dict[str, int] = {}  # since when each VM has been offered, and could have been taken
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until a node may count as failed."""
@@ -79,6 +89,8 @@ class FailoverReconciler:
             waits_s = await self._watch_leases(state, queue)
             if state.rows:
                 waits_s.append(await self._decide_all(state, queue))
+            else:
+                self._offered_ms.clear()
             if state.reported != self._settings:
                 await self._context.propose(ReportHaSettings(node=self._context.node, policy=self._settings))
         except (NoQuorum, OutcomeUnknown, Unavailable):  # a growing pause would delay the failover
@@ -124,6 +136,8 @@ class FailoverReconciler:
             row.id: self._command(row, replicas.get(row.id), leases.get(row.id, ObservedLease()), state.policy, now_ms)
             for row in state.rows
         }
+        for vm in await self._lasting_offers(state.rows, leases, now_ms):
+            commands[vm] = msgspec.structs.replace(commands[vm], rule=commands[vm].rule or "offered")
         situations = set(map(_situation, commands.values()))
         self._answered_ms = {key: ms for key, ms in self._answered_ms.items() if key in situations}
         # The first request by the fast rule is not predicted, since that takes as long as the entry itself.
@@ -168,6 +182,18 @@ class FailoverReconciler:
             return msgspec.structs.replace(command, rule="fast", silent_ms=silent_ms, lease_left_ms=left_ms)
         had_leader = now_ms - self._answered_ms.get(_situation(command), now_ms) >= _LEADER_MS
         return msgspec.structs.replace(command, rule="slow") if had_leader and command.lease_left_ms <= 0 else command
+
+    async def _lasting_offers(
+        self, rows: Sequence[WatchedVm], leases: dict[str, ObservedLease], now_ms: int
+    ) -> list[str]:
+        """Return the VMs that an unreachable node has offered for a while, in which they could have run here."""
+        context = self._context
+        unreachable = (row.id for row in rows if row.protected and row.unreachable_at_ms)
+        vms = [vm for vm in unreachable if leases.get(vm, ObservedLease()).is_offered(now_ms)]
+        may_take = vms and not context.host_shutdown.has_begun() and await context.has_leader()
+        usable = await context.read(lambda reader: vms_with_uplinks(reader, context.node, vms)) if may_take else ()
+        self._offered_ms = {vm: self._offered_ms.get(vm, now_ms) for vm in usable}
+        return [vm for vm, since_ms in self._offered_ms.items() if now_ms - since_ms >= _OFFERED_MS]
 
     def _predict(
         self, commands: list[DecideFailover], policy: Policy, queue: WorkQueue, reader: Reader

@@ -105,7 +105,8 @@ class NodeMonitor:
 
     async def _lacks_lease_requests(self, node: str, silence: Silence) -> bool:
         leases, watched = await self._context.host.leases.observe(), self.watched
-        granted_ms = max((leases[vm].granted_ms for vm in watched.hosts.get(node, ()) if vm in leases), default=0)
-        if granted_ms > silence.began_ms + watched.dead_after_ms:
+        its_leases = (leases[vm] for vm in watched.hosts.get(node, ()) if vm in leases)
+        asked_ms = max((max(lease.granted_ms, lease.refused_ms) for lease in its_leases), default=0)
+        if asked_ms > silence.began_ms + watched.dead_after_ms:
             silence.counts = False  # the node works, so a firewall drops the probes
-        return self._context.clock.monotonic_ms() - granted_ms >= watched.dead_after_ms
+        return self._context.clock.monotonic_ms() - asked_ms >= watched.dead_after_ms

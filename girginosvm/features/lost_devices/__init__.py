@@ -1,4 +1,4 @@
-"""Moves a running VM to its standby node when its host has lost the VM's disk or the link below its bridge."""
+"""Moves a running VM to its standby node when its host has lost the VM's disk or the uplink of its network."""
 
 from typing import Any, Final
 

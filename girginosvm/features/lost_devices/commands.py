@@ -11,7 +11,7 @@ from girginosvm.features.failback import service as failback
 from girginosvm.features.ha.decision import Decision
 from girginosvm.features.ha.facts import load_facts, load_vm
 from girginosvm.features.ha.failover import count_failover, record_decision
-from girginosvm.features.lost_devices.losses import losses, lost_uplinks
+from girginosvm.features.lost_devices.losses import MAX_BRIDGES, losses, lost_uplinks
 from girginosvm.features.migration.start import start_migration
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica.failover_policy import load_policy
@@ -32,7 +32,7 @@ class ReportLostUplinks(Command, frozen=True, kw_only=True):
     """Replaces the node's last report. It is repeated until the database has it."""
 
     node: Node
-    bridges: Annotated[tuple[str, ...], field("Names of the bridges.", max_length=4096)]
+    bridges: Annotated[tuple[str, ...], field("Names of the bridges.", max_length=MAX_BRIDGES)]
 
     def apply(self, tx: Tx) -> dict[str, int]:
         nodes.require_own_node(tx, self.node)

@@ -7,5 +7,10 @@ from girginosvm.state.tx import Tx
 
 
 def nothing(db: Reader | Tx, *_: str) -> tuple[Any, ...]:
-    """Return no bridges to watch, and no VMs to move."""
+    """Return no VMs to move."""
     return ()
+
+
+def no_bridges(reader: Reader, node: str) -> dict[str, str]:
+    """Return no bridges to watch."""
+    return {}

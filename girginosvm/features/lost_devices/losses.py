@@ -12,6 +12,7 @@ from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
+MAX_BRIDGES: Final = 4096  # in one report
 _LOST_BRIDGE: Final = """(SELECT min(u.bridge) FROM vm_nic n JOIN network ON network.id = n.network
   JOIN lost_uplink u ON u.bridge = network.bridge WHERE n.vm = vm.id AND u.node = {node})"""
 _LOSSES: Final = f"""SELECT * FROM (
@@ -46,14 +47,31 @@ def losses(db: Reader | Tx, node: str, vm: str = "") -> tuple[Loss, ...]:
     )
 
 
-@since(level=3, before=legacy.nothing)
-def watched_bridges(reader: Reader, node: str) -> tuple[str, ...]:
-    """Return the bridges that lead to a network card, of the VMs that have a copy of their disks on a node."""
-    sql = (
-        "SELECT DISTINCT network.bridge FROM replica JOIN vm_nic n USING (vm) JOIN network ON network.id = n.network "
-        "WHERE replica.node = ? AND removing = 0 AND kind = 'bridge' ORDER BY network.bridge"
+@since(level=3, before=legacy.no_bridges)
+def watched_bridges(reader: Reader, node: str) -> dict[str, str]:
+    """Return the kind of network of each bridge whose uplink a node watches, also for VMs that may come to it.
+
+    There can be thousands of VPCs, so they count only for VMs that have a copy of their disks on the node.
+    """
+    return reader.mapping(
+        "SELECT bridge, kind FROM (SELECT bridge, kind, id IN (SELECT n.network FROM replica JOIN vm_nic n USING (vm) "
+        "WHERE replica.node = ? AND removing = 0) AS has_copy FROM network) "
+        "WHERE has_copy OR kind <> 'vpc' ORDER BY has_copy DESC, bridge LIMIT ?",
+        (node, MAX_BRIDGES),
     )
-    return tuple(reader.column(sql, (node,)))
+
+
+def protected_bridges(reader: Reader, node: str) -> dict[str, set[str]]:
+    """Return, by ID, the bridges of each protected VM of a node that is to run."""
+    bridges: dict[str, set[str]] = {}
+    for row in reader.all(
+        "SELECT vm.id, ifnull(network.bridge, '') AS bridge FROM vm JOIN replica_set s ON s.vm = vm.id "
+        "LEFT JOIN vm_nic n ON n.vm = vm.id LEFT JOIN network ON network.id = n.network "
+        "WHERE vm.node = ? AND s.protected AND vm.power = 'on' ORDER BY vm.id, n.n",
+        (node,),
+    ):
+        bridges.setdefault(row["id"], set()).add(row["bridge"])
+    return bridges
 
 
 def lost_uplinks(db: Reader | Tx, node: str) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""``lost_uplink`` has the bridges of each node whose network cards have no carrier, if a replicated VM needs them."""
+"""``lost_uplink`` has the bridges of each node whose network cards have no carrier."""
 
 from typing import Final
 

@@ -91,6 +91,11 @@ def find_sharing_obstacle(db: Database, network: AddressSpace, other: AddressSpa
     return phrase("a bridge can have several networks only after all nodes were upgraded")
 
 
+def nodes_without_link(db: Database, networks: Iterable[str]) -> dict[str, tuple[str, PlacementMessage]]:
+    """Place a new VM also on a node whose network card has no link."""
+    return {}
+
+
 def nodes_without(db: Database, networks: Iterable[str]) -> dict[str, tuple[str, PlacementMessage]]:
     """Exclude no node: all nodes had all networks, and placement did not notice that a network was missing."""
     return {}

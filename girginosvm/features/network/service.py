@@ -1,7 +1,7 @@
 """Assigns addresses and MAC addresses to the interfaces of VMs, and releases them. Other features call this."""
 
 import ipaddress
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import msgspec
@@ -112,6 +112,25 @@ def nodes_without(db: Database, networks: Iterable[str]) -> dict[str, tuple[str,
         for node in db.column("SELECT id FROM node WHERE id <> ? ORDER BY id", (network.node,)) if network.node else ():
             reasons[node] = PlacementMessage("network-elsewhere", {"network": network.name})
     return {node: ("network-unavailable", reason) for node, reason in reasons.items()}
+
+
+def nodes_to_avoid(db: Database, networks: Sequence[str], *, named: str) -> dict[str, tuple[str, PlacementMessage]]:
+    """Return the nodes that get no new VM with these networks. ``named`` is the user's choice, if any."""
+    return ({} if named else _nodes_without_link(db, networks)) | nodes_without(db, networks)
+
+
+@since(level=4, before=legacy.nodes_without_link)
+def _nodes_without_link(db: Database, networks: Sequence[str]) -> dict[str, tuple[str, PlacementMessage]]:
+    """Return the nodes on which one of these networks has lost its link, unless it has on all nodes."""
+    lost: dict[str, str] = {}
+    for network in (get_network(db, network) for network in networks if network):
+        nodes = db.column("SELECT node FROM lost_uplink WHERE bridge = ? ORDER BY node", (network.bridge,))
+        if nodes and not network.node and len(nodes) < db.value("SELECT count(*) FROM node"):
+            lost |= dict.fromkeys(nodes, network.name)
+    return {
+        node: ("network-unavailable", PlacementMessage("network-no-link", {"network": name}))
+        for node, name in lost.items()
+    }
 
 
 def network_problems(reader: Reader, node: str) -> tuple[tuple[str, str], ...]:

@@ -87,6 +87,6 @@ def placement_request(db: Reader | Tx, request: CreateVm, hardware: NewHardware,
         node=request.node,
         group=request.anti_affinity,
         required=not request.anti_affinity_soft,
-        excluded=networks.nodes_without(db, [request.network]),
+        excluded=networks.nodes_to_avoid(db, [request.network], named=request.node),
     )
     return with_processor(db, with_requirements(db, needs, hardware.options, hardware.demand), hardware.processor)

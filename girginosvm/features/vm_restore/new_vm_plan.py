@@ -107,7 +107,7 @@ def placement_inputs(
         node=node,
         group=spec.anti_affinity,
         required=not spec.anti_affinity_soft,
-        excluded=networks.nodes_without(db, [network.id for network in plan.networks.values()]),
+        excluded=networks.nodes_to_avoid(db, [network.id for network in plan.networks.values()], named=node),
     )
     request = with_processor(db, with_requirements(db, request, spec.options, plan.demand), plan.processor)
     members = group_members_by_node(db, spec.project, spec.anti_affinity, with_copies=True)

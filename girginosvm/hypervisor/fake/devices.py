@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Mapping
 from ipaddress import IPv4Interface
 from pathlib import Path
 
@@ -12,7 +12,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, ObservedVolume, PoolFacts, VolumeSpec
-from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
+from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge, RoutingSpec
 from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.core.host.pool_paths import lvm_names, pool_kind
 from girginosvm.core.host.pool_types import PoolHistory
@@ -218,10 +218,11 @@ class FakeBridges:
         await self._state.apply_faults("bridges.uses")
         return self._uses()
 
-    async def has_lost_uplink(self, name: str) -> bool:
-        """The section ``lost_uplinks``, which tests can write, has the names of such bridges as its keys."""
-        await self._state.apply_faults("bridges.has_lost_uplink")
-        return name in self._state.section("lost_uplinks") and name in self._state.section("bridges")
+    async def lost_uplinks(self, kinds: Mapping[str, str], routing: RoutingSpec) -> tuple[str, ...]:
+        """The keys of the section ``lost_uplinks``, which tests can write, are bridges, or eth0 for the host's card."""
+        await self._state.apply_faults("bridges.lost_uplinks")
+        lost = self._state.section("lost_uplinks").keys() & {"eth0", *self._state.section("bridges")}
+        return tuple(name for name, kind in sorted(kinds.items()) if (name if kind == "bridge" else "eth0") in lost)
 
     async def ensure(self, spec: BridgeSpec) -> None:
         await self._state.apply_faults("bridges.ensure")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from girginosvm.core.errors import HostError, disk_error
-from girginosvm.core.host.leases import LeaseSpec, ObservedLease
+from girginosvm.core.host.leases import OFFER_MS, LeaseSpec, ObservedLease
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import FrameFilter, restricted_subjects
 
@@ -42,6 +42,11 @@ class HostLeases:
         """See ``Leases``."""
         if self._files.spec(vm) is not None:
             await self._change(vm, None)
+
+    async def offer(self, vms: Sequence[str], now_ms: int) -> None:
+        """See ``Leases``."""
+        with _as_host_error():
+            self._files.write_offers(dict.fromkeys(vms, now_ms + OFFER_MS))
 
     async def _change(self, vm: str, spec: LeaseSpec | None) -> None:
         """Return when this or another call has made the change. If that one fails, the next one tries it again."""

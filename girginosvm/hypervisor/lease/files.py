@@ -1,7 +1,8 @@
 """The files through which the agent and the guard share leases, so that neither needs the other one to run.
 
-The agent writes ``<vm>.json``. The guard writes the times in ``<vm>.renewed``, ``<vm>.asked`` and ``<vm>.granted``.
-The directory is empty after a boot. During an upgrade, an agent and a guard of different releases share these files.
+The agent writes ``<vm>.json`` and ``own.offers``. The guard writes the times in ``<vm>.renewed``, ``.asked``,
+``.granted``, ``.refused`` and ``.offered``. The directory is empty after a boot. During an upgrade, an agent and a
+guard of different releases share these files.
 """
 
 from __future__ import annotations
@@ -41,7 +42,13 @@ class LeaseFiles:
             renewed_ms=int(self._read(spec.vm, "renewed") or 0),
             granted_ms=int(self._read(spec.vm, "asked") or 0),
             granted_until_ms=int(self._read(spec.vm, "granted") or 0),
+            refused_ms=int(self._read(spec.vm, "refused") or 0) if spec.role == "none" else 0,
+            offered_ms=int(self._read(spec.vm, "offered") or 0) if spec.role == "grant" else 0,
         )
+
+    def offers(self) -> dict[str, int]:
+        """Return until when each VM is offered to its standby node."""
+        return msgspec.json.decode(self._read("own", "offers") or b"{}", type=dict[str, int])
 
     def has_directory(self) -> bool:
         """Return whether the directory was created since the boot."""
@@ -67,6 +74,19 @@ class LeaseFiles:
         """Record a grant, and until when this host must not open the VM's interfaces. That time never goes back."""
         self._write(vm, "granted", b"%d" % max(at_ms + wait_ms, int(self._read(vm, "granted") or 0)))
         self._write(vm, "asked", b"%d" % at_ms)
+
+    def record_refusal(self, vm: str, at_ms: int) -> None:
+        """Record a request that got no grant. It still shows that the other host is alive."""
+        self._write(vm, "refused", b"%d" % at_ms)
+
+    def write_offers(self, offers: dict[str, int]) -> None:
+        """Replace all offers."""
+        self.create_directory()
+        self._write("own", "offers", msgspec.json.encode(offers))
+
+    def record_offer(self, vm: str, at_ms: int) -> None:
+        """Record when the VM's node has last offered it to this one."""
+        self._write(vm, "offered", b"%d" % at_ms)
 
     def remove(self, vm: str) -> None:
         """Delete all files of a lease."""

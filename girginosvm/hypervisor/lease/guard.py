@@ -1,7 +1,12 @@
 """Requests leases for the VMs of this host, and grants them to other hosts.
 
 It needs neither the agent nor Raft, so their faults disconnect no VM. A datagram is an HMAC-SHA256, with the secret of
-the VM's replicated disks, and a message in JSON. A grant repeats the random number of its request.
+the VM's replicated disks, and a message in JSON. A grant repeats the random number of its request. An
+offer says that the sender cannot serve the VM; releases before 0.4.0 drop it.
+
+A request first leaves from a port that the kernel chooses. The host tracks that as a connection of its own, which
+firewalld lets pass while it reloads. Every other attempt leaves from the guard's own port, which needs no entry in a
+full table of connections.
 """
 
 from __future__ import annotations
@@ -11,7 +16,7 @@ import contextlib
 import functools
 import hmac
 import secrets
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Any, Final, Literal
 
 import msgspec
@@ -34,9 +39,9 @@ _socket_address: Final = functools.lru_cache(maxsize=1024)(parse_host_port)
 
 
 class LeaseMessage(msgspec.Struct, frozen=True, array_like=True):
-    """A request, or the answer to it."""
+    """A request, the answer to it, or an offer."""
 
-    kind: Literal["request", "grant"]
+    kind: Literal["request", "grant", "offer"]
     vm: str
     nonce: str
     wait_ms: int
@@ -69,7 +74,9 @@ class Guard(asyncio.DatagramProtocol):
         self._clock = clock
         self._log = log
         self._specs: dict[str, LeaseSpec] = {}
-        self._transports: dict[str, asyncio.DatagramTransport] = {}  # by the address of this host
+        # Both by the address of this host: the sockets at that address, and those at any port of it.
+        self._transports: dict[str, asyncio.DatagramTransport] = {}
+        self._tracked: dict[str, asyncio.DatagramTransport] = {}
         self._restored: tuple[list[str], list[str]] | None = None
         self._nonce = ""
         self._unanswered: dict[str, LeaseSpec] = {}
@@ -86,7 +93,7 @@ class Guard(asyncio.DatagramProtocol):
                     interval_s = await self._run_round()
                 await asyncio.sleep(interval_s - (self._clock.monotonic_ms() - started_ms) / 1000)
         finally:
-            for transport in self._transports.values():
+            for transport in (*self._transports.values(), *self._tracked.values()):
                 transport.close()
 
     @contextlib.contextmanager
@@ -102,18 +109,18 @@ class Guard(asyncio.DatagramProtocol):
 
     async def _run_round(self) -> float:
         """Renew all leases. Returns the seconds from the beginning of this round to the next one."""
-        specs = self._files.specs()
-        self._specs = {vm: spec for vm, spec in specs.items() if spec.role != "none"}
-        if self._specs:
-            await self._listen({own for spec in self._specs.values() for own, _ in spec.paths if own})
+        self._specs = specs = self._files.specs()
+        if active := [spec for spec in specs.values() if spec.role != "none"]:
+            await self._listen({own for spec in active for own, _ in spec.paths if own})
         # The agent may have changed the filter while the guard restored it.
         is_outdated = self._restored not in (None, restricted_subjects(specs.values()))
         self._restored = None
         if is_outdated or (any(spec.closed for spec in specs.values()) and not await self._filter.can_close()):
             await self._restore_filter()
-        held = [spec for spec in self._specs.values() if spec.role != "grant"]
+        held = [spec for spec in active if spec.role != "grant"]
         if not held:
             return _IDLE_INTERVAL_S
+        self._send_offers(held)
         wait_ms = min(spec.wait_ms for spec in held)
         limit_ms = int(wait_ms * leases.RENEWAL_LIMIT)
         number, requested_ms = secrets.randbits(31), self._clock.monotonic_ms()
@@ -130,13 +137,17 @@ class Guard(asyncio.DatagramProtocol):
 
     async def _listen(self, addresses: set[str]) -> None:
         """Receive on exactly these addresses. One that the host lacks does not stop the leases on the other."""
-        for address in self._transports.keys() - addresses:
-            self._transports.pop(address).close()
-        for address in sorted(addresses - self._transports.keys()):
+        for transports in (self._transports, self._tracked):
+            for address in transports.keys() - addresses:
+                transports.pop(address).close()
+        for address in sorted(addresses - (self._transports.keys() & self._tracked.keys())):
+            host, own_port = _socket_address(address)
             with self._log_failure(address):
-                self._transports[address], _ = await asyncio.get_running_loop().create_datagram_endpoint(
-                    lambda: self, local_addr=_socket_address(address)
-                )
+                for transports, port in ((self._transports, own_port), (self._tracked, 0)):
+                    if address not in transports:
+                        transports[address], _ = await asyncio.get_running_loop().create_datagram_endpoint(
+                            lambda: self, local_addr=(host, port)
+                        )
 
     async def _renew(self, specs: list[LeaseSpec], number: int, requested_ms: int, limit_ms: int) -> None:
         """Ask the standby nodes until the kernel's limit. Each attempt ends with a renewal of what was granted by then,
@@ -146,7 +157,8 @@ class Guard(asyncio.DatagramProtocol):
         self._all_answered.clear()
         for attempt in range(RENEWALS):
             for spec in self._unanswered.values():
-                self._send(spec, LeaseMessage("request", spec.vm, self._nonce, spec.wait_ms), spec.paths)
+                request = LeaseMessage("request", spec.vm, self._nonce, spec.wait_ms)
+                self._send(spec, request, is_tracked=attempt % 2 == 0)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(limit_ms / 1000 / (RENEWALS + 1)):
                     await self._all_answered.wait()
@@ -158,13 +170,19 @@ class Guard(asyncio.DatagramProtocol):
             if not (self._unanswered or self._granted) or self._clock.monotonic_ms() >= requested_ms + limit_ms:
                 return
 
-    def _send(self, spec: LeaseSpec, message: LeaseMessage, paths: Iterable[tuple[str, str]]) -> None:
-        for own, peer in paths:
-            if peer and (transport := self._transports.get(own)):
+    def _send_offers(self, specs: list[LeaseSpec]) -> None:
+        offers, now_ms = self._files.offers(), self._clock.monotonic_ms()
+        for spec in specs:
+            if now_ms < offers.get(spec.vm, 0):
+                self._send(spec, LeaseMessage("offer", spec.vm, "", spec.wait_ms))
+
+    def _send(self, spec: LeaseSpec, message: LeaseMessage, *, is_tracked: bool = False) -> None:
+        for own, peer in spec.paths:
+            if peer and (transport := (self._tracked if is_tracked else self._transports).get(own)):
                 transport.sendto(sign(message, spec.secret), _socket_address(peer))
 
     def datagram_received(self, data: bytes, addr: Any) -> None:
-        """Handle a request or a grant. Everything else is dropped without an answer."""
+        """Handle a request, a grant or an offer. Everything else is dropped without an answer."""
         try:
             message = msgspec.json.decode(data[_MAC_BYTES:_MAX_DATAGRAM_BYTES], type=LeaseMessage)
         except (msgspec.DecodeError, UnicodeDecodeError):
@@ -175,6 +193,10 @@ class Guard(asyncio.DatagramProtocol):
         if message.kind == "request" and spec.role == "grant":
             if not (self._shutdown and self._shutdown.has_begun()):
                 self._grant(message, addr)
+        elif message.kind == "request":
+            self._files.record_refusal(message.vm, self._clock.monotonic_ms())
+        elif message.kind == "offer" and spec.role == "grant":
+            self._files.record_offer(message.vm, self._clock.monotonic_ms())
         elif message.kind == "grant" and message.nonce == self._nonce and message.vm in self._unanswered:
             self._granted.append(self._unanswered.pop(message.vm))
             if not self._unanswered:
@@ -186,6 +208,9 @@ class Guard(asyncio.DatagramProtocol):
         self._files.record_grant(request.vm, self._clock.monotonic_ms(), request.wait_ms)
         spec = self._files.spec(request.vm)
         if spec is not None and spec.role == "grant":
-            # The grant takes the network of its request, and goes to no other address than the lease names.
-            paths = [path for path in spec.paths[1:] if _socket_address(path[1]) == sender[:2]] or spec.paths[:1]
-            self._send(spec, msgspec.structs.replace(request, kind="grant"), paths)
+            # The grant takes the way of its request, and goes to no other host than the lease names.
+            paths = [(own, _socket_address(peer)) for own, peer in spec.paths if peer]
+            back = [(own, sender[:2]) for own, (host, _) in paths if host == sender[0]]
+            for own, address in (back or paths)[:1]:
+                if transport := self._transports.get(own):
+                    transport.sendto(sign(msgspec.structs.replace(request, kind="grant"), spec.secret), address)

@@ -8,18 +8,19 @@ import hashlib
 import ipaddress
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge
+from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge, RoutingSpec
 from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.hypervisor.conntrack import masquerading
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.nftables import chain, delete_table, hook
+from girginosvm.hypervisor.net.uplinks import Uplinks
 from girginosvm.hypervisor.process import run, run_checked
 
 _MANAGED_ALIAS: Final = "girginosvm"  # the alias of a bridge that we created and may delete
@@ -41,6 +42,7 @@ class NetlinkBridges:
         self._fixed_mac: set[tuple[str, int]] = set()
         # A bridge that was deleted gets its MAC address again, since running guests have it as that of their gateway.
         self._macs: dict[str, str] = {}
+        self._uplinks = Uplinks()
 
     async def observe(self) -> tuple[ObservedBridge, ...]:
         """Return all bridges, ordered by name."""
@@ -62,15 +64,9 @@ class NetlinkBridges:
         """Return the addresses, routes and devices of the host."""
         return await asyncio.to_thread(_netlink, _uses)
 
-    async def has_lost_uplink(self, name: str) -> bool:
-        """Return whether no card of the bridge has a carrier. Bonds and VLANs show that of the cards below them.
-
-        Uses ip(8), which lists the ports of one bridge at a fraction of the time that pyroute2 needs to decode them.
-        """
-        listing = await run("ip", "-j", "-d", "link", "show", "master", name, max_bytes=_LISTING_BYTES)
-        ports = json.loads(listing.out or "[]")  # there is no output if the bridge is missing
-        cards = [port for port in ports if port.get("linkinfo", {}).get("info_kind") != "tun" and "flags" in port]
-        return bool(cards) and not any("LOWER_UP" in card["flags"] for card in cards)
+    async def lost_uplinks(self, kinds: Mapping[str, str], routing: RoutingSpec) -> tuple[str, ...]:
+        """Return the bridges whose guests cannot leave the host, ordered by name."""
+        return await self._uplinks.find_lost(kinds, routing)
 
     async def ensure(self, spec: BridgeSpec) -> None:
         """Create or update the bridge, with ``nat`` also gateway, forwarding and masquerading.

@@ -16,6 +16,12 @@ def isolate(node):
     node.cluster.set_cuts({*node.cluster.cuts, node.id, *BETWEEN_NODES})
 
 
+def lose_main_card(node):
+    """Take the link from the card for the cluster and the guests. DRBD, leases and probes have a second network."""
+    node.state.section("lost_uplinks").update(dict.fromkeys(("eth0", *node.state.section("bridges")), True))
+    node.cluster.set_cuts({*node.cluster.cuts, node.id, "migration"})
+
+
 def _cut(*links):
     return lambda cluster: cluster.set_cuts({*cluster.cuts, *links})
 
@@ -37,6 +43,7 @@ def _on(node, fault):
 _NODE_FAULTS = {
     "power": lambda node: node.lose_power(),
     "isolated": isolate,
+    "main-card": lose_main_card,
     "raft-link": lambda node: _cut(node.id)(node.cluster),
     "agent-killed": lambda node: node.kill("agent"),
     "agent-hangs": lambda node: setattr(node, "agent_hangs", True),
@@ -66,6 +73,7 @@ FAULTS = {
 
 def repair_node(node):
     node.agent_hangs, node.state.broken, node.wall_offset_ms = False, (), 0
+    node.state.section("lost_uplinks").clear()
     repair_disk(node)
     node.start()
 

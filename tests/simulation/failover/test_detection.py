@@ -75,6 +75,24 @@ def test_gap_of_half_a_second_moves_nothing_and_is_learned():
     simulate(scenario)
 
 
+def test_reload_of_firewalld_that_lets_only_the_leases_pass_moves_nothing():
+    """The standby node grants no lease once DRBD has lost its connection, but the requests are still signs of life."""
+
+    async def scenario(cluster):
+        vm = await create_watched_vm(cluster)
+        cluster.probes.firewall = "drop"
+        cluster.set_cuts({FIRST, "drbd", "migration"})
+        await cluster.run_for(3)
+        cluster.probes.firewall = ""
+        cluster.set_cuts(())
+        await cluster.run_for(1)
+        assert_nothing_happened(cluster, vm)
+        assert dead_after_ms(cluster.engine.reader) == 800
+        await check_recovery(cluster, vm)
+
+    simulate(scenario)
+
+
 def test_gap_of_two_seconds_causes_one_failover_and_the_next_one_none():
     async def scenario(cluster):
         vm = await create_watched_vm(cluster)

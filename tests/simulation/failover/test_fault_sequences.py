@@ -10,11 +10,13 @@ from functools import cache, partial
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.ha.commands import RecoverReplicas
+from girginosvm.features.ha.commands import PromoteReplica, RecoverReplicas
+from girginosvm.features.ha.failover import may_take_from_connected_host
 from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, EndHold
 from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.ipam.announcements import AnnounceVm
 from girginosvm.features.migration.commands import MigrateVm
+from tests.simulation.failover import planned_moves
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair, repair_node
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import SECOND
@@ -96,6 +98,11 @@ async def cause_random_faults(cluster):
         with contextlib.suppress(Problem):
             cluster.run(random.choice(requests))
 
+    def take_protected_vm():
+        reader = cluster.engine.reader
+        if any(map(cluster.reaches_leader, cluster.nodes)) and may_take_from_connected_host(reader, vm):
+            cluster.run(PromoteReplica(vm=vm, force=True))
+
     def cause_short_gap():
         node, before, loop = random.choice(cluster.nodes), set(cluster.cuts), asyncio.get_running_loop()
         isolate(node)
@@ -111,10 +118,12 @@ async def cause_random_faults(cluster):
         "repair-links": lambda: cluster.set_cuts(link for link in sorted(cluster.cuts) if random.random() < 0.5),
         "repair-witness": lambda: setattr(cluster, "witness_is_on", True),
         "request": send_request,
+        "lost-flush": lambda: random.choice(cluster.nodes).lose_power(keeps_seen_entry=False),
+        "forced-takeover": take_protected_vm,
         "false-alarm": lambda: (node := random.choice(cluster.nodes)).accuse(cluster.other(node)),
         "short-gap": cause_short_gap,
     }
-    weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 12, 10, 6]
+    weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 12, 4, 3, 10, 6]
     for name in random.choices(list(actions), weights, k=25):
         cluster.steps.append(f"{cluster.now_s:.2f} {name}")
         actions[name]()
@@ -126,4 +135,4 @@ async def cause_random_faults(cluster):
 
 @pytest.mark.parametrize("seed", some_seeds(range(FIRST_SEED, FIRST_SEED + SEEDS)))
 def test_random_faults_keep_promises(seed):
-    assert len(simulate(cause_random_faults, seed)) == 1
+    assert len(planned_moves.simulate(cause_random_faults, seed)) == 1

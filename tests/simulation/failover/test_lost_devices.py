@@ -4,21 +4,26 @@ from __future__ import annotations
 
 import pytest
 
+from girginosvm.core.errors import Problem
 from girginosvm.features.failback import reconciler
 from girginosvm.features.ha.policy_commands import DisarmHa, PauseFailover
+from girginosvm.features.ha.queries import DrillFailover
 from girginosvm.features.ha_settings.commands import ChangeHaSettings
+from girginosvm.features.migration.commands import MigrateVm
 from girginosvm.features.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.features.node.commands import BeginMaintenance
 from tests.simulation.failover.disk_faults import break_disk, fill_pool
 from tests.simulation.failover.faults import FAULTS, check_recovery
 from tests.simulation.failover.planned_moves import Shutdown, node_of, simulate
-from tests.support.member_records import FIRST, SECOND
+from tests.support.feature_engine import NODE
+from tests.support.member_records import FIRST, SECOND, THIRD
+from tests.support.node_records import create_vm
 
 
-async def create_bridged_vm(cluster):
+async def create_bridged_vm(cluster, **fields):
     network = cluster.run(AddNetwork(name="lan", bridge="br-lan", kind="bridge", cidr="192.0.2.0/24"))["network"]
-    return await cluster.create_vm(network=network)
+    return await cluster.create_vm(network=network, **fields)
 
 
 def pull_cable(node):
@@ -100,6 +105,52 @@ def test_guest_outlives_the_reboot_of_its_host_on_a_standby_node_without_uplink(
         assert (shutdown.ended, node_of(cluster, vm)) == ([], SECOND)
         cluster.first.start()
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 40)
+
+    simulate(scenario)
+
+
+def test_migration_does_not_take_the_uplink_from_a_vm_without_replicated_disks():
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster, replicated=False)
+        pull_cable(cluster.second)
+        await cluster.run_for(20)
+        with pytest.raises(Problem, match="has no link in network lan"):
+            cluster.run(MigrateVm(vm=vm, target=SECOND))
+
+    simulate(scenario)
+
+
+def test_new_vm_comes_to_a_node_without_uplink_only_if_it_is_named():
+    async def scenario(cluster):
+        await create_bridged_vm(cluster, replicated=False)
+        for node in (THIRD, NODE):
+            cluster.run(BeginMaintenance(node=node))
+        pull_cable(cluster.second)
+        await cluster.run_for(20)
+        network = cluster.value("SELECT id FROM network WHERE name = 'lan'")
+        vms = [create_vm(cluster.engine, f"new{len(node)}", network=network, node=node)["vm"] for node in ("", SECOND)]
+        assert [node_of(cluster, vm) for vm in vms] == [FIRST, SECOND]
+
+    simulate(scenario)
+
+
+def test_drill_warns_of_a_standby_node_without_uplink():
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        pull_cable(cluster.second)
+        await cluster.run_for(3)
+        drill = DrillFailover(vm=vm).fetch(cluster.engine.reader)
+        assert (drill.would_fail_over, ["no link on second" in text for text in drill.warnings]) == (True, [True])
+
+    simulate(scenario)
+
+
+def test_vm_of_a_nat_network_migrates_when_the_uplink_of_its_host_has_no_link():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        cluster.first.state.section("lost_uplinks")["eth0"] = True
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 25)
+        assert cluster.reasons(vm) == ["uplink-lost"]
 
     simulate(scenario)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import selectors
 
 
@@ -38,7 +39,7 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def __init__(self):
         self._time = _Selector()
         super().__init__(self._time)
-        self.sockets = {}
+        self.sockets, self._free_ports = {}, itertools.count(32768)
         self.datagram_delays = lambda: [0.001]
 
     def time(self):
@@ -48,5 +49,6 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return function(*arguments)
 
     async def create_datagram_endpoint(self, create_protocol, local_addr):
+        local_addr = local_addr if local_addr[1] else (local_addr[0], next(self._free_ports))
         socket = self.sockets[local_addr] = _Socket(self, local_addr, create_protocol())
         return socket, socket.protocol

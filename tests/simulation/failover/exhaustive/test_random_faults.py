@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.simulation.failover.simulated_cluster import simulate
+from tests.simulation.failover.planned_moves import simulate
 from tests.simulation.failover.test_fault_sequences import cause_random_faults
 
 pytestmark = [pytest.mark.soak, pytest.mark.alone]

@@ -8,7 +8,7 @@ from girginosvm.features.node.commands import ReportReachability
 from girginosvm.features.vm.power import StopVm
 from girginosvm.features.vm.service import get_vm
 from tests.support.member_records import FIRST, SECOND
-from tests.support.replica_records import create_members, replicate, report_copy, report_vm, run_vm
+from tests.support.replica_records import create_members, protect, replicate, report_copy, report_vm, run_vm
 
 
 @pytest.fixture
@@ -40,6 +40,17 @@ def test_promotion_is_refused_while_the_copies_are_connected(engine, vm, force):
     assert promote(engine, vm, force=force) == "replica-connected"
     fail_host(engine, vm)
     assert promote(engine, vm, force=force) == (SECOND, "on")
+
+
+def test_force_takes_a_protected_vm_from_a_connected_host_whose_copy_is_then_overwritten(engine):
+    create_members(engine)
+    vm = run_vm(engine, "web")
+    protect(engine, vm)
+    assert promote(engine, vm, force=True) == "node-answers"
+    engine.run(ReportReachability(node=FIRST, away=True))
+    assert promote(engine, vm) == "replica-connected"
+    assert promote(engine, vm, force=True) == (SECOND, "on")
+    assert engine.rows("SELECT discards FROM replica_set") == [{"discards": FIRST}]
 
 
 def test_force_overrides_the_old_report_of_an_unreachable_standby_node(engine, vm):

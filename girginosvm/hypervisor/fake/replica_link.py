@@ -4,6 +4,9 @@ The file is in the temporary directory, and exists while a host has the resource
 
     with ReplicaLink(vm).edit() as resource:
         resource.cut = True
+
+Where the handshakes of DRBD 8.4 and 9 differ, the fake follows the one that is harder for girginosvm.
+docs/development/failover.md lists the rules.
 """
 
 from __future__ import annotations
@@ -39,8 +42,9 @@ class FakeCopy(msgspec.Struct):
     primary: bool = False
     two_primaries: bool = False
     link: str = ""  # secret, port and addresses, in which both hosts have to agree
+    endpoints: str = ""  # the same without the secret
     connects: bool = True  # False: it has given up
-    discards: bool = False
+    discards: bool = False  # until the next comparison with a disk of the other host, or a promotion
     fencing: bool = False
     suspended: bool = False
     flushed: str | None = None  # the content that a power loss leaves, while the last write is only in a cache
@@ -50,6 +54,9 @@ class FakeCopy(msgspec.Struct):
     exposed: str = ""  # the generation that this host has last seen a primary begin or write to, in whichever copy
     is_refused: bool = False  # the last attempt to attach it has failed
     was_turned_away: bool = False  # since its last connection, by a primary without a disk that has seen newer data
+    has_crashed: bool = False  # its host has failed as the primary, and no resync has followed
+    has_met_peer: bool = False  # it has been connected since it came up
+    is_only_consistent: bool = False  # its host has failed with fencing on, so the other one may have taken over
 
     def is_older_than(self, generation: str) -> bool:
         """Return whether this copy lacks a generation of the data."""
@@ -68,6 +75,10 @@ class FakeResource(msgspec.Struct):
     DRBD 9 marks a copy that it detaches as outdated, if the volume still takes that write. DRBD 8.4 never does, and
     neither does the fake unless ``marks_failed_copies`` is set. With ``notices_late``, a host takes a lost connection
     for working until ``notice_loss``; ``unaware`` has what each such host has last seen of the other copy.
+
+    A refused handshake makes both hosts give up, except those in ``keep_trying``, as when the other one closes the
+    connection first. With ``retries_conflicts``, both keep trying if a primary would be overwritten, as DRBD 9 does.
+    The hosts in ``blocked`` reach no other one.
     """
 
     copies: dict[str, FakeCopy] = {}
@@ -78,6 +89,9 @@ class FakeResource(msgspec.Struct):
     marks_failed_copies: bool = False
     notices_late: bool = False
     unaware: dict[str, FakeCopy] = {}
+    keep_trying: list[str] = []
+    retries_conflicts: bool = False
+    blocked: list[str] = []
 
     def is_connected(self, node: str, other: str) -> bool:
         """Return whether these two copies are connected."""
@@ -89,7 +103,7 @@ class FakeResource(msgspec.Struct):
 
     def rename(self, old: str, new: str) -> None:
         """Keep the copy of a host that has joined a cluster under a new ID. It loses its connection, as with DRBD."""
-        self.copies[old].link = ""
+        self.copies[old].link = self.copies[old].endpoints = ""
         self.settle()
         self.copies[new] = self.copies.pop(old)
         self.unaware = {new if node == old else node: peer for node, peer in self.unaware.items()}
@@ -97,9 +111,11 @@ class FakeResource(msgspec.Struct):
     def begin_generation(self, node: str) -> None:
         """Mark the data of this copy, and of those connected to it, as different from all others."""
         self.generations += 1
+        # The counter begins again when no host has the resource up.
+        name = f"g{self.generations}.{len(self.copies[node].history)}.{node}"
         for copy in (self.copies[node], *self.peers(node)):
             if copy.disk == UP_TO_DATE:
-                copy.history, copy.has_lost_cache = [*copy.history, f"g{self.generations}"], False
+                copy.history, copy.has_lost_cache, copy.has_crashed = [*copy.history, name], False, False
                 copy.exposed = copy.history[-1]
 
     def current_copies(self, node: str) -> list[FakeCopy]:
@@ -111,6 +127,14 @@ class FakeResource(msgspec.Struct):
         copy, peers = self.copies[node], self.peers(node)
         others_continue = any(each.primary for each in (copy, *peers)) and any(p.disk == UP_TO_DATE for p in peers)
         copy.disk, copy.is_marked = MISSING, copy.is_marked or (self.marks_failed_copies and others_continue)
+
+    def accepts_attached(self, node: str) -> bool:
+        """Return whether DRBD keeps a copy that was just attached. It does not drop a connection for that."""
+        copy = self.copies[node]
+        return not any(
+            _are_split(copy, peer) or (peer.primary and peer.disk == UP_TO_DATE and _find_target(copy, peer) is peer)
+            for peer in self.peers(node)
+        )
 
     def write(self, node: str, content: str) -> bool:
         """Write on a primary and flush. Returns whether an up-to-date copy has taken it.
@@ -147,6 +171,9 @@ class FakeResource(msgspec.Struct):
         """Connect, compare and copy, until nothing changes by itself."""
         for copy in self.copies.values():
             if not copy.up:
+                copy.has_crashed |= copy.primary and copy.disk == UP_TO_DATE
+                copy.is_only_consistent |= copy.fencing
+                copy.has_met_peer = False
                 copy.primary = copy.two_primaries = copy.discards = copy.fencing = copy.suspended = False
                 copy.exposed = ""
                 if copy.flushed is not None:
@@ -156,8 +183,9 @@ class FakeResource(msgspec.Struct):
 
     def _settle_pair(self, first: str, second: str) -> None:
         pair, one, other = f"{first} {second}", self.copies[first], self.copies[second]
-        reachable = not self.cut and one.up and other.up and one.connects and other.connects
-        reachable = reachable and one.link == other.link
+        both_try = one.up and other.up and one.connects and other.connects
+        both_try = both_try and not self.cut and not {first, second} & set(self.blocked)
+        reachable = both_try and one.link == other.link
         if pair in self.connected and not reachable:
             self.connected.remove(pair)
             one.flushed = other.flushed = None  # the flush has ended by the time that DRBD notices the loss
@@ -167,32 +195,52 @@ class FakeResource(msgspec.Struct):
             }
         if first in self.unaware or second in self.unaware:
             self._settle_loss(pair, reachable=reachable)
-        elif pair not in self.connected and reachable:
-            for copy, peer, peer_node in ((one, other, second), (other, one, first)):
-                if (
-                    copy.primary
-                    and copy.disk == MISSING
-                    and peer.disk == UP_TO_DATE
-                    and peer.is_older_than(copy.exposed)
-                ):
-                    copy.connects = False  # its guest would read old data
-                    self.begin_generation(peer_node)  # which has seen a primary without a disk before the refusal
-                    peer.was_turned_away = True
-                    return
-            target = _find_target(one, other)
-            if (
-                one.two_primaries != other.two_primaries
-                or _are_split(one, other)
-                or (target is not None and target.primary and target.disk == UP_TO_DATE)
-            ):
-                one.connects = other.connects = False
-                return
-            self.connected.append(pair)
-            self._sync(one, other)
-            one.discards = other.discards = one.suspended = other.suspended = False
-            one.was_turned_away = other.was_turned_away = False
         elif pair in self.connected:
-            self._sync(one, other)
+            if MISSING not in (one.disk, other.disk):
+                one.discards = other.discards = False
+            self._sync(one, other, chosen=None)
+        elif reachable:
+            self._shake_hands(first, second)
+        elif both_try and one.endpoints and one.endpoints == other.endpoints:  # the secrets differ
+            self._give_up(first, second)
+
+    def _shake_hands(self, first: str, second: str) -> None:
+        """Connect two copies that reach each other, unless DRBD would refuse that."""
+        one, other = self.copies[first], self.copies[second]
+        if one.two_primaries != other.two_primaries or (one.discards and other.discards):
+            self._give_up(first, second)
+            return
+        if self._turns_away(first, second) or self._turns_away(second, first):
+            return
+        chosen = next((copy for copy in (one, other) if copy.discards), None)
+        if MISSING not in (one.disk, other.disk):
+            one.discards = other.discards = False
+        if _is_refused(one, other, chosen) or (one.primary and other.primary and not one.two_primaries):
+            if not (self.retries_conflicts and _overwrites_primary(one, other, chosen)):
+                self._give_up(first, second)
+            return
+        self.connected.append(f"{first} {second}")
+        self._sync(one, other, chosen)
+        for copy in (one, other):
+            copy.suspended = copy.was_turned_away = copy.is_only_consistent = False
+            copy.has_met_peer = True
+
+    def _turns_away(self, node: str, peer_node: str) -> bool:
+        """Let a primary without a disk refuse a copy whose data is not the one that its guest has last used."""
+        copy, peer = self.copies[node], self.copies[peer_node]
+        if not (copy.primary and copy.disk == MISSING and peer.disk == UP_TO_DATE):
+            return False
+        if copy.exposed in ("", peer.history[-1]):
+            return False
+        copy.connects = False
+        if peer.is_older_than(copy.exposed):
+            self.begin_generation(peer_node)  # which has seen a primary without a disk before the refusal
+            peer.was_turned_away = True
+        return True
+
+    def _give_up(self, *nodes: str) -> None:
+        for node in nodes:
+            self.copies[node].connects = node in self.keep_trying
 
     def _settle_loss(self, pair: str, *, reachable: bool) -> None:
         """A connection survives a gap that neither host has noticed."""
@@ -203,38 +251,69 @@ class FakeResource(msgspec.Struct):
             self.unaware = {}
             self.connected.append(pair)
 
-    def _sync(self, one: FakeCopy, other: FakeCopy) -> None:
-        """Copy the newer data to the other copy, as far as ``sync_percent`` allows."""
-        target = _find_target(one, other)
+    def _sync(self, one: FakeCopy, other: FakeCopy, chosen: FakeCopy | None) -> None:
+        """Overwrite one copy with the data of the other one, as far as ``sync_percent`` allows."""
+        target = _find_target(one, other, chosen)
         if target is None:
             return
         source = other if target is one else one
         target.disk, target.history = INCONSISTENT, []
+        one.has_crashed = other.has_crashed = False
         if target.fails:
             target.disk = MISSING
         elif self.sync_percent >= 100:
-            target.flushed, target.has_lost_cache = None, False
-            target.disk, target.history = UP_TO_DATE, list(source.history)
+            target.flushed, target.has_lost_cache, source.has_lost_cache = None, False, False
+            target.disk, target.history = source.disk, list(source.history)
             target.content, source.unsent_bytes, target.unsent_bytes = source.content, 0, 0
+            target.exposed = target.exposed and target.history[-1]
 
 
-def _find_target(one: FakeCopy, other: FakeCopy) -> FakeCopy | None:
-    """Return the copy that must be overwritten, or None when they are equal or no copy has complete data."""
+def _find_target(one: FakeCopy, other: FakeCopy, chosen: FakeCopy | None = None) -> FakeCopy | None:
+    """Return the copy that is overwritten, or None when they are equal or no copy has complete data.
+
+    ``chosen`` has connected with ``--discard-my-data``. DRBD 9 then also reverses an ordinary resync, so that older
+    data overwrites newer data, unless the older copy is incomplete.
+    """
     if MISSING in (one.disk, other.disk) or not (one.history or other.history):
         return None
-    if one.history and other.history and one.history[-1] != other.history[-1]:
-        if one.history[-1] in other.history or (one.discards and other.history[-1] not in one.history):
-            return one
-        return other
-    outdated = [copy for copy in (one, other) if not copy.history or copy.disk != UP_TO_DATE]
-    # A primary knows which of its writes the other copy has not confirmed as flushed, also after a crash.
-    outdated = outdated or [copy for copy in (one, other) if copy.has_lost_cache]
-    return outdated[0] if len(outdated) == 1 else None
+    if not (one.history and other.history):
+        return other if one.history else one
+    if one.history[-1] != other.history[-1]:
+        return chosen or (one if one.history[-1] in other.history else other)
+    if outdated := [copy for copy in (one, other) if copy.disk != UP_TO_DATE]:
+        return outdated[0] if len(outdated) == 1 else None
+    target = _find_target_after_crash(one, other)
+    if target is None or one.primary == other.primary:
+        return target and (chosen or target)
+    return other if one.primary else one
+
+
+def _find_target_after_crash(one: FakeCopy, other: FakeCopy) -> FakeCopy | None:
+    """A primary knows which of its writes the other copy has not confirmed as flushed, also after a crash. If the other
+    host has stayed on, DRBD 9 takes those blocks from there."""
+    if one.has_lost_cache != other.has_lost_cache:
+        return one if one.has_lost_cache else other
+    for crashed, peer in ((one, other), (other, one)):
+        if crashed.has_crashed:
+            return crashed if peer.has_met_peer else peer
+    return None
+
+
+def _overwrites_primary(one: FakeCopy, other: FakeCopy, chosen: FakeCopy | None) -> bool:
+    target = None if _are_split(one, other) and chosen is None else _find_target(one, other, chosen)
+    return target is not None and target.primary and target.disk == UP_TO_DATE
+
+
+def _is_refused(one: FakeCopy, other: FakeCopy, chosen: FakeCopy | None) -> bool:
+    """Return whether the data of two copies keeps them apart. No option joins copies without a common past."""
+    if _are_split(one, other) and (chosen is None or set(one.history).isdisjoint(other.history)):
+        return True
+    return _overwrites_primary(one, other, chosen)
 
 
 def _are_split(one: FakeCopy, other: FakeCopy) -> bool:
-    """Return whether both copies have data that the other lacks, and neither may be discarded."""
-    if MISSING in (one.disk, other.disk) or not one.history or not other.history or one.discards or other.discards:
+    """Return whether both copies have data that the other lacks."""
+    if MISSING in (one.disk, other.disk) or not one.history or not other.history:
         return False
     return one.history[-1] not in other.history and other.history[-1] not in one.history
 

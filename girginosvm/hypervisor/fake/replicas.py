@@ -72,7 +72,8 @@ class FakeReplicas:
             if not copy.up or copy.disk == MISSING:
                 with self._state.edit("replicas_connected") as connected:
                     connected.pop(spec.vm, None)
-            link = f"{spec.secret} {spec.port} {sorted((node.id, node.address) for node in spec.nodes)}"
+            copy.endpoints = f"{spec.port} {sorted((node.id, node.address) for node in spec.nodes)}"
+            link = f"{spec.secret} {copy.endpoints}"
             if not copy.up or copy.link != link:
                 copy.up, copy.connects, copy.link = True, True, link
             if copy.disk == MISSING:
@@ -80,6 +81,8 @@ class FakeReplicas:
                 copy.is_refused = copy.is_older_than(copy.exposed) and not resource.current_copies(spec.node)
                 if not copy.is_refused:
                     copy.attach()
+                if not resource.accepts_attached(spec.node):
+                    copy.disk, copy.is_refused = MISSING, True
             _set_disks(copy, spec)
         if copy.is_refused:
             raise HostError("replica-failed", "DRBD: Failure: (150) Can only attach to the data we lost last")
@@ -158,6 +161,8 @@ class FakeReplicas:
                 raise HostError("replica-refused", f"another host writes to the disks of {vm}")
             if copy.new_disks and not force:
                 raise HostError("replica-refused", f"this host has no up-to-date copy of a new disk of {vm}")
+            if copy.is_only_consistent and len(spec.nodes) > 1 and not force:
+                raise HostError("replica-refused", f"another host may have taken the disks of {vm} over")
             if not any(each.disk == UP_TO_DATE for each in (copy, *peers)):
                 if not force or copy.disk == MISSING:
                     raise HostError("replica-refused", f"this host has no up-to-date copy of the disks of {vm}")
@@ -165,7 +170,8 @@ class FakeReplicas:
                 resource.begin_generation(spec.node)
             elif not peers or len(peers) + 1 < len(spec.nodes):
                 resource.begin_generation(spec.node)
-            copy.primary, copy.flushed = True, None
+            copy.primary, copy.flushed, copy.discards, copy.is_only_consistent = True, None, False, False
+            copy.exposed = resource.current_copies(spec.node)[0].history[-1]
 
     async def demote(self, vm: str) -> None:
         """See ``Replicas``."""
@@ -220,7 +226,7 @@ class FakeReplicas:
             if discard_own_data and copy.primary:
                 raise HostError("replica-refused", f"this host writes to the disks of {vm}")
             if not resource.peers(spec.node):
-                copy.connects, copy.discards = True, discard_own_data
+                copy.connects, copy.discards, copy.two_primaries = True, discard_own_data, False
 
     async def remove(self, vm: str) -> None:
         """See ``Replicas``."""
@@ -243,6 +249,7 @@ class FakeReplicas:
                         room=copy.room,
                         has_lost_cache=copy.has_lost_cache,
                         is_marked=copy.is_marked,
+                        has_crashed=copy.has_crashed,
                     )
                     data[spec.disks[0].backing] = msgspec.to_builtins(kept, str_keys=True)
                 copy.up = False
@@ -377,7 +384,7 @@ def _observe(spec: ReplicaSpec) -> ObservedReplica | None:
     return ObservedReplica(
         vm=spec.vm,
         primary=copy.primary,
-        disk=copy.disk,
+        disk="consistent" if copy.is_only_consistent and peers and copy.disk == UP_TO_DATE else copy.disk,
         disks=tuple(
             ObservedDisk(
                 number=disk.number,

@@ -339,7 +339,8 @@ class Replicas(Protocol):
         ...
 
     async def reconnect(self, vm: str, *, discard_own_data: bool = False) -> None:
-        """Connect to the other copies again. With ``discard_own_data`` this copy is overwritten where they differ."""
+        """Connect to the other copies again. With ``discard_own_data`` this copy is overwritten where they differ, by
+        DRBD 9 even if it is the newer one. That lasts until the disks are compared, or until a call without it."""
         ...
 
     async def remove(self, vm: str) -> None:

@@ -74,6 +74,7 @@ class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
 
     ``has_failed``: DRBD has detached a disk after an error. A disk is also missing until ``ensure`` has succeeded.
     ``was_connected``: since this copy was last attached, as at a boot, ``is_compared`` has been seen.
+    ``discards``: ``reconnect`` has allowed DRBD to overwrite this copy, and that may still be in force.
     """
 
     vm: str
@@ -85,6 +86,7 @@ class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
     suspended: bool = False
     has_failed: bool = False
     was_connected: bool = False
+    discards: bool = False
 
     def find_disk(self, number: int) -> ObservedDisk | None:
         """Return the disk with this number, or None if the resource does not have it on this host."""

@@ -67,8 +67,11 @@ class ReplicaRows(msgspec.Struct, frozen=True):
     reports: dict[str, ObservedCopy] = {}
 
 
-def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
-    """All copies on the context's node, in order of VM. Secrets are still encrypted, and addresses may be names."""
+def load_replicas(reader: Reader, context: NodeContext, vm: str = "") -> ReplicaRows:
+    """Return all copies on the context's node in order of VM, or that of one VM.
+
+    Secrets are still encrypted, and addresses may be names.
+    """
     rows = reader.load(
         _OwnCopy,
         "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, ifnull(vm.power = 'off' OR vm.doomed <> '', 1) AS stops, "
@@ -82,8 +85,8 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
         "FROM replica r JOIN replica_set s ON s.vm = r.vm "
         "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
         "LEFT JOIN vm_handover o ON o.vm = r.vm LEFT JOIN replica_replaced old ON old.vm = r.vm AND old.node = r.node "
-        "LEFT JOIN ha_vm h ON h.vm = r.vm WHERE r.node = ? ORDER BY r.vm",
-        (context.node,),
+        "LEFT JOIN ha_vm h ON h.vm = r.vm WHERE r.node = ? AND ? IN ('', r.vm) ORDER BY r.vm",
+        (context.node, vm),
     )
     reports = reader.load(ObservedCopy, "SELECT * FROM replica_found WHERE node = ? ORDER BY vm", (context.node,))
     found = {row.vm: row for row in reports}
@@ -96,6 +99,12 @@ def load_replicas(reader: Reader, context: NodeContext) -> ReplicaRows:
 @since(level=3, before=lambda reader: False)
 def _closes_interfaces(reader: Reader) -> bool:
     """An older release would not close them when its VM is taken over."""
+    return True
+
+
+@since(level=4, before=lambda reader: False)
+def _can_end_discarding(reader: Reader) -> bool:
+    """An older release would drop that part of the report, which would then be repeated for ever."""
     return True
 
 
@@ -177,5 +186,6 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         closes_interfaces=_closes_interfaces(reader),
         is_taken_over=is_taken_over,
         stale_after_ms=policy.stale_after_s * 1000,
+        can_end_discarding=_can_end_discarding(reader),
         is_held=row.is_held and not row.forced,
     )

@@ -177,6 +177,7 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     closes_interfaces: bool = False  # below feature level 3 the whole VM waits for the end of the last grant
     is_taken_over: bool = False
     stale_after_ms: int = 0
+    can_end_discarding: bool = False  # from feature level 4, the VM's node can end ``discarded_node``, too
     is_held: bool = False  # the VM has returned after a restore without a guest, so the other copy may be newer
 
 
@@ -189,6 +190,7 @@ class LocalState(msgspec.Struct):
     attempt: int = -1
     reconnects: int = 0  # in this attempt
     next_reconnect_ms: int = 0
+    may_discard: bool = False  # the log has confirmed that, and the copies have not been connected since
     planned: tuple[Step, ...] = ()
     waits_for_quorum: bool = False
     failure: Failure | None = None
@@ -404,7 +406,10 @@ def _plan_connection(
     has_given_up = any(peer.connection == "off" for peer in observed.peers)
     # DRBD does not always give up on both sides. So once a copy is chosen, both try until they are connected.
     is_repeated = bool(desired.discarded_node) and now_ms >= state.next_reconnect_ms
-    if (has_given_up and (is_requested or is_repeated)) or (discards and is_requested and not observed.is_connected):
+    begins_discarding = discards and not observed.is_connected and (is_requested or not observed.discards)
+    if observed.discards and not observed.is_connected and not (discards and state.may_discard):
+        steps.append(Reconnect(False))  # this needs no quorum, unlike the renewal of the permission
+    elif (has_given_up or begins_discarding) and (is_requested or is_repeated):
         steps.append(Reconnect(discards))
     return tuple(steps)
 

@@ -7,11 +7,14 @@ import contextlib
 from functools import partial
 from typing import Final
 
-from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable, as_problem
+import msgspec
+
+from girginosvm.core.errors import (HostError, NoQuorum, OutcomeUnknown, PreconditionFailed, Problem, Unavailable, as_problem)
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.pool_space import is_full
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.context import NodeContext
+from girginosvm.features.replica import permissions
 from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.failures import (
     Failure,
@@ -108,6 +111,8 @@ class ReplicaReconciler:
                         queue.submit(f"{vm} pools", partial(self._check_pools, desired, state))
                 elif vm not in active:
                     state.failure = None
+                if replica is not None and replica.is_connected and vm not in active:
+                    state.may_discard = False
                 steps = plans.plan(desired, replica, lease, state, now_ms)
                 if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
                     queue.cancel(vm)  # a guest may be waiting for the new steps
@@ -118,7 +123,8 @@ class ReplicaReconciler:
                     else:
                         self._problems.pop(vm, None)
                 problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
-                self._report_if_changed(desired, replica, problem, rows.reports.get(vm), queue)
+                is_idle = not steps and vm not in active
+                self._report_if_changed(desired, replica, problem, rows.reports.get(vm), queue, is_idle=is_idle)
                 is_changing = replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
                 if is_changing or now_ms < state.next_reconnect_ms:  # there may be no event
                     waits_s.append(_CHECK_INTERVAL_S)
@@ -195,6 +201,8 @@ class ReplicaReconciler:
         vm, state = desired.spec.vm, self._states[desired.spec.vm]
         try:
             for step in steps:
+                if permissions.needs_check(step, steps) and not await self._is_permitted(desired, step, state):
+                    break
                 await run_step(self._context, desired, step, state)
                 self._context.log.info("replica.step", vm=desired.name, step=repr(step))
         except (NoQuorum, OutcomeUnknown, Unavailable) as problem:
@@ -211,6 +219,18 @@ class ReplicaReconciler:
         state.waits_for_quorum = False
         self._problems.pop(vm, None)
 
+    async def _is_permitted(self, desired: DesiredReplica, step: plans.Step, state: LocalState) -> bool:
+        """Return whether the log still permits a step that destroys data. Raises the problem if it does not answer."""
+        context, vm = self._context, desired.spec.vm
+        if permissions.needs_entry(step):
+            replica = next((each for each in await context.host.replicas.observe() if each.vm == vm), None)
+            now_ms = context.clock.monotonic_ms()
+            problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
+            with contextlib.suppress(PreconditionFailed):  # a newer report has overtaken it, in the log
+                await context.propose(_report(context.node, vm, replica, problem))
+        rows: ReplicaRows = await context.read(partial(load_replicas, context=context, vm=vm))
+        return any(permissions.is_unchanged(desired, now) for now in rows.desired)
+
     def _report_if_changed(
         self,
         desired: DesiredReplica,
@@ -218,6 +238,8 @@ class ReplicaReconciler:
         problem: Problem | None,
         before: ObservedCopy | None,
         queue: WorkQueue,
+        *,
+        is_idle: bool = False,
     ) -> None:
         vm = desired.spec.vm
         subject = f"{vm} report"
@@ -227,12 +249,17 @@ class ReplicaReconciler:
         report = _report(self._context.node, vm, replica, problem)
         # A late report of the other node can mark this copy as detached when it has caught up already.
         has_caught_up = desired.was_detached and not desired.is_removed and report.shows_current_copy()
-        if before is None or _differs(report, before) or has_caught_up:
+        ends_permission = False
+        if replica is not None and is_idle and not desired.is_removed:
+            ends_permission = permissions.has_needless_permission(desired, replica)
+            report = msgspec.structs.replace(report, equal_in_attempt=permissions.equal_in_attempt(desired, replica))
+        if before is None or _differs(report, before) or has_caught_up or ends_permission:
             queue.submit(subject, partial(self._propose, report))
 
     async def _propose(self, report: ReportReplica) -> None:
         try:
-            await self._context.propose(report)
+            with contextlib.suppress(PreconditionFailed):  # the report before a step has overtaken it
+                await self._context.propose(report)
         except (NoQuorum, OutcomeUnknown):  # a growing pause would let commands rely on an old report
             await asyncio.sleep(_CHECK_INTERVAL_S)
 

@@ -29,7 +29,7 @@ _USABLE: Final = ("up-to-date", "consistent")
     summary="Report the state of a copy of replicated disks",
     audit="report the copy of VM {vm} on node {node}",
     response=dict[str, bool],
-    levels=(2, 3),
+    levels=(2, 3, 4),
 )
 class ReportReplica(Command, frozen=True, kw_only=True):
     """Sent when something has changed. The node on which the VM is also decides about events."""
@@ -46,6 +46,9 @@ class ReportReplica(Command, frozen=True, kw_only=True):
     sequence: ReportNumber = 0
     peer_disk: Annotated[str, field("State of the other copy, or unknown.", max_length=16, since=2)] = "unknown"
     peer: Annotated[str, field("ID of the node that DRBD knows as the other one.", max_length=64, since=2)] = ""
+    equal_in_attempt: Annotated[
+        int, field("The attempt to connect in which the VM's node has found both copies equal; 0: none.", ge=0, since=3)
+    ] = 0
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)
@@ -60,6 +63,7 @@ class ReportReplica(Command, frozen=True, kw_only=True):
         if self.node in replacement.replaced_nodes(tx, self.vm):
             return {"accepted": True}
         self._update_replica_set(tx)
+        self._end_discarding(tx)
         self._track_writes(tx)
         self._track_new_copy(tx)
         row = tx.one("SELECT * FROM vm WHERE id = ? AND node = ?", copy)
@@ -140,6 +144,12 @@ class ReportReplica(Command, frozen=True, kw_only=True):
             tx.execute("UPDATE replica_set SET forced = '' WHERE vm = ? AND forced = ?", copy)
         elif is_connected and self.disk == "up-to-date":
             tx.execute("UPDATE replica_set SET discards = '' WHERE vm = ? AND discards = ?", copy)
+
+    @since(version=3)
+    def _end_discarding(self, tx: Tx) -> None:
+        """End the permission to overwrite the other copy, whose own agent may be down. A late report ends none."""
+        sql = "UPDATE replica_set SET discards = '' WHERE vm = ? AND attempt = ? AND discards <> ''"
+        tx.execute(sql, (self.vm, self.equal_in_attempt))
 
     @since(version=2, before=legacy.track_writes)
     def _track_writes(self, tx: Tx) -> None:

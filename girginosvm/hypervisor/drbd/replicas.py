@@ -1,8 +1,8 @@
 """The driver ``Replicas`` of a real host: one DRBD resource for each VM.
 
 Its files are in a directory that is empty after a boot: ``<vm>.res`` for drbdadm, ``<vm>.conf``, which includes it, and
-``<vm>.json`` with the specification. ``<vm>.fencing`` exists while fencing may be on, and ``<vm>.connected`` records
-``ObservedReplica.was_connected``.
+``<vm>.json`` with the specification. ``<vm>.fencing`` exists while fencing may be on. ``<vm>.connected`` and
+``<vm>.discards`` record ``was_connected`` and ``discards`` of ``ObservedReplica``.
 """
 
 from __future__ import annotations
@@ -83,8 +83,14 @@ class DrbdReplicas:
         )
         if replica.is_compared and not marker.exists():
             marker.touch(mode=0o600)
+        discards = self._path(vm, "discards")
+        if replica.primary or not {"missing", "unknown"} & {replica.disk, replica.peer_disk}:
+            discards.unlink(missing_ok=True)
         return msgspec.structs.replace(
-            replica, has_failed=applied.complete and replica.disk == "missing", was_connected=marker.exists()
+            replica,
+            has_failed=applied.complete and replica.disk == "missing",
+            was_connected=marker.exists(),
+            discards=discards.exists(),
         )
 
     async def ensure(self, spec: ReplicaSpec) -> None:
@@ -271,11 +277,26 @@ class DrbdReplicas:
         if discard_own_data and replica.primary:
             raise HostError("replica-refused", f"this host writes to the disks of {vm}")
         options = ["--discard-my-data"] if discard_own_data else []
-        for peer in replica.peers:
-            if peer.connection != "connected":
-                connection = vm if len(replica.peers) == 1 else f"{vm}:{peer.node}"
-                await self._drbdadm(vm, "disconnect", connection)  # fails when there is no connection
-                self._check(spec, await self._drbdadm(vm, "connect", *options, connection))
+        marker, peers = self._path(vm, "discards"), [peer for peer in replica.peers if peer.connection != "connected"]
+        withdraws = marker.exists() and not discard_own_data
+        renews = kernel_module.loaded_version() >= 9 and (withdraws or not resource.connections)
+        if peers and renews:
+            await self._renew_connections(spec, resource)
+        if peers and discard_own_data:
+            self._replace(vm, "discards", b"")
+        for peer in peers if discard_own_data or not renews else ():
+            connection = vm if len(replica.peers) == 1 else f"{vm}:{peer.node}"
+            await self._drbdadm(vm, "disconnect", connection)  # fails when there is no connection
+            self._check(spec, await self._drbdadm(vm, "connect", *options, connection))
+        if peers and withdraws:
+            marker.unlink(missing_ok=True)
+
+    async def _renew_connections(self, spec: ReplicaSpec, resource: status.ResourceStatus) -> None:
+        """Delete and create the connections. DRBD 9 keeps ``--discard-my-data`` through a disconnect."""
+        for node in spec.nodes:
+            if node.id in resource.connections:
+                self._check(spec, await run("drbdsetup", "del-peer", spec.vm, str(node.number)))
+        self._check(spec, await self._drbdadm(spec.vm, "adjust", "--skip-disk", spec.vm))
 
     async def remove(self, vm: str) -> None:
         """See ``Replicas``."""
@@ -287,7 +308,7 @@ class DrbdReplicas:
         await self._detach(applied.spec.disks)
         self._resizes.pop(vm, None)
         self._extensions.pop(vm, None)
-        for suffix in ("conf", "res", "fencing", "connected", "json"):  # the last one is needed to repeat this
+        for suffix in ("conf", "res", "fencing", "connected", "discards", "json"):  # the last is needed to repeat this
             self._path(vm, suffix).unlink(missing_ok=True)
 
     async def events(self) -> AsyncIterator[str]:

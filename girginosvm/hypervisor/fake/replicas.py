@@ -397,6 +397,7 @@ def _observe(spec: ReplicaSpec) -> ObservedReplica | None:
         peers=peers,
         fencing=copy.fencing,
         suspended=copy.suspended,
+        discards=copy.discards,
         has_failed=copy.disk == MISSING and not copy.is_refused,
     )
 

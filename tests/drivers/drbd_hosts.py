@@ -85,6 +85,7 @@ class DrbdReplicaHosts(ReplicaHosts):
     """Two virtual hosts."""
 
     directory = "/srv/disks"
+    reverses_resyncs = bool(os.environ.get("DRBDLAB_MODULES"))
 
     def __init__(self, machines: KernelHosts) -> None:
         super().__init__()

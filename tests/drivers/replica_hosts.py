@@ -96,6 +96,7 @@ class ReplicaHosts(ABC):
     first: ReplicaHost
     second: ReplicaHost
     directory: str
+    reverses_resyncs = True  # for a copy that discards its data, as DRBD 9 does
 
     def __init__(self) -> None:
         self._count = 0

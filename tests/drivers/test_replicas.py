@@ -41,6 +41,10 @@ def are_equal(replica: ObservedReplica) -> bool:
     return replica.disk == "up-to-date" and replica.peers[0].disk == "up-to-date"
 
 
+def is_synced(replica: ObservedReplica) -> bool:
+    return are_equal(replica) and not replica.peers[0].out_of_sync_bytes
+
+
 def is_connected(replica: ObservedReplica) -> bool:
     return replica.peers[0].connection == "connected"
 
@@ -257,6 +261,55 @@ async def test_split_brain_stays_until_one_side_is_discarded(hosts: ReplicaHosts
         await one.replicas.demote(vm)
         await other.replicas.promote(vm)
         assert await other.read(second) == "from the first"
+
+
+@pytest.mark.parametrize("is_taken_back", [False, True])
+async def test_discarded_copy_loses_newer_data_unless_that_is_taken_back(
+    hosts: ReplicaHosts, is_taken_back: bool
+) -> None:
+    """There is no split brain: the first copy is only behind. DRBD 8.4 ignores the option then."""
+    async with equal_copies(hosts, "older") as (first, second):
+        vm, one, other = first.vm, hosts.first, hosts.second
+        await one.replicas.demote(vm)
+        hosts.cut(first)
+        for host in (one, other):
+            await host.wait_for(vm, lambda replica: not is_connected(replica), "the end of the connection")
+        await other.replicas.promote(vm)
+        await other.write(second, "newer")
+        await other.replicas.demote(vm)
+        await other.replicas.reconnect(vm, discard_own_data=True)
+        if is_taken_back:
+            await other.replicas.reconnect(vm)
+        assert (await other.observe(vm)).discards != is_taken_back
+        hosts.restore(first)
+        for host in (one, other):
+            replica = await host.wait_for(vm, is_synced, "the end of the resync")
+            assert not replica.discards
+        await other.replicas.promote(vm)
+        assert await other.read(second) == ("older" if hosts.reverses_resyncs and not is_taken_back else "newer")
+
+
+async def test_replaced_copy_catches_up_when_it_returns_and_discards_its_data(hosts: ReplicaHosts) -> None:
+    """DRBD 9 has forgotten the copy by then, and recognizes only the first generation of the data."""
+    async with equal_copies(hosts, "first generation") as (first, second):
+        vm, one, other = first.vm, hosts.first, hosts.second
+        hosts.cut(first)
+        await one.wait_for(vm, lambda replica: not is_connected(replica), "the end of the connection")
+        await one.write(first, "second generation")
+        hosts.restore(first)
+        for host in (one, other):
+            await host.wait_for(vm, is_synced, "the end of the resync")
+        third = msgspec.structs.replace(other.node, id="n3")
+        await one.replicas.ensure(msgspec.structs.replace(first, nodes=(one.node, third), port=first.port + 100))
+        await other.wait_for(vm, lambda replica: not is_connected(replica), "the end of the connection")
+        await one.write(first, "written alone")
+        await other.replicas.reconnect(vm, discard_own_data=True)
+        await one.replicas.ensure(first)
+        for host in (one, other):
+            await host.wait_for(vm, is_synced, "the end of the resync")
+        await one.replicas.demote(vm)
+        await other.replicas.promote(vm)
+        assert await other.read(second) == "written alone"
 
 
 async def test_unused_copy_can_be_removed_and_returns_with_its_data(hosts: ReplicaHosts) -> None:

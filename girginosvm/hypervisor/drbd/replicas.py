@@ -84,7 +84,8 @@ class DrbdReplicas:
         if replica.is_compared and not marker.exists():
             marker.touch(mode=0o600)
         discards = self._path(vm, "discards")
-        if replica.primary or not {"missing", "unknown"} & {replica.disk, replica.peer_disk}:
+        has_compared_disks = not {"missing", "unknown"} & {replica.disk, replica.peer_disk}
+        if replica.primary or has_compared_disks or not replica.peers:
             discards.unlink(missing_ok=True)
         return msgspec.structs.replace(
             replica,

@@ -51,7 +51,7 @@ def test_copy_with_the_last_writes_is_not_discarded_after_two_power_failures(dat
         vm = await cluster.create_vm()
         cancel_migration(cluster, vm)
         await cluster.run_for(60)
-        assert cluster.is_protected(vm) and node_of(cluster, vm) == FIRST
+        assert (cluster.is_protected(vm), node_of(cluster, vm)) == (True, FIRST)
         flushed_index = len(cluster.engine.log)
         if database == "with the permission":
             cluster.run(RecoverReplicas(vm=vm, discard=SECOND))

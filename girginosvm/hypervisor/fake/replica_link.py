@@ -128,6 +128,12 @@ class FakeResource(msgspec.Struct):
         others_continue = any(each.primary for each in (copy, *peers)) and any(p.disk == UP_TO_DATE for p in peers)
         copy.disk, copy.is_marked = MISSING, copy.is_marked or (self.marks_failed_copies and others_continue)
 
+    def forget_peer(self, node: str, peer: str) -> None:
+        """Free the place of another host's copy. DRBD 9 then no longer knows its data as an older state of its own."""
+        copy, other = self.copies[node], self.copies.get(peer)
+        if other is not None and other.history and other.history[-1] in copy.history[1:-1]:
+            copy.history = [name for name in copy.history if name != other.history[-1]]
+
     def accepts_attached(self, node: str) -> bool:
         """Return whether DRBD keeps a copy that was just attached. It does not drop a connection for that."""
         copy = self.copies[node]
@@ -148,7 +154,9 @@ class FakeResource(msgspec.Struct):
         current = self.current_copies(node)
         if not current:
             return False
-        if any(copy.disk == MISSING and copy.history == current[0].history for copy in (own, *self.peers(node))):
+        if any(
+            copy.disk == MISSING and copy.history[-1:] == current[0].history[-1:] for copy in (own, *self.peers(node))
+        ):
             self.begin_generation(node)
         for copy in current:
             copy.flushed, copy.content = None if copy is own else copy.content, content

@@ -6,7 +6,7 @@ import asyncio
 import errno
 from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import msgspec
 
@@ -84,6 +84,9 @@ class FakeReplicas:
                 if not resource.accepts_attached(spec.node):
                     copy.disk, copy.is_refused = MISSING, True
             _set_disks(copy, spec)
+            for node in sorted(_peers(before) - {spec.node, *(each.id for each in spec.nodes)}):
+                resource.settle()
+                resource.forget_peer(spec.node, node)
         if copy.is_refused:
             raise HostError("replica-failed", "DRBD: Failure: (150) Can only attach to the data we lost last")
 
@@ -350,6 +353,10 @@ def _get_disk(spec: ReplicaSpec, number: int) -> ReplicaDisk:
     if disk is None:
         raise HostError("replica-missing", f"the DRBD resource {spec.vm} has no volume {number} on this host")
     return disk
+
+
+def _peers(record: dict[str, Any] | None) -> set[str]:
+    return {node["id"] for node in record["nodes"]} - {record["node"]} if record else set()
 
 
 def _set_disks(copy: FakeCopy, spec: ReplicaSpec) -> None:

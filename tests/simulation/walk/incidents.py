@@ -87,6 +87,31 @@ def _fail_copies(run, host, *directories):
     run.markers.write(run.cluster)
 
 
+async def block_replication(run, node):
+    """Let nothing pass between the DRBD of a host and that of the others until the end of the step."""
+    run.world.blocked.append(run.cluster.node(node).id)
+    for link in run.world.links.values():
+        with link.edit():
+            pass
+
+
+async def stall_resyncs(run):
+    """Let no resync of the present replicated VMs get beyond 40 % until the end of the step."""
+    for link in run.world.links.values():
+        link.read().sync_percent = 40
+    run.world.resyncs_stall = True
+
+
+def repair_links(world):
+    """End ``block_replication`` and ``stall_resyncs``."""
+    if world.blocked or world.resyncs_stall:
+        world.blocked.clear()
+        for link in world.links.values():
+            with link.edit() as resource:
+                resource.sync_percent = 100 if world.resyncs_stall else resource.sync_percent
+        world.resyncs_stall = False
+
+
 async def cut_all_power(run, first, seconds):
     """Switch all hosts off just after their guests have written, start only ``first`` again, and wait."""
     run.markers.write(run.cluster)

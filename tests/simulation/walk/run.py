@@ -16,6 +16,8 @@ from tests.simulation.walk.guest_states import GuestStates
 from tests.simulation.walk.markers import Markers, disks_without_snapshot
 
 SETTLE_S = 400  # several times the longest pause between two attempts of a reconciler
+OUTLAST_S = 70 * 60  # the longest limit of an operation that makes no progress is an hour
+SILENT_S = 120
 
 
 class BrokenInvariant(AssertionError):
@@ -89,6 +91,7 @@ class Run:
         """End all faults, and wait until the invariants hold. Raises BrokenInvariant if they do not."""
         self._record("settle()")
         incidents.end_faults(self.cluster)
+        incidents.repair_links(self.world)
         differences = await self._wait_for_hosts()
         self._read_results()
         violations = [
@@ -101,6 +104,20 @@ class Run:
             raise BrokenInvariant(violations, self)
         await self.guest_states.write(self.cluster)
         self.markers.write(self.cluster)
+
+    async def outlast(self):
+        """Wait, without a repair, until no operation runs. Raises BrokenInvariant if one does not end, or if it waits
+        for minutes without saying for what."""
+        self._record("outlast()")
+        began_s, pause_s = self.world.now_s, 0.5
+        while running := invariants.running_operations(self.cluster):
+            waited_s = self.world.now_s - began_s
+            silent = [each for each in running if each.step == "accepted" and waited_s > SILENT_S]
+            if silent or waited_s > OUTLAST_S:
+                text = "operations: {0.kind} of {0.subject_name} outlasts a fault: {0.step}"
+                raise BrokenInvariant([text.format(each) for each in silent or running], self)
+            await asyncio.sleep(pause_s)
+            pause_s = min(pause_s * 1.5, 30)
 
     def _record(self, text):
         self.history.append(f"{self.world.now_s:8.2f}  {text}")

@@ -29,13 +29,19 @@ class World:
         self.root = f"/proc/self/root{directory}"  # of all hosts; a pool below /dev would be a volume group
         self.seed = seed
         self.timing, self._bytes = Random(f"timing {seed}"), Random(f"bytes {seed}")
-        self.links = defaultdict(MemoryLink)
+        self.blocked, self.resyncs_stall = [], False  # see ``incidents``
+        self.links = defaultdict(self._new_link)
         self.clusters, self.nodes, self.succeeded = [], [], set()
         self.archive = Archive()
         self.source_host = SourceHost()
         self.output = io.StringIO()
         self.log = Logger(self.output, level="warning")
         self._loop = asyncio.get_running_loop()
+
+    def _new_link(self):
+        link = MemoryLink()
+        link.read().blocked = self.blocked
+        return link
 
     @property
     def now_s(self):

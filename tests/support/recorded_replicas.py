@@ -33,7 +33,7 @@ from girginosvm.features.replica.failover_policy import Policy
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
 from girginosvm.features.replication_network.commands import ReportReplicationAddress
-from girginosvm.features.reprotection.commands import ReplaceLostCopy
+from girginosvm.features.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
 from girginosvm.features.reserve.commands import SetReserve
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot
 from girginosvm.features.snapshot.standby import AskStandbyForSnapshot, ReportStandbySnapshot
@@ -239,6 +239,7 @@ def _change_network(log: LogRecorder, vm: str) -> None:
     for node, address in ((NODE, "10.20.0.1"), (OTHER, "10.20.0.2"), (NODE, "")):
         log.run(ReportReplicationAddress(node=node, address=address), node=node)
     log.run(ReplaceLostCopy(vm=vm, node=NODE, secret="sealed:1:y"))
+    assert not log.run(GiveUpNewCopy(vm=vm, node=NODE, epoch=0, minutes=10))["accepted"]
 
 
 def _report_variables(log: LogRecorder, vm: str) -> None:

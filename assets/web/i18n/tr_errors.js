@@ -1472,6 +1472,8 @@ export default {
   "cannot replace a copy of VM {name}: its node {node} is unreachable": "{name} sanal makinesinin kopyası değiştirilemiyor: bulunduğu {node} düğümüne erişilemiyor",
   "cannot replace a copy of VM {name} yet: the one on its node {node} is not ready": "{name} sanal makinesinin kopyası henüz değiştirilemiyor: bulunduğu {node} düğümündeki kopya hazır değil",
   "node {node} has an earlier copy of VM {name}, which may have writes that no other one has": "{node} düğümünde {name} sanal makinesinin eski bir kopyası var; içinde başka kopyada bulunmayan veriler olabilir",
+  "the new copy was cancelled": "yeni kopya iptal edildi",
+  "nothing was copied for {minutes} minutes ({step})": "{minutes} dakikadır hiçbir veri kopyalanmadı ({step})",
   "the VM needs its earlier copy on {node}": "sanal makine {node} üzerindeki eski kopyasına ihtiyaç duyuyor",
   "it keeps the earlier copy of the disks of these VMs until their new one is complete": "yeni kopyaları tamamlanana kadar şu sanal makinelerin eski disk kopyasını saklıyor",
   "node {node} is busy with other new copies": "{node} düğümü başka yeni kopyalarla meşgul",

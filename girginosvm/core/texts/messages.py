@@ -64,6 +64,9 @@ MESSAGES: Final = {
     "step.arrived-stopped": "the VM has arrived on {node}",
     "step.copying-disks": "copying the disks",
     "step.host-shutdown": "the host is shutting its guests down; they start again after its boot",
+    "step.copy-created": "node {node} is creating the new copy",
+    "step.copy-connects": "waiting for a connection between {source} and {node} on TCP port {port}",
+    "step.copy-sent": "copying the disks to {node}: {percent} %",
     "step.replica": "waiting until this node may write to the replicated disks",
     # Decisions about a failover, and why none would happen.
     "processor.low-level": "the CPU model {model} is only {level}; guests with AlmaLinux 10 need x86-64-v3 to boot",

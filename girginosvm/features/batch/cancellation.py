@@ -11,9 +11,11 @@ from girginosvm.features.backup_check.service import cancel_check
 from girginosvm.features.migration.commands import CancelMigration
 from girginosvm.features.operation.records import Operation, find_operation
 from girginosvm.features.proof.service import cancel_drill
+from girginosvm.features.replica.replacement import give_up_new_copy
 from girginosvm.features.vm import tasks
 from girginosvm.features.vm_backup import runs as backup_runs
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _MIGRATIONS: Final = frozenset({"vm.clone", "vm.migrate", "vm.move-disks", "vm.replicate", "vm.unreplicate"})
 # Requests that are part of the desired state are ended by another request.
@@ -34,7 +36,7 @@ _OTHER_COMMANDS: Final = {
     audit="cancel operation {operation}",
     response=dict[str, str],
     status=202,
-    levels=(3,),
+    levels=(3, 4),
 )
 class CancelOperation(Command, frozen=True, kw_only=True):
     """For a clone, a new disk, a rebuild, a snapshot, a backup, a migration, `ha prepare`, `ha unprepare`, and a
@@ -77,9 +79,16 @@ def _cancel(tx: Tx, row: Operation) -> bool:
     if is_migration and tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (vm,)):
         CancelMigration(vm=vm).apply(tx)
         return True
+    if is_migration and row.subject_id.endswith(" copy"):
+        return _cancel_new_copy(tx, row.subject_id.removesuffix(" copy"))
     if row.kind == backup_runs.KIND and row.state == "running":
         return backup_runs.cancel_by_user(tx, row.subject_id.partition("/")[0])
     return cancel_drill(tx, row) or cancel_check(tx, row.id) or tasks.request_cancellation(tx, row.id)
+
+
+@since(version=2, before=lambda tx, vm: False)
+def _cancel_new_copy(tx: Tx, vm: str) -> bool:
+    return give_up_new_copy(tx, vm, "cancelled", phrase("the new copy was cancelled"))
 
 
 def _hint(row: Operation) -> Message:

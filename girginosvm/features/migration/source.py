@@ -247,7 +247,7 @@ class MigrationSource:
         if vm.power == "on" and (domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED)):
             raise HostError("domain-off", phrase("VM {vm} stopped while its disks were copied", vm=vm.name))
         if any(disk.is_replicated for disk in disks):
-            await wait_until_ready(self._context, vm_id)
+            await wait_until_ready(self._context, vm_id, steps.show)
         else:
             await until_first_ends(self._create_volumes(vm, disks), self._raise_when_unwanted(row))
         spec = DiskCopySpec(

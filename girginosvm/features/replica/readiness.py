@@ -3,26 +3,35 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
+from girginosvm.features.replica.replacement import describe_missing_connection
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
 _INTERVAL_S: Final = 0.5
 # Creating the volumes of a large VM on both nodes takes a while, since LVM fills thick ones with zeros.
 _CREATE_TIMEOUT_MIN: Final = 60
 _MOVE_TIMEOUT_MIN: Final = 2
+_CONNECT_TIMEOUT_MIN: Final = 10  # once both nodes have created their copies
+_USUAL_CONNECT_MS: Final = 10_000
 
 
-async def wait_until_ready(context: NodeContext, vm: str) -> None:
+async def wait_until_ready(
+    context: NodeContext, vm: str, show: Callable[[Message | None], Awaitable[None]] | None = None
+) -> None:
     """Wait until this node may write, and both copies are connected and up to date.
 
-    The target of a migration needs only its own copy if the source has lost its disk.
+    The target of a migration needs only its own copy if the source has lost its disk. ``show`` gets the step of the
+    operation while the copies do not connect.
     Raises HostError with the problem that a node reports, or ``migration-cancelled``.
     """
 
@@ -51,15 +60,35 @@ async def wait_until_ready(context: NodeContext, vm: str) -> None:
     is_moving = await context.read(lambda reader: replicas.uses_replicas(reader, vm))
     timeout_min = _MOVE_TIMEOUT_MIN if is_moving else _CREATE_TIMEOUT_MIN
     deadline_ms = context.clock.monotonic_ms() + timeout_min * 60_000
+    apart_since_ms = context.clock.monotonic_ms()
     while not _is_ready(await _observe(context, vm), is_moving=is_moving):
         if reason := await context.read(problem):
             raise reason
+        step = await context.read(lambda reader: _missing_connection(reader, vm, context.node))
+        apart_since_ms = apart_since_ms if step else context.clock.monotonic_ms()
+        apart_ms = context.clock.monotonic_ms() - apart_since_ms
+        if apart_ms > _CONNECT_TIMEOUT_MIN * 60_000:
+            detail = phrase(
+                "nothing was copied for {minutes} minutes ({step})", minutes=_CONNECT_TIMEOUT_MIN, step=step
+            )
+            raise HostError("replica-not-ready", detail)
+        if show:
+            await show(step if apart_ms > _USUAL_CONNECT_MS else None)
         if context.clock.monotonic_ms() > deadline_ms:
             raise HostError(
                 "replica-not-ready",
                 phrase("the copies of the disks were not equal within {timeout_min} minutes", timeout_min=timeout_min),
             )
         await asyncio.sleep(_INTERVAL_S)
+    if show:
+        await show(None)
+
+
+@since(level=4, before=lambda reader, vm, node: None)
+def _missing_connection(reader: Reader, vm: str, node: str) -> Message | None:
+    """Return the step for two copies that both exist, and are not connected. Older releases do not know its text."""
+    sql = "SELECT count(*) FROM replica_found WHERE vm = ? AND disk <> 'missing' AND connection <> 'connected'"
+    return describe_missing_connection(reader, vm, node) if reader.value(sql, (vm,)) > 1 else None
 
 
 async def is_in_sync(context: NodeContext, vm: str) -> bool:

@@ -9,7 +9,15 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.errors import (HostError, NoQuorum, OutcomeUnknown, PreconditionFailed, Problem, Unavailable, as_problem)
+from girginosvm.core.errors import (
+    HostError,
+    NoQuorum,
+    OutcomeUnknown,
+    PreconditionFailed,
+    Problem,
+    Unavailable,
+    as_problem,
+)
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.pool_space import is_full
 from girginosvm.core.host.replica_types import ObservedReplica

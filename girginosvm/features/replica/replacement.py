@@ -2,7 +2,7 @@
 
 The new copy gets another secret and port, so the old one cannot connect, also if its node has an old database. The old
 one is deleted when both present copies are equal. Until then it can be restored: if the VM's own copy fails before its
-node has let go of the old one, and if a user needs it because the new one has never become complete.
+node has let go of the old one, and if the new one never becomes complete.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import Conflict, Unavailable
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.node import service as nodes
 from girginosvm.features.operation import service as operations
@@ -156,9 +156,17 @@ def _retire_standby(tx: Tx, vm: VmView) -> None:
 
 def restore(tx: Tx, vm: VmView, node: str) -> None:
     """Make the replaced copy on ``node`` that of the standby node again. The new one is then the replaced one."""
-    copy = (vm.id, node)
     replicas.end_protection(tx, vm.id)
     _retire_standby(tx, vm)
+    _reinstate(tx, vm, node)
+    reason = phrase("the VM needs its earlier copy on {node}", node=nodes.node_name(tx, node))
+    operations.overtake(tx, f"{vm.id} copy", reason.text, reason)
+    text = event_text("vm.old-copy-restored", name=vm.name, node=nodes.node_name(tx, node))
+    tx.event("vm.old-copy-restored", "vm", vm.id, text)
+
+
+def _reinstate(tx: Tx, vm: VmView, node: str) -> None:
+    copy = (vm.id, node)
     tx.execute(
         "UPDATE replica_set SET (port, secret) = (SELECT port, secret FROM replica_replaced WHERE vm = ?1 "
         "AND node = ?2) WHERE vm = ?1",
@@ -167,10 +175,87 @@ def restore(tx: Tx, vm: VmView, node: str) -> None:
     tx.execute("DELETE FROM replica_replaced WHERE vm = ? AND node = ?", copy)
     tx.execute("UPDATE replica SET removing = 0, keeps = 0 WHERE vm = ? AND node = ?", copy)
     request_iso(tx, *copy)
-    reason = phrase("the VM needs its earlier copy on {node}", node=nodes.node_name(tx, node))
-    operations.overtake(tx, f"{vm.id} copy", reason.text, reason)
-    text = event_text("vm.old-copy-restored", name=vm.name, node=nodes.node_name(tx, node))
-    tx.event("vm.old-copy-restored", "vm", vm.id, text)
+
+
+def incomplete_node(db: Database, vm: str) -> str:
+    """Return the node whose copy belongs to a VM, and has never been up to date, or an empty text."""
+    sql = (
+        "SELECT node FROM replica_incomplete JOIN replica USING (vm, node) WHERE vm = ? AND NOT removing ORDER BY node"
+    )
+    return db.value(sql, (vm,)) or ""
+
+
+def describe_wait(db: Reader | Tx, vm: str) -> Message | None:
+    """Return what the new copy of a VM waits for, as the step of an operation, or None if there is no such copy."""
+    target, source = incomplete_node(db, vm), db.value("SELECT node FROM vm WHERE id = ?", (vm,))
+    if not (target and source):
+        return None
+    found, node = _last_report(db, vm, target), nodes.node_name(db, target)
+    if found is None:
+        return message("step.copy-created", node=node)
+    if found.connection == "connected":
+        return message("step.copy-sent", node=node, percent=str(found.synced_percent))
+    return describe_missing_connection(db, vm, source)
+
+
+def describe_missing_connection(db: Reader | Tx, vm: str, source: str) -> Message:
+    """Return the step of an operation that waits until the copy on the node ``source`` is connected."""
+    node = nodes.node_name(db, replicas.other_node(db, vm, source))
+    port = str(db.value("SELECT port FROM replica_set WHERE vm = ?", (vm,)))
+    return message("step.copy-connects", source=nodes.node_name(db, source), node=node, port=port)
+
+
+def give_up_new_copy(tx: Tx, vm_id: str, code: str, reason: Message) -> bool:
+    """Fail the operation for a new copy, and go back to the old copy if it is still kept. Returns whether it has.
+
+    It does not while the VM's own copy has an error, since the new one may have become complete a moment ago.
+    """
+    vm, new = tx.load_one(_Vm, "SELECT * FROM vm WHERE id = ?", (vm_id,)), incomplete_node(tx, vm_id)
+    if vm is None or new in ("", vm.node) or replicas.is_detached(tx, vm.id, vm.node):
+        return False
+    old = restorable_node(tx, vm.id)
+    operations.finish(tx, f"{vm.id} copy", 1, code=code, problem=reason.text, problem_message=reason)
+    replicas.end_protection(tx, vm.id)
+    _retire_standby(tx, vm)
+    tx.execute("DELETE FROM replica_diverged WHERE vm = ? AND node = ?", (vm.id, new))
+    # The VM's node may be setting the new copy up, and writing alone. This makes it report what it really does.
+    tx.execute("UPDATE replica_found SET peer = ? WHERE vm = ? AND node = ?", (new, vm.id, vm.node))
+    replicas.record_lone_writes(tx, vm.id)
+    if old:
+        _reinstate(tx, vm, old)
+        _allow_resync(tx, vm, old)
+    text = event_text(
+        "vm.new-copy-given-up",
+        name=vm.name,
+        node=nodes.node_name(tx, new),
+        nodes=replicas.replica_names(tx, vm.id),
+        why=[reason],
+    )
+    tx.event("vm.new-copy-given-up", "vm", vm.id, text)
+    return True
+
+
+def _allow_resync(tx: Tx, vm: VmView, old: str) -> None:
+    """Let an old copy be overwritten, unless it may have writes of its own or the VM's node cannot vouch for its data.
+
+    DRBD 9 has forgotten that copy to make room for the new one, and now takes the two for a split brain.
+    """
+    is_in_doubt = tx.one(
+        "SELECT 1 FROM replica_diverged WHERE vm = ? AND node = ? UNION ALL SELECT 1 FROM node_away WHERE node = ?",
+        (vm.id, old, vm.node),
+    )
+    replicas.discard_copy(tx, vm.id, "" if is_in_doubt else old)
+
+
+def release_incomplete_copies(tx: Tx, vm: str, *, peer: str) -> None:
+    """Let the nodes delete the replaced copies that were never complete, except the one on ``peer``."""
+    for node in tx.column(
+        "SELECT node FROM replica_replaced JOIN replica_incomplete USING (vm, node) WHERE vm = ? AND waits "
+        "AND node <> ? AND node NOT IN (SELECT node FROM replica_diverged WHERE vm = ?) ORDER BY node",
+        (vm, peer, vm),
+    ):
+        tx.execute("UPDATE replica_replaced SET waits = 0 WHERE vm = ? AND node = ?", (vm, node))
+        tx.execute("UPDATE replica SET keeps = 0 WHERE vm = ? AND node = ?", (vm, node))
 
 
 def restore_if_in_use(tx: Tx, vm: str) -> None:

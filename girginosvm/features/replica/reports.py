@@ -57,6 +57,7 @@ class ReportReplica(Command, frozen=True, kw_only=True):
             return {"accepted": False}
         nodes.reject_stale_report(tx, self.node, f"replica {self.vm}", self.sequence)
         before = tx.one("SELECT * FROM replica_found WHERE vm = ? AND node = ?", copy)
+        self._note_complete_copy(tx)
         if self._shows_failure_of_own_copy(tx):
             replacement.restore_if_in_use(tx, self.vm)
         self._store(tx)
@@ -66,6 +67,7 @@ class ReportReplica(Command, frozen=True, kw_only=True):
         self._end_discarding(tx)
         self._track_writes(tx)
         self._track_new_copy(tx)
+        self._follow_new_copy(tx)
         row = tx.one("SELECT * FROM vm WHERE id = ? AND node = ?", copy)
         if row is not None and self.problem:
             operations.set_step(tx, self.vm, message("step.again", why=self.problem[:400]))
@@ -125,6 +127,26 @@ class ReportReplica(Command, frozen=True, kw_only=True):
             replacement.record_equal_copies(tx, self.vm)
         if self.problem_code == failures.BOOT_WAIT and (other := replicas.other_node(tx, *copy)):
             replacement.mark_diverged(tx, self.vm, other)
+
+    @since(version=3)
+    def _note_complete_copy(self, tx: Tx) -> None:
+        """A new copy may have become complete just before it was given up. It can then be restored like an old one."""
+        if self.disk == "up-to-date" and self.node in replacement.replaced_nodes(tx, self.vm):
+            copy = (self.vm, self.node)
+            tx.execute("DELETE FROM replica_incomplete WHERE vm = ? AND node = ?", copy)
+            tx.execute("UPDATE replica SET created = 1, keeps = 1 WHERE vm = ? AND node = ? AND NOT created", copy)
+
+    @since(version=3)
+    def _follow_new_copy(self, tx: Tx) -> None:
+        """Show what a new copy waits for. The word of the VM's node is enough to end the wait, and to delete a copy
+        that was given up."""
+        if step := replacement.describe_wait(tx, self.vm):
+            operations.set_step(tx, f"{self.vm} copy", step)
+        elif self.disk == "up-to-date" and self._has_current_peer(tx):
+            operations.finish(tx, f"{self.vm} copy", 1)
+        has_vm = tx.one("SELECT 1 FROM vm WHERE id = ? AND node = ?", (self.vm, self.node)) is not None
+        if has_vm and self.is_primary and self.disk == "up-to-date":
+            replacement.release_incomplete_copies(tx, self.vm, peer=self.peer)
 
     def shows_current_copy(self) -> bool:
         """Return whether this copy has caught up after an error. A secondary reports itself as up to date only

@@ -15,7 +15,7 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
 
 MANIFEST: Final = Feature(
     name="reprotection",
-    actions=(commands.ReplaceLostCopy,),
+    actions=(commands.ReplaceLostCopy, commands.GiveUpNewCopy),
     schema=schema.CHANGES,
     holdings=(Holding("reprotection_hold", vm=Keep()),),  # deleted with the replicated disks
     reconcilers=_reconcilers,

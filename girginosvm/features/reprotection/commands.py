@@ -1,4 +1,4 @@
-"""The log entry that gives a VM a new copy of its disks, in place of one whose node stays away."""
+"""The log entries that give a VM a new copy of its disks in place of a lost one, and that give a new copy up."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from girginosvm.state.tx import Tx
     summary="Give a VM a new copy of its disks, because its standby node stays away",
     audit="replace the lost copy of VM {vm}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class ReplaceLostCopy(Command, frozen=True, kw_only=True):
     """Sent by the VM's node. The answer has the node of the new copy, or an empty text if nothing was done."""
@@ -36,6 +36,10 @@ class ReplaceLostCopy(Command, frozen=True, kw_only=True):
     vm: Annotated[str, field("ID of the VM.", min_length=1, max_length=64)]
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     secret: Annotated[str, field("Both nodes prove to each other that they know it.", max_length=400, secret="seal")]
+    failed_nodes: Annotated[
+        tuple[str, ...],
+        field("IDs of nodes on which a new copy of this VM has made no progress.", max_length=64, since=2),
+    ] = ()
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -45,7 +49,7 @@ class ReplaceLostCopy(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm)
         replacement.require_usable_source(tx, row)
         try:
-            second = _choose_node(tx, row, avoid=[*busy, *replacement.replaced_nodes(tx, row.id)])
+            second = _choose_node(tx, row, avoid=[*busy, *self.failed_nodes, *replacement.replaced_nodes(tx, row.id)])
         except Problem as problem:
             _record_hold(tx, row, problem)
             return {"node": ""}
@@ -54,6 +58,32 @@ class ReplaceLostCopy(Command, frozen=True, kw_only=True):
             raise Unavailable("replica-not-ready", detail, retry_after_s=60)
         start_new_copy(tx, row, second, secret=self.secret, event="vm.copy-lost")
         return {"node": second}
+
+
+@action(
+    "POST /v1/vms/{vm}/replicas/stalled",
+    permission="ha.report",
+    summary="Give up a new copy of a VM's disks that makes no progress",
+    audit="give up the new copy of VM {vm}",
+    response=dict[str, bool],
+    levels=(4,),
+)
+class GiveUpNewCopy(Command, frozen=True, kw_only=True):
+    """Sent by the VM's node. The old copy is used again if it is still kept."""
+
+    vm: Annotated[str, field("ID of the VM.", min_length=1, max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    epoch: Annotated[int, field("Epoch of the replicated disks, which each replacement raises.", ge=0)]
+    minutes: Annotated[int, field("For how long nothing was copied.", ge=1, le=100_000)]
+
+    def apply(self, tx: Tx) -> dict[str, bool]:
+        nodes.require_own_node(tx, self.node)
+        sql = "SELECT 1 FROM replica_set JOIN vm ON vm.id = replica_set.vm WHERE vm.id = ? AND node = ? AND epoch = ?"
+        step = replacement.describe_wait(tx, self.vm)
+        if step is None or not tx.one(sql, (self.vm, self.node, self.epoch)):
+            return {"accepted": False}
+        reason = phrase("nothing was copied for {minutes} minutes ({step})", minutes=self.minutes, step=step)
+        return {"accepted": replacement.give_up_new_copy(tx, self.vm, "replica-not-ready", reason)}
 
 
 def _choose_node(tx: Tx, row: Vm, *, avoid: list[str]) -> str:

@@ -5,7 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.replica.failover_policy import load_policy, replace_after_s
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # So many new copies are sent or received by a node at a time.
 MAX_NEW_COPIES: Final = 2
@@ -23,11 +26,14 @@ _LOST_COPIES: Final = """SELECT * FROM (
     AND NOT EXISTS (SELECT 1 FROM node_cordon WHERE node = r.node AND holder <> 'person')
 ) WHERE since_ms IS NOT NULL ORDER BY priority DESC, vm"""
 # A copy that cannot make progress takes no place.
-_NEW_COPIES: Final = """SELECT r.node AS target, vm.node AS source FROM replica_incomplete
+_NEW_COPIES: Final = """SELECT r.vm, r.node AS target, vm.node AS source FROM replica_incomplete
   JOIN replica r USING (vm, node) JOIN vm ON vm.id = r.vm WHERE r.removing = 0
   AND NOT EXISTS (SELECT 1 FROM node_away WHERE node IN (r.node, vm.node))
   AND NOT EXISTS (SELECT 1 FROM replica_found f WHERE f.vm = r.vm AND f.node IN (r.node, vm.node)
     AND (f.problem_code <> '' OR f.connection = 'off'))"""
+# A copy that has not connected for this time takes no place on the node that sends it. It keeps the one on its own
+# node, which is the more likely cause.
+_CONNECT_MS: Final = 60_000
 
 
 class LostCopy(Record, frozen=True, kw_only=True):
@@ -52,10 +58,16 @@ def lost_copies(db: Database, node: str, vm: str = "") -> list[LostCopy]:
     return db.load(LostCopy, _LOST_COPIES, (node, vm))
 
 
-def busy_nodes(db: Database) -> list[str]:
+def busy_nodes(db: Reader | Tx) -> list[str]:
     """Return the nodes that send or receive as many new copies as they may."""
     return db.column(
-        f"SELECT node FROM (SELECT source AS node FROM ({_NEW_COPIES}) UNION ALL "
-        f"SELECT target FROM ({_NEW_COPIES})) GROUP BY node HAVING count(*) >= ? ORDER BY node",
-        (MAX_NEW_COPIES,),
+        f"SELECT node FROM (SELECT source AS node FROM ({_NEW_COPIES}) c WHERE NOT EXISTS (SELECT 1 FROM "
+        "replica_found f WHERE f.vm = c.vm AND f.node IN (source, target) AND connection = 'connecting' AND at_ms < ?) "
+        f"UNION ALL SELECT target FROM ({_NEW_COPIES})) GROUP BY node HAVING count(*) >= ? ORDER BY node",
+        (_unconnected_before_ms(db), MAX_NEW_COPIES),
     )
+
+
+@since(level=4, before=lambda db: 0)
+def _unconnected_before_ms(db: Reader | Tx) -> int:
+    return db.log_time_ms - _CONNECT_MS

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Iterable, Iterator
@@ -170,7 +171,12 @@ async def _may_write(work: TaskContext) -> bool:
 async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
     if not await _may_write(work):  # the host has booted, perhaps in the middle of this revert
         await work.show(message("step.replica"))
-        await wait_until(partial(_may_write, work))
+        try:
+            await asyncio.wait_for(wait_until(partial(_may_write, work)), plans.WAIT_LIMIT_MS / 1000)
+        except TimeoutError as error:
+            minutes, why = plans.WAIT_LIMIT_MS // 60_000, message("step.replica")
+            detail = phrase("no progress for {minutes} minutes: {why}", minutes=minutes, why=why)
+            raise HostError("wait-timeout", detail) from error
     spec = replace(await _spec_to_read(work, task.id, task.memory_path), domain=work.steps.domain_spec(work.vm))
     if spec.volumes:
         await work.show(message("step.copying-disks"))

@@ -30,6 +30,7 @@ _EVENTS_OF_NODES = {
     *("vm.running", "vm.stopped", "vm.paused", "vm.crashed", "vm.problem", "vm.request-expired", "vm.firewall-expired"),
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
     *("vm.copy-lost", "vm.replacement-held", "vm.old-copy-restored", "vm.old-copy-retained"),
+    "vm.new-copy-given-up",
     "node.replication-address",
     "recovery-key.joined",
     *("vm.restore-test-passed", "vm.restore-test-unconfirmed", "vm.restore-test-failed"),

@@ -85,7 +85,7 @@ LEFT_OUT = {
         *("ReportTpm", "MoveForDrill", "ReportDrill"),
         "ReportMigrationStep",
         "MoveAfterFailedStart",
-        "ReplaceLostCopy",
+        *("ReplaceLostCopy", "GiveUpNewCopy"),
         "MoveAfterLostDevice",
     },
 }

@@ -49,6 +49,7 @@ NOT_RECORDED = {
     "event.vm.snapshots-elsewhere",
     "event.vm.gone",
     "event.vm.gone.bare",
+    "event.vm.new-copy-given-up",
     "event.vm.old-copy-restored",
     "event.vm.old-copy-retained",
     "event.vm.paused",

@@ -63,7 +63,7 @@ from girginosvm.features.replica.protection import ReportProtected, ReportUnprot
 from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
 from girginosvm.features.replica.returning_copies import ReturningCopy
 from girginosvm.features.replication_network.commands import ReportReplicationAddress
-from girginosvm.features.reprotection.commands import ReplaceLostCopy
+from girginosvm.features.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
 from girginosvm.features.schedule.commands import RunSchedule
 from girginosvm.features.snapshot.standby import AskStandbyForSnapshot, ReportStandbySnapshot
 from girginosvm.features.storage.acceptance import ReportAcceptance
@@ -200,6 +200,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportReplicaRemoved": lambda: ReportReplicaRemoved(vm="v", node=NODE),
     "ReportReplicationAddress": lambda: ReportReplicationAddress(node=NODE),
     "ReplaceLostCopy": lambda: ReplaceLostCopy(vm="v", node=NODE, secret="sealed:1:x"),
+    "GiveUpNewCopy": lambda: GiveUpNewCopy(vm="v", node=NODE, epoch=0, minutes=10),
     "ReportProtected": lambda: ReportProtected(vm="v", node=NODE, epoch=0),
     "ReportUnprotected": lambda: ReportUnprotected(vm="v", node=NODE, connected=False),
     "ReportDeadAfter": lambda: ReportDeadAfter(node=NODE, dead_after_ms=0),

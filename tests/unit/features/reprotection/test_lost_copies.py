@@ -10,8 +10,8 @@ from girginosvm.features.ha_settings.commands import ChangeHaSettings
 from girginosvm.features.node.commands import BeginMaintenance, CordonNode, ReportNode, ReportReachability
 from girginosvm.features.replica.protection import ReportProtected
 from girginosvm.features.replica.service import replica_nodes
-from girginosvm.features.reprotection.commands import ReplaceLostCopy
-from girginosvm.features.reprotection.lost_copies import lost_copies
+from girginosvm.features.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
+from girginosvm.features.reprotection.lost_copies import busy_nodes, lost_copies
 from girginosvm.features.vm.service import get_vm
 from tests.support.feature_engine import FACTS, NODE
 from tests.support.member_records import FIRST, SECOND, THIRD
@@ -113,6 +113,50 @@ def test_two_copies_are_made_at_a_time_by_priority(engine, vm):
     assert [ask(engine, each) for each in vms] == [THIRD, THIRD, ""]
     report_copy(engine, vm, THIRD)
     assert ask(engine, vms[2]) == THIRD
+
+
+def test_copies_that_do_not_connect_keep_their_place_only_on_the_node_that_receives_them(engine, vm):
+    vms = [vm, protected_vm(engine, "db")]
+    lose(engine, SECOND, 31)
+    for each in vms:
+        assert ask(engine, each) == THIRD
+        report_copy(engine, each, THIRD, disk="inconsistent", connection="connecting")
+    assert busy_nodes(engine.reader) == [FIRST, THIRD]
+    lose(engine, SECOND, 2)
+    assert busy_nodes(engine.reader) == [THIRD]
+
+
+def give_up(engine, vm, *, epochs_ago=0):
+    epoch = engine.reader.value("SELECT epoch FROM replica_set") - epochs_ago
+    return engine.run(GiveUpNewCopy(vm=vm, node=FIRST, epoch=epoch, minutes=10), node=FIRST)["accepted"]
+
+
+def test_only_the_present_incomplete_copy_is_given_up(engine, vm):
+    before = connection(engine)
+    assert not give_up(engine, vm)
+    replace(engine, vm)
+    assert not give_up(engine, vm, epochs_ago=1)
+    assert give_up(engine, vm)
+    assert (replica_nodes(engine.reader, vm), connection(engine)) == ((FIRST, SECOND), before)
+    assert engine.event_texts("vm.new-copy-given-up") == [
+        "the new copy of VM web on third was given up; its disks stay on first and second: "
+        "nothing was copied for 10 minutes (node third is creating the new copy)"
+    ]
+
+
+@pytest.mark.parametrize(("connected", "discarded"), [("connected", SECOND), ("off", "")])
+def test_old_copy_may_be_overwritten_unless_it_may_have_writes_of_its_own(engine, vm, connected, discarded):
+    report_copy(engine, vm, SECOND, connection=connected)
+    replace(engine, vm)
+    assert give_up(engine, vm)
+    assert engine.reader.value("SELECT discards FROM replica_set") == discarded
+
+
+def test_copy_that_was_complete_when_it_was_given_up_returns_if_the_vm_needs_it(engine, vm):
+    replace(engine, vm)
+    assert give_up(engine, vm)
+    report_copy(engine, vm, THIRD, peer=FIRST, peer_disk="missing")
+    assert replica_nodes(engine.reader, vm) == (FIRST, THIRD)
 
 
 def test_lack_of_a_node_is_one_event_and_a_warning_until_the_standby_node_is_back(engine, vm):

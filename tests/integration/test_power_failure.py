@@ -34,7 +34,7 @@ def test_host_that_boots_before_the_others_starts_its_vms_but_not_the_one_that_i
 
         flushed_bytes = (source.root / "var/lib/girginosvm/db/state.db-wal").stat().st_size
         host_of(source).delay("migrations.discard", 60_000)  # the power fails before the source has cleaned up
-        assert wait_for_end(target, migrate(source, moved, target="n2"))["state"] == "done"
+        assert wait_for_end(source, migrate(source, moved, target="n2"))["state"] == "done"
         lose_power(source, flushed_bytes)
         host_of(source).delay("migrations.discard", 0)
         FakeDomains(host_of(source)).kill(kept, reason="")

@@ -128,6 +128,7 @@ MESSAGE_SOURCES = (
     "features/uefi/service.py",
     "features/tpm/service.py",
     "features/processor/overview.py",
+    "features/replica/replacement.py",
     "features/migration/start.py",
     "features/migration/reports.py",
     "features/migration/target.py",

@@ -78,9 +78,10 @@ class GiveUpNewCopy(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)
-        sql = "SELECT 1 FROM replica_set JOIN vm ON vm.id = replica_set.vm WHERE vm.id = ? AND node = ? AND epoch = ?"
+        epoch = tx.value("SELECT epoch FROM replica_set WHERE vm = ?", (self.vm,))
+        node = tx.value("SELECT node FROM vm WHERE id = ?", (self.vm,))
         step = replacement.describe_wait(tx, self.vm)
-        if step is None or not tx.one(sql, (self.vm, self.node, self.epoch)):
+        if step is None or (node, epoch) != (self.node, self.epoch):
             return {"accepted": False}
         reason = phrase("nothing was copied for {minutes} minutes ({step})", minutes=self.minutes, step=step)
         return {"accepted": replacement.give_up_new_copy(tx, self.vm, "replica-not-ready", reason)}

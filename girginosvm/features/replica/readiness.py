@@ -84,7 +84,11 @@ async def wait_until_ready(
         await show(None)
 
 
-@since(level=4, before=lambda reader, vm, node: None)
+def _no_step(reader: Reader, vm: str, node: str) -> Message | None:
+    return None
+
+
+@since(level=4, before=_no_step)
 def _missing_connection(reader: Reader, vm: str, node: str) -> Message | None:
     """Return the step for two copies that both exist, and are not connected. Older releases do not know its text."""
     sql = "SELECT count(*) FROM replica_found WHERE vm = ? AND disk <> 'missing' AND connection <> 'connected'"

@@ -33,7 +33,11 @@ class NewCopy(Record, frozen=True, kw_only=True):
         return CREATION_LIMIT_MIN if self.is_being_created else LIMIT_MIN
 
 
-@since(level=4, before=lambda db, node: [])
+def _no_copies(db: Reader, node: str) -> list[NewCopy]:
+    return []
+
+
+@since(level=4, before=_no_copies)
 def new_copies(db: Reader, node: str) -> list[NewCopy]:
     """Return the new copies that a node has to send, and that it can give up."""
     return db.load(

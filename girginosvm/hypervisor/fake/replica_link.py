@@ -172,7 +172,7 @@ class FakeResource(msgspec.Struct):
             return
         if copy.fencing:
             copy.suspended = True
-        else:
+        elif not any(_has_missed_present_generation(other, copy) for other in self.copies.values()):
             self.begin_generation(node)
 
     def settle(self) -> None:
@@ -274,6 +274,11 @@ class FakeResource(msgspec.Struct):
             target.disk, target.history = source.disk, list(source.history)
             target.content, source.unsent_bytes, target.unsent_bytes = source.content, 0, 0
             target.exposed = target.exposed and target.history[-1]
+
+
+def _has_missed_present_generation(other: FakeCopy, copy: FakeCopy) -> bool:
+    """Return whether a primary without a disk is behind ``copy`` already. DRBD begins no further generation for it."""
+    return other.primary and other.disk == MISSING and other.is_older_than(copy.history[-1])
 
 
 def _find_target(one: FakeCopy, other: FakeCopy, chosen: FakeCopy | None = None) -> FakeCopy | None:

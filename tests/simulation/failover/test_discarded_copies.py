@@ -103,6 +103,22 @@ def test_node_of_the_vm_ends_the_permission_while_the_other_agent_is_down():
     simulate(scenario)
 
 
+def test_new_agent_ends_a_permission_that_it_finds():
+    """So it is after an upgrade. Below feature level 4, the node of the VM cannot end it."""
+
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        for node in cluster.nodes:
+            node.kill("agent")
+        cluster.run(RecoverReplicas(vm=vm, discard=SECOND))
+        await cluster.run_for(1)
+        cluster.second.start()
+        await cluster.run_for(3)
+        assert permitted(cluster) == ""
+
+    simulate(scenario)
+
+
 def test_option_is_taken_back_when_the_copy_has_become_the_only_current_one():
     """DRBD 9 keeps `--discard-my-data` through a connection to a primary without a disk. Fails if a write is lost."""
 

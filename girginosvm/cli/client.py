@@ -28,6 +28,7 @@ _UPLOAD_TIMEOUT_S: Final = 3600.0
 _MAX_IN_FLIGHT_POLLS: Final = 30
 _IN_FLIGHT_POLL_S: Final = 2.0
 _EARLY_RESPONSE_TIMEOUT_S: Final = 5.0
+_MAX_PROBLEM_BYTES: Final = 64 * 1024
 
 
 def open_upload(path: str) -> contextlib.AbstractContextManager[IO[bytes]]:
@@ -92,6 +93,20 @@ class Client:
     def get(self, path: str, query: dict[str, Any] | None = None) -> Response:
         """Send a GET request. It is repeated if the connection breaks."""
         return self._request("GET", with_query(path, query or {}), None, {})
+
+    def answers_as_node(self) -> bool:
+        """Return whether the server refuses a request without a token in the way of a node. The token is not sent."""
+        try:
+            connection, response = self._open("GET", "/v1/health", None, {}, timeout=self._timeout_s, has_token=False)
+            with contextlib.closing(connection):
+                body = _decode(response.read(_MAX_PROBLEM_BYTES))
+        except (OSError, http.client.HTTPException):
+            return False
+        except CliError as error:
+            if error.code != "connection-lost":  # that is what a server of another protocol does
+                raise
+            return False
+        return isinstance(body, dict) and {"code", "family"} <= body.keys()
 
     def send(
         self, method: str, path: str, body: dict[str, Any], key: str, reason: str = "", *, wait_s: int = 0
@@ -165,12 +180,19 @@ class Client:
             self._sleep(retry_delay_s(tries, first_s=0.5))
 
     def _open(
-        self, method: str, path: str, data: Any, headers: dict[str, str], *, timeout: float | None
+        self,
+        method: str,
+        path: str,
+        data: Any,
+        headers: dict[str, str],
+        *,
+        timeout: float | None,
+        has_token: bool = True,
     ) -> tuple[http.client.HTTPConnection, http.client.HTTPResponse]:
         connection = self._connect(timeout)
         connection.blocksize = _UPLOAD_BLOCK_BYTES
         headers = {"Accept": "application/json", "User-Agent": "girginosvm", **headers}
-        if self._token:
+        if self._token and has_token:
             headers["Authorization"] = f"Bearer {self._token}"
         try:
             _send(connection, method, path, data, headers)

@@ -25,6 +25,7 @@ from girginosvm.cli.errors import (
     usage_error,
 )
 from girginosvm.cli.parsing import aliases, arguments, command_parser, secret_input
+from girginosvm.cli.parsing.mistaken_options import MistakenOptions
 from girginosvm.core.system.root import resolve_root
 
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
@@ -82,14 +83,17 @@ class CommandLine:
             self._console.print_message(f"{self._console.prog}: {warning}")
         if command["kind"] == "local":
             return self._run_local(invocation)
+        mistakes = MistakenOptions(invocation, global_options, self._environment)
         try:
             client = self._create_client(invocation.options, command["name"])
+            mistakes.refuse(client)
             if command["name"] in aliases.CREATE_OR_CHANGE.values() and words[name_length - 1] != "set":
                 remote.require_new_name(invocation, client, self._console)
             return self._run_remote(invocation, client)
         except CliError as error:
             if command["name"] == "doctor" and error.code in _OFFLINE_CODES and not self._is_remote(invocation):
                 return self._run_offline_doctor(invocation, error.detail)
+            mistakes.add_hint(error)
             raise commands.translate_error(command, error, COMMANDS, self._console.prog) from None
 
     def _print_overview(self, words: list[str], wants_help: bool) -> int:

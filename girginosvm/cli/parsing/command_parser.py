@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import itertools
 import re
 from collections.abc import Sequence
 from typing import Any, Final, NoReturn
@@ -53,7 +54,18 @@ class _Parser(argparse.ArgumentParser):
                 message = f"invalid value for {option}: {reason.removeprefix('invalid choice: ')}"
             if option == "--cpu" and "--cpu-model" in self._option_string_actions:
                 hint = "--cpu is the number of vCPUs; for the kind of processor, use --cpu-model"
+            if option in FORMAT_FLAGS and (flag := self._other_format_option()):
+                hint = f"{option} is the format of the answer; did you mean {flag}?"
         raise usage_error(message, hint)
+
+    def _other_format_option(self) -> str:
+        """Return the option that has the word behind ``--format`` among its choices, or else the one for a file."""
+        words = [part for word in self._words for part in word.split("=", 1)]
+        values = {value.lower() for flag, value in itertools.pairwise(words) if flag in FORMAT_FLAGS}
+        for flag, action in self._option_string_actions.items():
+            if flag not in FORMAT_FLAGS and values.intersection(action.choices or ()):
+                return flag
+        return "--file" if "-f" in words and "--file" in self._option_string_actions else ""
 
     def _as_typed(self, flags: list[str]) -> str:
         """Return the long name of an option, as the user has typed it if there are several."""

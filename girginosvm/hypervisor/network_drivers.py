@@ -103,6 +103,10 @@ class Routing(Protocol):
         """Set up these networks, and remove what others have left. Returns why some have failed, by bridge."""
         ...
 
+    async def answered_addresses(self) -> frozenset[str]:
+        """Return the addresses of routed networks for which the host answers on its uplink."""
+        ...
+
     async def existing_taps(self, names: tuple[str, ...]) -> frozenset[str]:
         """Return those of these taps that exist. A tap exists as long as a guest on this host has its interface."""
         ...

@@ -20,6 +20,7 @@ REQUESTS = {
     "routing.problem": ("POST", "/v1/vpcs", {"name": "a{n}", "cidr": "10.0.0.0/24"}),
     "routing.apply": ("POST", "/v1/networks", {"name": "b{n}", "bridge": "br{n}"}),
     "routing.existing_taps": ("POST", "/v1/networks", {"name": "f{n}", "bridge": "br{n}"}),
+    "routing.answered_addresses": ("POST", "/v1/vms/web/nics/change", {"mac": "auto"}),
     "routing.tap_faults": ("POST", "/v1/networks", {"name": "d{n}", "bridge": "br{n}"}),
     "routing.repair_taps": ("POST", "/v1/networks", {"name": "e{n}", "bridge": "br{n}"}),
     "neighbours.announce": ("POST", "/v1/vms/web/arp-flush", {}),

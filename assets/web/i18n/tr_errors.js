@@ -987,6 +987,7 @@ export default {
   "the VM had a disk there; choose another pool with --pool": "sanal makinenin bir diski bu havuzdaydı; --pool ile başka bir havuz seçin",
   "a restore needs qemu-nbd; install the package qemu-img": "geri yükleme için qemu-nbd gerekir; qemu-img paketini kurun",
   "the first disk of a VM cannot be removed": "sanal makinenin ilk diski kaldırılamaz",
+  "the host still uses {addresses}, which therefore stays with its VM; girginosvm doctor says why": "sunucu {addresses} adresini hâlâ kullandığı için adres sanal makinede kaldı; nedenini girginosvm doctor gösterir",
   "bridge {bridge} or the filter of the interface is not ready; girginosvm doctor says why": "{bridge} köprüsü ya da arayüzün filtresi hazır değil; nedenini girginosvm doctor gösterir",
   "VM {name} has {max_interfaces} interfaces, which is the limit": "{name} sanal makinesinin {max_interfaces} ağ arayüzü var; sınıra ulaşıldı",
   "node {node} does not have network {name}": "{node} düğümünde {name} ağı yok",

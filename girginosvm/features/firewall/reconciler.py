@@ -21,6 +21,7 @@ from girginosvm.features.firewall.rules import OPEN
 from girginosvm.features.firewall.tracking import load_tracking
 from girginosvm.features.large_inputs import compute
 from girginosvm.features.network.dhcp.guests import services_of
+from girginosvm.features.network.leases.withdrawal import withdrawn_leases
 from girginosvm.features.network.load_desired import expected_interfaces
 from girginosvm.features.network.records import Interface
 from girginosvm.features.watches import own_vm_columns, own_vms
@@ -77,6 +78,7 @@ class FirewallReconciler:
         *own_vms(
             "firewall", "security_group_use", "connection_reset", "vm_nic", "lease", "lease6", "vm_migration", "replica"
         ),
+        *own_vms("vm_task"),
     )
     resync_s = 15.0
 
@@ -219,7 +221,22 @@ class FirewallReconciler:
         self._expansions.forget_unused()
         with_firewall = {spec.tap for spec in filters if spec.firewall}
         tracking = load_tracking(reader, self._context, nics, with_firewall, self._released_from_ms)
+        if withdrawn := withdrawn_leases(reader, node):
+            filters = _without_leases(filters, withdrawn)
         return _Desired(filters, firewalls, nics, now_ms, tracking, effective.has_read_members)
+
+
+def _without_leases(
+    filters: dict[InterfaceFilter, str], withdrawn: dict[str, frozenset[str]]
+) -> dict[InterfaceFilter, str]:
+    """Take addresses out of filters. A tap that keeps none gets no filter, since one without addresses passes all."""
+    remaining = {}
+    for spec, vm in filters.items():
+        if spec.mac not in withdrawn:
+            remaining[spec] = vm
+        elif addresses := tuple(text for text in spec.addresses if text not in withdrawn[spec.mac]):
+            remaining[msgspec.structs.replace(spec, addresses=addresses)] = vm
+    return remaining
 
 
 def _taps_outside_leases(nics: list[Interface], leases: dict[str, ObservedLease]) -> set[str]:

@@ -16,6 +16,7 @@ from girginosvm.features.hardware import attachment_handlers
 from girginosvm.features.hardware.commands import ApplyOptions, GrowGuest
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
+from girginosvm.features.network.leases.withdrawal import wait_until_unanswered
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.settled_domain import settled_domain
 from girginosvm.features.vm.desired_state import DesiredVm
@@ -119,6 +120,12 @@ async def _has_interface(work: TaskContext, task: AttachInterfaceTask) -> bool:
 async def _detach_interface(work: TaskContext, task: DetachInterfaceTask) -> None:
     await wait_for_old_guest(work.node, work.vm.id)  # the end of the task frees the addresses
     await _update(work, replace(work.vm, nics=tuple(nic for nic in work.vm.nics if nic.mac != task.mac)))
+    await _wait_for_silence(work, task)
+
+
+async def _wait_for_silence(work: TaskContext, task: AttachInterfaceTask | DetachInterfaceTask) -> None:
+    """The host answers for an interface until it has noticed that the tap is gone."""
+    await wait_until_unanswered(work.node, work.vm.id, task.mac)
 
 
 HANDLERS: Final[dict[type, object]] = {
@@ -128,6 +135,6 @@ HANDLERS: Final[dict[type, object]] = {
     **attachment_handlers.HANDLERS,
     GrowDiskTask: TaskHandler(_grow_disk, has_taken_effect=_has_grown),
     DetachDiskTask: TaskHandler(_detach_disk),
-    AttachInterfaceTask: TaskHandler(_attach_interface, has_taken_effect=_has_interface),
+    AttachInterfaceTask: TaskHandler(_attach_interface, has_taken_effect=_has_interface, undo=_wait_for_silence),
     DetachInterfaceTask: TaskHandler(_detach_interface),
 }

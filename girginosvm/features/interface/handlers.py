@@ -12,6 +12,7 @@ from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavaila
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.interface.commands import CommitInterfaceChange
 from girginosvm.features.interface.task import ChangeAndResetTask, ChangeInterfaceTask
+from girginosvm.features.network.leases.withdrawal import wait_until_unanswered, wait_until_withdrawn
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler, wait_until
@@ -24,9 +25,13 @@ _RETRY_S: Final = 1.0
 async def _change(work: TaskContext, task: ChangeInterfaceTask) -> None:
     if await _is_pending(work):
         await wait_for_old_guest(work.node, work.vm.id)  # the commit frees addresses
+        mac = next(nic.mac for nic in work.vm.nics if nic.number == task.number)
         if task.replugs:
             others = tuple(nic for nic in work.vm.nics if nic.number != task.number)
             await work.node.host.devices.update(work.steps.domain_spec(replace(work.vm, nics=others)))
+            await wait_until_unanswered(work.node, work.vm.id, mac)
+        else:
+            await wait_until_withdrawn(work.node, mac)
         await _commit(work)
         await work.reload()
     try:

@@ -21,6 +21,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.customer.service import customer_of_project
 from girginosvm.features.network.definition import bridge_spec, network_spec
 from girginosvm.features.network.ipv6 import guest_address
+from girginosvm.features.network.leases.withdrawal import withdrawn_leases
 from girginosvm.features.network.node_addresses import all_node_addresses, member_endpoints
 from girginosvm.features.network.records import IS_BEHIND_NAT, Interface, Network, all_networks, interfaces
 from girginosvm.state.reader import Reader
@@ -74,9 +75,12 @@ def load_networks(reader: Reader, context: NodeContext) -> DesiredNetworks:
     bridges = {network.id: network.bridge for network in networks}
     networks = list({network.bridge: network for network in networks}.values())  # those on one bridge need the same
     addresses = _node_addresses(reader) | {context.node: ""}
+    withdrawn = withdrawn_leases(reader, context.node)
     specs = [
         msgspec.structs.replace(
-            spec, endpoints=_endpoints(reader, network, addresses), is_restricted=_is_vpc_of_customer(reader, network)
+            spec,
+            endpoints=_endpoints(reader, network, addresses, withdrawn),
+            is_restricted=_is_vpc_of_customer(reader, network),
         )
         for network in networks
         if (spec := network_spec(network))
@@ -126,12 +130,18 @@ def _node_addresses(reader: Reader) -> dict[str, str]:
     return {node: parse_host_port(address)[0] for node, address in members.items() if is_host_port(address)}
 
 
-def _endpoints(reader: Reader, network: Network, addresses: dict[str, str]) -> tuple[Endpoint, ...]:
+def _endpoints(
+    reader: Reader, network: Network, addresses: dict[str, str], withdrawn: dict[str, frozenset[str]]
+) -> tuple[Endpoint, ...]:
     nics = interfaces(reader, "network.id = ?", network.id) if network.kind in ("routed", "vpc") else []
     return tuple(
         Endpoint(
             nic.mac,
-            tuple(f"{guest_address(text)}/64" if "/" in text else text for text in nic.assigned),
+            tuple(
+                f"{guest_address(text)}/64" if "/" in text else text
+                for text in nic.assigned
+                if text not in withdrawn.get(nic.mac, ())
+            ),
             addresses[nic.vm_node],
         )
         for nic in nics

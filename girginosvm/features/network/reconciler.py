@@ -63,7 +63,7 @@ class NetworkReconciler:
         "port_forward",
         "project",
         own_vm_columns("node", "adopted"),
-        *own_vms("vm_nic", "lease", "lease6", "vm_migration", "replica"),
+        *own_vms("vm_nic", "lease", "lease6", "vm_migration", "replica", "vm_task"),
     )
     resync_s = 15.0
 

@@ -101,6 +101,12 @@ class FakeRouting:
                 section.update(msgspec.to_builtins(spec))
         return self._problems(spec)
 
+    async def answered_addresses(self) -> frozenset[str]:
+        await self._state.apply_faults("routing.answered_addresses")
+        networks = msgspec.convert(self._state.section("routing"), RoutingSpec).networks
+        own = (each for network in networks if network.kind == "routed" for each in network.endpoints if not each.node)
+        return frozenset(text.partition("/")[0] for each in own for text in each.addresses)
+
     async def existing_taps(self, names: tuple[str, ...]) -> frozenset[str]:
         return _existing_taps(self._state).intersection(names)
 

@@ -80,6 +80,11 @@ class KernelRouting:
         self._is_unused = is_unused and not problems
         return problems
 
+    async def answered_addresses(self) -> frozenset[str]:
+        """See ``Routing``."""
+        rows = await show("neighbour", "show", "proxy")
+        return frozenset(row["dst"] for row in rows if row.get("protocol") == _PROTOCOL)
+
     async def existing_taps(self, names: tuple[str, ...]) -> frozenset[str]:
         """See ``Routing``."""
         return frozenset(names).intersection(name for _, name in socket.if_nameindex())

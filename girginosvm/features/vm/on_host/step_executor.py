@@ -14,6 +14,7 @@ from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
+from girginosvm.features.network.leases.withdrawal import wait_until_unanswered
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.root_password.service import split_password
 from girginosvm.features.tpm import transfer as tpm
@@ -143,6 +144,7 @@ class StepExecutor:
                 await domains.undefine(vm.id, generation=generation, keep_tpm=vm.deletion == "keep")
             case plans.RemoveFiles(paths):
                 await wait_for_old_guest(self._context, vm.id)  # the deletion frees its addresses
+                await wait_until_unanswered(self._context, vm.id)
                 await self._remove_files(vm, paths)
 
     async def _start(self, vm: DesiredVm) -> None:

@@ -64,7 +64,10 @@ def test_routed_secondary_addresses_have_the_firewall_and_follow_a_migration(new
         guest = lab.create_guest(network, firewall="web")
         added = {add_address(lab, guest): OUTSIDE, add_address(lab, guest, ipv6=True): OUTSIDE6}
         assert {own: lab.outside.seen_as(guest, own) for own in added} == added
+        assert guest.node.call(guest.node.context.host.routing.answered_addresses) >= added.keys()
+        source = guest.node
         lab.migrate(guest)
+        assert source.call(source.context.host.routing.answered_addresses).isdisjoint(added)
         for own in added:  # without an announcement, the router would keep the old node for longer
             assert lab.outside.connect(guest, own, 443, seconds=4)
             assert lab.outside.is_blocked(guest, own, 22)

@@ -84,12 +84,12 @@ def test_free_address_is_not_used_by_its_former_host(way, add_network, replicate
 def test_address_stays_with_its_vm_if_the_host_cannot_give_it_up(driver):
     async def scenario(cluster):
         vm = await create_vm(cluster, add_routed_network, replicated=False)
-        cluster.first.state.section("faults")[driver] = {"code": "netlink", "detail": "refused", "times": 1000}
+        cluster.first.state.broken = (driver,)
         operation = cluster.run(RemoveVmAddress(vm=vm, address=SECONDARY))["operation"]
-        await cluster.run_for(200)
+        await cluster.run_for(70)
         assert cluster.value("SELECT problem_code FROM operation WHERE id = ?", operation) == "bridge-failed"
         assert is_leased(cluster, SECONDARY)
-        cluster.first.state.section("faults").clear()
+        cluster.first.state.broken = ()
         await cluster.run_for(70)
         assert SECONDARY in cluster.first.answered_addresses()
         assert SECONDARY in cluster.first.state.section("guards")["in_force"][0]["addresses"]

@@ -95,8 +95,10 @@ class Domains(Protocol):
         The state of its TPM and its UEFI variables go with it, unless ``keep_tpm``: an encrypted disk may need both."""
         ...
 
-    async def adopt(self, vm: str, *, generation: int) -> None:
-        """Add our metadata to an unmanaged domain, live and persistent, and change nothing else."""
+    async def adopt(self, vm: str, *, generation: int, reboots: int | None = None) -> None:
+        """Write our metadata into a domain, live and persistent, and change nothing else.
+
+        ``reboots`` replaces the number of reboot requests that a managed domain has counted."""
         ...
 
     async def disk_sizes(self, vm: str) -> dict[str, int]:

@@ -288,6 +288,17 @@ async def test_reboot_request_is_carried_out_once(driver: Driver) -> None:
     assert domain.reboot_count == 3
 
 
+async def test_domain_with_a_lowered_count_is_rebooted_again(driver: Driver) -> None:
+    spec, domains = driver.spec(), driver.domains
+    await domains.define(spec)
+    await domains.start(spec.id, generation=1, reboots=2)
+    await domains.adopt(spec.id, generation=1, reboots=0)
+    domain = await driver.observe(spec.id)
+    assert domain is not None
+    assert (domain.reboot_count, domain.generation, domain.power) == (0, 1, PowerState.RUNNING)
+    assert await domains.reboot(spec.id, generation=1, count=1) in ("agent", "acpi")
+
+
 async def test_adopted_domain_is_rebooted_once_per_request(driver: Driver) -> None:
     adopted, domains = await driver.create_unmanaged(), driver.domains
     await domains.adopt(adopted, generation=1)

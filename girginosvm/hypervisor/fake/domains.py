@@ -224,7 +224,7 @@ class FakeDomains:
         self.guests.undefine(vm, keeps_files=keep_tpm)
         self._emit(vm, "undefined")
 
-    async def adopt(self, vm: str, *, generation: int) -> None:
+    async def adopt(self, vm: str, *, generation: int, reboots: int | None = None) -> None:
         """Mark an unmanaged domain as managed."""
         await self._state.apply_faults("domains.adopt")
         with self._state.edit("domains") as domains:
@@ -232,6 +232,8 @@ class FakeDomains:
             if record.defined.managed:
                 _require_managed(record, generation)
             record.defined = msgspec.structs.replace(record.defined, managed=True, generation=generation)
+            if reboots is not None:
+                record.defined = msgspec.structs.replace(record.defined, reboot_count=reboots)
             domains[vm] = msgspec.to_builtins(record)
 
     async def guest_addresses(self, vm: str) -> dict[str, tuple[str, ...]]:

@@ -132,9 +132,9 @@ class LibvirtDomains:
             lambda connection: _undefine(connection, vm, generation, keep_tpm=keep_tpm, keep_variables=keep_tpm),
         )
 
-    async def adopt(self, vm: str, *, generation: int) -> None:
+    async def adopt(self, vm: str, *, generation: int, reboots: int | None = None) -> None:
         """Add our metadata, live and persistent, and change nothing else."""
-        await self._call_for_vm(vm, f"adopting {vm}", lambda connection: _adopt(connection, vm, generation))
+        await self._call_for_vm(vm, f"adopting {vm}", lambda connection: _adopt(connection, vm, generation, reboots))
 
     async def disk_sizes(self, vm: str) -> dict[str, int]:
         """Return the virtual size of each disk in bytes, by path."""
@@ -347,9 +347,10 @@ def remove_definition(connection: Any, domain: Any, *, keep_tpm: bool, keep_vari
     domain.undefineFlags(flags)
 
 
-def _adopt(connection: Any, vm: str, generation: int) -> None:
+def _adopt(connection: Any, vm: str, generation: int, reboots: int | None) -> None:
     domain = require_domain(connection, vm)
     metadata = metadata_of(domain)
     if metadata is not None:
         require_managed(domain, generation)
-    write_metadata(domain, msgspec.structs.replace(metadata or DomainMetadata(0), generation=generation))
+    metadata = msgspec.structs.replace(metadata or DomainMetadata(0), generation=generation)
+    write_metadata(domain, metadata if reboots is None else msgspec.structs.replace(metadata, reboots=reboots))

@@ -75,6 +75,15 @@ class Adopt(msgspec.Struct, frozen=True):
     """Write girginosvm's metadata into an adopted domain."""
 
 
+class LowerRebootCount(msgspec.Struct, frozen=True):
+    """Let a domain forget the reboots that were requested before its VM got its present row, as by a join.
+
+    ``generation`` is the one that the domain has, and keeps.
+    """
+
+    generation: int
+
+
 class Start(msgspec.Struct, frozen=True):
     """Start or resume the guest. ``is_warm``: activate its warm standby, or else define the domain first."""
 
@@ -123,6 +132,7 @@ Step = (
     | EnsureSeed
     | Define
     | Adopt
+    | LowerRebootCount
     | Start
     | Shutdown
     | PowerOff
@@ -171,6 +181,13 @@ def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
         return (Wait(obstacle),)
     if desired.deletion:
         return _plan_deletion(desired, observed)
+    if domain and _counts_former_reboots(desired, domain):
+        return (LowerRebootCount(domain.generation), *_plan_existing(desired, observed))
+    return _plan_existing(desired, observed)
+
+
+def _plan_existing(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    domain = observed.domain
     if desired.adopted:
         return _plan_adopted(desired, observed)
     if pending := _pending_image(desired, observed):
@@ -388,8 +405,13 @@ def _reboot_is_due(desired: DesiredVm, domain: ObservedDomain | None) -> bool:
 
     The domain's metadata counts the reboots, too, so that a node that was killed before its report does not repeat one.
     """
-    reboots = max(desired.reported_reboots, domain.reboot_count if domain is not None else 0)
-    return desired.reboot_requests > reboots
+    counted = 0 if domain is None or _counts_former_reboots(desired, domain) else domain.reboot_count
+    return desired.reboot_requests > max(desired.reported_reboots, counted)
+
+
+def _counts_former_reboots(desired: DesiredVm, domain: ObservedDomain) -> bool:
+    """Return whether a domain has counted more reboots than were requested. It would ignore the next requests."""
+    return domain.reboot_count > desired.reboot_requests
 
 
 def _plan_stopped(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:

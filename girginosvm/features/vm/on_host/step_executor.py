@@ -126,6 +126,8 @@ class StepExecutor:
             case plans.Adopt():
                 await self._examine_adopted(vm)
                 await domains.adopt(vm.id, generation=generation)
+            case plans.LowerRebootCount():
+                await domains.adopt(vm.id, generation=step.generation, reboots=vm.reported_reboots)
             case plans.Start(is_warm=True):
                 if not await self._activate_warm_standby(vm):
                     await self._define(vm)

@@ -113,3 +113,18 @@ def test_example_that_destroys_something_stands_alone_and_asks(page: Path) -> No
         assert [line for line in lines if "--yes" in line.split()] == []
         if any(DESTRUCTIVE.search(line) for line in lines):
             assert [line for line in lines if not DESTRUCTIVE.search(line) and not HARMLESS.search(line)] == []
+
+
+def test_figures_of_the_readme_are_measured_ones() -> None:
+    section = (ROOT / "README.md").read_text(encoding="utf-8").partition("## Figures")[2].partition("\n## ")[0]
+    figures = re.findall(r"[0-9][0-9.,]* (?:ms|s|/s)\b", section)
+    measured = (DOCS / "performance.md").read_text(encoding="utf-8")
+    assert figures
+    assert [text for text in figures if not re.search(rf"(?<![0-9.,]){re.escape(text)}\b", measured)] == []
+
+
+def test_time_until_a_failed_vm_starts_is_only_beside_its_measurement() -> None:
+    pages = [page for page in PAGES if page.name != "performance.md" and page.parent.name != "adr"]
+    files = [*pages, *(ROOT / "assets/problems").glob("*.md"), *(ROOT / "assets/web/i18n").glob("en*.js")]
+    claim = re.compile(r"\b(?:start|restart|run)s?\b[^.|]{0,60}\b(?:about|after|within)\s+[0-9]\.[0-9]+\s+s\b")
+    assert [(file.name, found) for file in files for found in claim.findall(file.read_text(encoding="utf-8"))] == []

@@ -51,9 +51,9 @@ class ArmHa(Command, frozen=True, kw_only=True):
     """When a host fails, its VMs with replicated disks (`ha prepare`) start on their other node. Protection begins
     within seconds; `ha status` shows it. The cluster needs three nodes, of which one can be a witness.
 
-    By default the VMs start about 1.5 s after the failure, get their network after 6 s, and their guests then have to
-    boot. A gap in the network looks like a failure: a host that is cut off for a second has its VMs restarted. The
-    cluster waits longer for a day after each such gap; this command ends that."""
+    The VMs start within seconds of the failure, and their guests then have to boot; the manual has the measured times
+    under Performance. A gap in the network looks like a failure: a host that is cut off for a second has its VMs
+    restarted. The cluster waits longer for a day after each such gap; this command ends that."""
 
     dead_after: Annotated[
         str,

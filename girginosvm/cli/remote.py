@@ -122,6 +122,8 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     is_plain_table = invocation.is_table and not console.stdout_is_tty
     print_answer(_with_given_names(value, invocation) if is_plain_table else value, invocation, client, console)
     print_disk_hint(invocation, console)
+    if command["name"] in ("net pool add", "net pool import"):
+        print_network_warnings(invocation, value, client, console)
     if options._no_wait or invocation.values.get("rehearse"):
         return 0
     return _wait_for_membership(client, invocation, value, console)
@@ -189,6 +191,15 @@ def _install_node(invocation: Invocation, client: Client, console: Console) -> i
         console.print_message(f"{console.prog}: still running; the installation continues: {hint}")
         return STILL_RUNNING
     return 0
+
+
+def print_network_warnings(invocation: Invocation, answer: Any, client: Client, console: Console) -> None:
+    """Say on stderr where the bridge of a network has no card."""
+    from girginosvm.cli.display.network_warnings import warnings_for  # rarely needed
+
+    console.stdout.flush()
+    for line in warnings_for(invocation, answer, client):
+        console.print_message(line)
 
 
 def print_disk_hint(invocation: Invocation, console: Console) -> None:

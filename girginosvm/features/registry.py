@@ -91,6 +91,7 @@ FEATURES: Final = (
     "identity_provider",
     "self_service",
     "node_log",
+    "host_network",
     "vm_list",  # after every feature whose `after_command` changes VMs
 )
 

@@ -15,6 +15,7 @@ from girginosvm.core.host.network_types import (
     HostNetworkUsage,
     InterfaceFilter,
     ManagementEndpoints,
+    NetworkDevice,
     ObservedBridge,
     PinViolation,
     RouterAdvertisement,
@@ -101,6 +102,10 @@ class Routing(Protocol):
 
     async def apply(self, spec: RoutingSpec) -> dict[str, str]:
         """Set up these networks, and remove what others have left. Returns why some have failed, by bridge."""
+        ...
+
+    async def devices(self) -> tuple[NetworkDevice, ...]:
+        """Return the network devices of the host by name, without loopback, taps and our tunnels."""
         ...
 
     async def answered_addresses(self) -> frozenset[str]:

@@ -199,6 +199,8 @@ REASONS = {
     "database.rename": "daemon/cluster/restored_state.py: into a staging directory that is not ready yet",
     "load_keys": READS_DATABASE,
     "center_backup_facts": READS_DATABASE,
+    "networks_without_card": "reads the database and the host, and changes nothing",
+    "own_devices": "reads the database and the host, and changes nothing",
     "recovery.record_event": "a log entry and a file, which have failpoints",
     "self._client.wait_disconnected": IN_PROCESS,
     "self._membership.addresses": READS_DATABASE,

@@ -21,6 +21,7 @@ REQUESTS = {
     "routing.apply": ("POST", "/v1/networks", {"name": "b{n}", "bridge": "br{n}"}),
     "routing.existing_taps": ("POST", "/v1/networks", {"name": "f{n}", "bridge": "br{n}"}),
     "routing.answered_addresses": ("POST", "/v1/vms/web/nics/change", {"mac": "auto"}),
+    "routing.devices": ("GET", "/v1/network-devices", None),
     "routing.tap_faults": ("POST", "/v1/networks", {"name": "d{n}", "bridge": "br{n}"}),
     "routing.repair_taps": ("POST", "/v1/networks", {"name": "e{n}", "bridge": "br{n}"}),
     "neighbours.announce": ("POST", "/v1/vms/web/arp-flush", {}),
@@ -60,6 +61,19 @@ def test_vm_joins_with_its_addresses_and_its_firewall(nodes):
     assert (network["kind"], network["node"], network["firewall"], network["slaac"]) == ("routed", "n2", "locked", True)
     assert first.wait_for("/v1/vms/web/firewall", lambda answer: answer["state"] == "active")["preset"] == "ssh-only"
     assert first.call("POST", "/v1/leases/repair", {})["complete"]
+
+
+def test_bridge_without_a_card_is_reported_for_each_node(nodes):
+    first, second = nodes
+    with FakeHostState(first.root / "var/lib/girginosvm/fake-host.json").edit("bridges") as bridges:
+        bridges["vmbr0"] = {"name": "vmbr0", "up": True, "ports": ["eth0"]}
+    first.call("POST", "/v1/networks", {"name": "lan", "bridge": "vmbr0"})
+    second.wait_for("/v1/networks/lan", lambda network: "id" in network)
+    answer = first.call("GET", "/v1/network-devices")
+    assert (answer["without_card"], answer["unknown"]) == ([{"network": "lan", "bridge": "vmbr0", "node": "n2"}], [])
+    assert {item["node"] for item in first.call("GET", "/v1/network-devices?node=n2")["items"]} == {"n2"}
+    for node, is_warned in ((first, False), (second, True)):
+        assert ("vmbr0 has no network card" in str(node.call("GET", "/v1/doctor")["checks"])) == is_warned
 
 
 @pytest.mark.parametrize("point", NETWORK_FAILPOINTS)

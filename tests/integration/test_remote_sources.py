@@ -322,6 +322,20 @@ def test_libvirt_disks_of_each_kind_are_copied_whatever_their_names(host: Source
     assert job.equals(top, base, volume)
 
 
+def test_wrong_name_of_a_vm_is_answered_with_those_that_exist(host: SourceHost) -> None:
+    """Fails if the error does not name the VM that the source has."""
+    host.write("pve/nodes/pve1/qemu-server/101.conf", "")
+    host.add_esxi_vm(new_disk(host))
+    host.add_libvirt_vm("")
+    for kind, wrong, right in (
+        ("proxmox", 100, "101"),
+        ("esxi", "vmfs/volumes/store/web.vmx", "/vmfs/volumes/data store/web/web.vmx"),
+        ("libvirt", "other", "web"),
+    ):
+        with refused("import-source-missing", f"the source has these VMs: {right}"):
+            describe(host.source(host.url(kind, wrong)))
+
+
 @pytest.mark.soak
 def test_libvirt_domain_that_is_not_off_or_not_readable_is_recognized(host: SourceHost) -> None:
     disk = f"<disk type='file'><source file='{new_disk(host)}'/><target dev='vda'/></disk>"

@@ -71,12 +71,16 @@ def test_vm_is_backed_up_and_restored(open_panel: Any, node: BackupNode) -> None
     expect(line).not_to_contain_text("protected")
 
     node.write(vm, "a mistake")
+    node.call("POST", "/v1/networks", {"name": "lab", "bridge": "br-lab"})
     press(line, "Restore…")
+    page.get_by_label("Network default").select_option("lab")
+    expect(page.locator("dialog pre").first).to_contain_text("--network default=lab")
     page.get_by_label("Start at once").check()
     expect(page.locator("dialog pre").first).to_contain_text("--live")
     submit(page)
     expect_toast(page, "shop-restored was restored.")
     assert (content_of(node, "shop-restored"), content_of(node, "shop")) == ("the first order", "a mistake")
+    assert [vm["name"] for vm in node.call("GET", "/v1/vms?filter=network=lab")["items"]] == ["shop-restored"]
     choose(line, "Restore in place…")
     expect(page.locator("dialog [type=submit]")).to_be_disabled()
     expect(page.locator("dialog [name=live]")).to_have_count(0)

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.web
 
 FIREWALL = "/v1/vms/web01/firewall"
 USER = {"email": "admin@example.org", "password": "a password of my own"}
+BRIDGES = {"br0": {"name": "br0", "up": True, "ports": ["eth0"]}}
 NEIGHBOURS = {"192.0.2.1": ["02:00:00:00:00:01"], "192.0.2.77": ["02:00:00:00:00:77"]}
 
 
@@ -27,7 +28,7 @@ NEIGHBOURS = {"192.0.2.1": ["02:00:00:00:00:01"], "192.0.2.77": ["02:00:00:00:00
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     root = tmp_path_factory.mktemp("networks")
     (root / "var/lib/girginosvm").mkdir(parents=True)
-    (root / "var/lib/girginosvm/fake-host.json").write_text(json.dumps({"neighbours": NEIGHBOURS}))
+    (root / "var/lib/girginosvm/fake-host.json").write_text(json.dumps({"neighbours": NEIGHBOURS, "bridges": BRIDGES}))
     with Node(root) as node:
         node.ready().upload_image("tiny", create_qcow2(root / "image.qcow2"))
         addresses = {"cidr": "192.0.2.0/24", "gateway": "192.0.2.1", "cidr6": "2001:db8:1::/64"}
@@ -193,3 +194,22 @@ def test_forms_create_routed_network_and_vpc(page: Page) -> None:
         page.goto("#/machines/new?network=extra")
     assert preview.value.ok
     expect(page.locator("#s-firewall")).to_contain_text("Locked")
+
+
+def test_bridge_is_chosen_from_those_of_the_host_and_a_wrong_one_is_reported(page: Page, node: Node) -> None:
+    page.goto("#/network/new")
+    note = page.locator("#s-bridge")
+    expect(note).to_have_text("Bridges with a card: br0.")
+    expect(page.locator("#v-bridge option")).to_have_attribute("value", "br0")
+    for name, text in (("br0", "Connected through eth0."), ("eth0", "is not a bridge"), ("vmbr0", "no network card")):
+        page.fill("[name=bridge]", name)
+        expect(note).to_contain_text(text)
+    page.fill("[name=name]", "typo")
+    page.click("form [type=submit]")
+    page.get_by_role("row", name="typo").click()
+    expect(page.locator(".detail .status-note")).to_contain_text("vmbr0 has no network card")
+    page.goto(f"#/nodes/{node.call('GET', '/v1/nodes')['items'][0]['name']}")
+    lines = page.locator(".host-network li")
+    expect(lines.filter(has_text="vmbr0")).to_contain_text("No card")
+    expect(lines.filter(has_text="Bridge · eth0")).to_contain_text("br0")
+    assert check(page, "node-network-devices") == []

@@ -196,6 +196,8 @@ export default {
   "on virtio, /dev/sda becomes /dev/vda; check that /etc/fstab of the guest uses UUIDs or labels": "virtio ile /dev/sda, /dev/vda olur; konuğun /etc/fstab dosyasında UUID ya da etiket kullanıldığını denetleyin",
   "the source starts with its host; switch that off, or it will run beside the imported VM": "kaynak, sunucusuyla birlikte başlıyor; bunu kapatın, yoksa içe aktarılan sanal makineyle aynı anda çalışır",
   "the source reports something that is not understood: {text}": "kaynak anlaşılamayan bir bilgi gönderdi: {text}",
+  "the source has these VMs: {names}": "kaynakta şu sanal makineler var: {names}",
+  "its networks were: {names}": "bağlı olduğu ağlar: {names}",
   "{name} does not exist on the source": "{name} kaynakta yok",
   "disk {name} cannot be read over SSH ({kind})": "{name} diski SSH üzerinden okunamıyor ({kind})",
   "the source has no disk, or more than {limit} disks or interfaces": "kaynağın diski yok ya da disk veya arayüz sayısı {limit} sınırını aşıyor",

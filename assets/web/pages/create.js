@@ -13,6 +13,7 @@ import { bytes, mebibytes, number, t, translate } from "../i18n.js";
 import { mayOpenForm } from "../permissions.js";
 import { currentPlace, go, to } from "../router.js";
 import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
+import { bridgeNote, offerBridges } from "./node/host_network.js";
 import { offerModels } from "./node/processors.js";
 import { offerMirrorImages } from "./storage/mirror_catalogue.js";
 import { LIMITS, planNote, sizeText } from "./vm/plans.js";
@@ -36,6 +37,7 @@ function bestNode() {
 
 // Notes beside the fields: what a value means.
 const FIELD_NOTES = {
+  bridge: bridgeNote,
   image(name) {
     const image = findByName("images", name);
     if (image?.iso) return t("fate.iso");
@@ -210,6 +212,7 @@ const FORMS = {
       project: { "x-form": { group: "use", hint: "network-project" } },
       firewall: { "x-form": { group: "use", hint: "network-firewall" } },
     },
+    prepare: offerBridges,
     needs: ["networks", "nodes"],
     list: "networks",
     button: "create.name",

@@ -43,6 +43,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "image mirror list": ("name", "version", "size_bytes"),
     "vm import list": ("name", "state", "node", "source", "size_bytes", "created_at"),
     "export list": ("file", "vm_name", "node", "size_bytes", "consistency", "expires_at", "id"),
+    "node network": ("node", "name", "kind", "has_link", "ports", "addresses", "mtu"),
     "net list": ("name", "kind", "bridge", "cidr", "gateway", "leased", "free", "id"),
     "vpc list": ("name", "project", "cidr", "gateway", "leased", "free", "id"),
     "fw api list": ("name", "project", "id"),

@@ -12,7 +12,7 @@ from girginosvm.cli.commands import DAEMONS, LOCAL_COMMANDS, CliCommand, Command
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import CliError
-from girginosvm.cli.parsing import aliases
+from girginosvm.cli.parsing import aliases, host_names
 from girginosvm.cli.parsing.command_parser import (
     FORMAT_FLAGS,
     accepts_several,
@@ -142,24 +142,31 @@ def _values(
     flags = {f"--{field['flag']}": field for field in command["fields"]}
     by_name = {field["name"]: field for field in command["fields"]}
     field = flags.get(previous[-1]) if previous else None
+    if previous[-3::2] == ["--network", "="]:  # bash makes three words of OLD=NEW
+        return [(name, "") for name in names("network")]
     if previous[-1:] == ["--output"] and writes_file(command):
         return []
     if previous and previous[-1] in FORMAT_FLAGS:
         return [(form, "") for form in FORMATS]
     if field is None or field["type"] == "bool":
-        position = _count_positionals(arguments, flags)
+        position = len(_positionals(arguments, flags))
         if accepts_several(command):
             position = 0
         if position >= len(command["positionals"]):
             return []
         field = by_name[command["positionals"][position]]
+    if field["name"] in host_names.FIELDS and not field.get("ref"):
+        return [(name, "") for name in names(field["name"])]
+    if (command["name"], field["flag"]) == ("vm backup restore", "network"):
+        backup = next(iter(_positionals(arguments, flags)), "")
+        return [(f"{old}={new}", "") for old in names(f"networks of {backup}") for new in names("network")]
     if field.get("choices"):
         return [(str(choice), "") for choice in field["choices"]]
     return [(name, "") for name in names(str(field["ref"]))] if field.get("ref") else []
 
 
-def _count_positionals(arguments: list[str], flags: dict[str, CommandField]) -> int:
-    count, skip = 0, False
+def _positionals(arguments: list[str], flags: dict[str, CommandField]) -> list[str]:
+    found, skip = [], False
     for word in arguments:
         if skip:
             skip = False
@@ -170,8 +177,8 @@ def _count_positionals(arguments: list[str], flags: dict[str, CommandField]) -> 
                 or word in FORMAT_FLAGS
             )
         else:
-            count += 1
-    return count
+            found.append(word)
+    return found
 
 
 def names_from_server(client: Client) -> Callable[[str], list[str]]:
@@ -185,15 +192,10 @@ def names_from_server(client: Client) -> Callable[[str], list[str]]:
             from girginosvm.core.texts import problem_pages  # other commands do not need it
 
             return problem_pages.list_codes()
-        path = LIST_PATHS.get(resource)
-        if path is None:
-            return []
         try:
-            value = client.get(path, {"limit": 200}).value
+            all_names = _listed_names(client, resource) if resource in LIST_PATHS else host_names.ask(client, resource)
         except CliError:
             return []
-        items = value.get("items", []) if isinstance(value, dict) else []
-        all_names = [str(item.get("name") or item.get("id", "")) for item in items]
         # Names with control or shell characters are left out: the shell would insert them into its command line.
         return sorted(
             name
@@ -202,6 +204,12 @@ def names_from_server(client: Client) -> Callable[[str], list[str]]:
         )
 
     return names
+
+
+def _listed_names(client: Client, resource: str) -> list[str]:
+    value = client.get(LIST_PATHS[resource], {"limit": 200}).value
+    items = value.get("items", []) if isinstance(value, dict) else []
+    return [str(item.get("name") or item.get("id", "")) for item in items]
 
 
 def main(words: list[str], socket_path: str, environment: dict[str, str] | None = None) -> int:

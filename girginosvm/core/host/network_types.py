@@ -227,6 +227,23 @@ class ObservedBridge(msgspec.Struct, frozen=True, rename={"managed": "ours", "le
     changed: bool = False
 
 
+DeviceKind = Literal["card", "bond", "bridge", "vlan", "other"]
+
+
+class NetworkDevice(msgspec.Struct, frozen=True, kw_only=True):
+    """A network device of a host. ``ports`` are those of a bridge or a bond, without taps. ``parent`` is the device
+    that a VLAN is on. ``managed``: girginosvm has created it."""
+
+    name: str
+    kind: DeviceKind
+    has_link: bool
+    ports: tuple[str, ...] = ()
+    parent: str = ""
+    addresses: tuple[str, ...] = ()
+    mtu: int = 1500
+    managed: bool = False
+
+
 class HostNetwork(msgspec.Struct, frozen=True):
     """A network that the host itself uses: ``address`` of the host is in it, or, if empty, a route leads there."""
 

@@ -20,10 +20,14 @@ _OTHER_DEVICES: Final = re.compile(r"(pcipassthru|serial|parallel|nvdimm)[0-9:]+
 _EXTENT: Final = re.compile(r'^(?:RW|RDONLY|NOACCESS) +([0-9]+) +(\w+)(?: +"([^"\n]*)" *([0-9]*))?', re.MULTILINE)
 _MAX_DESCRIPTOR_BYTES: Final = 65536
 _SECTOR_BYTES: Final = 512
+# The name of a datastore is a link to the directory with its UUID.
+_LIST_VMS: Final = 'for store in /vmfs/volumes/*; do test -L "$store" && ls "$store"/*/*.vmx; done; true'
 
 
 async def describe(host: SourceHost, path: str) -> SourceVm:
     """Describe the VM with this vmx file."""
+    if not await host.test("-f", path):
+        raise values.missing(path, (await host.shell(_LIST_VMS)).splitlines())
     config = _settings(await host.read_file(path))
     present = (key for key, value in config.items() if key.endswith(".present") and value.lower() == "true")
     devices = sorted((key.removesuffix(".present") for key in present), key=values.natural_order)

@@ -7,7 +7,7 @@ from typing import Final
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
 from girginosvm.core.converter.source import SourceDisk, SourceNic, SourceVm
-from girginosvm.core.errors import Conflict
+from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import values
 from girginosvm.daemon.converter.disks import describe_disk
@@ -65,14 +65,19 @@ async def describe(host: SourceHost, name: str) -> SourceVm:
     )
 
 
+async def _missing(host: SourceHost, name: str) -> NotFound:
+    listing = await host.run(*_VIRSH, "list", "--all", "--name")
+    return values.missing(f"VM {name}", listing.output.decode(errors="replace").splitlines())
+
+
 async def _domain_info(host: SourceHost, name: str) -> dict[str, str]:
     answer = await host.run(*_VIRSH, "dominfo", f"--domain={name}")
     if answer.status:
-        raise values.missing(f"VM {name}") if "failed to get domain" in answer.errors else answer.failure("virsh")
+        raise await _missing(host, name) if "failed to get domain" in answer.errors else answer.failure("virsh")
     lines = (line.partition(":") for line in answer.output.decode(errors="replace").split("\n"))
     info = {key: value.strip() for key, _, value in lines}
     if name not in (info.get("Name"), info.get("UUID")):  # virsh takes a number for the ID of a running domain
-        raise values.missing(f"VM {name}")
+        raise await _missing(host, name)
     if info.get("Persistent") == "no":
         raise Conflict(
             "import-unsupported",

@@ -172,4 +172,5 @@ async def _not_here(host: SourceHost, vmid: str) -> Problem:
             phrase("{id} is a container, which has no kernel to boot", id=vmid),
             hint=phrase("create a VM, and copy the data of the container into it"),
         )
-    return values.missing(f"VM {vmid}")
+    files = await host.shell("ls /etc/pve/qemu-server/ || true")
+    return values.missing(f"VM {vmid}", re.findall(r"(?m)^([0-9]+)\.conf$", files))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from girginosvm.core.errors import Conflict, Invalid, NotFound
@@ -11,6 +11,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
 MAX_DEVICES: Final = 64
+_MAX_NAMED: Final = 12
 
 
 def printable(text: str, limit: int = 200) -> str:
@@ -76,12 +77,16 @@ def not_understood(what: str) -> Invalid:
     )
 
 
-def missing(what: str) -> NotFound:
-    """Return the error for a VM, file or device that does not exist."""
+def missing(what: str, existing: Sequence[str] = ()) -> NotFound:
+    """Return the error for a VM, file or device that does not exist. ``existing`` has the VMs that do."""
+    hint = phrase("check the address of the source, and that its storage is online")
+    if names := sorted(filter(None, existing), key=natural_order):
+        shown = ", ".join(map(printable, names[:_MAX_NAMED])) + (", ..." if len(names) > _MAX_NAMED else "")
+        hint = phrase("the source has these VMs: {names}", names=shown)
     return NotFound(
         "import-source-missing",
         phrase("{name} does not exist on the source", name=printable(what)),
-        hint=phrase("check the address of the source, and that its storage is online"),
+        hint=hint,
     )
 
 

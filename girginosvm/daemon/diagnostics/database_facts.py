@@ -23,6 +23,7 @@ from girginosvm.features.dcim.shared_risks import SharedRisk, find_shared_risks
 from girginosvm.features.diagnostics import facts
 from girginosvm.features.firewall.size_limit import oversized_firewalls
 from girginosvm.features.ha.queries import all_protections
+from girginosvm.features.host_network.service import own_devices
 from girginosvm.features.image import service as images
 from girginosvm.features.membership import service as members
 from girginosvm.features.network import service as networks
@@ -152,6 +153,14 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
         ),
         failover=failover_facts(reader, host_stats.system_uuid()),
     )
+
+
+async def networks_without_card(context: NodeContext) -> tuple[tuple[str, str], ...]:
+    """Return each network whose bridge has no card on this host, with that bridge."""
+    try:
+        return tuple((each.network, each.bridge) for each in (await own_devices(context)).without_card)
+    except Problem:  # the check of the database or of the reconcilers reports the reason
+        return ()
 
 
 async def _oversized_user_data(context: NodeContext) -> tuple[str, ...]:

@@ -21,7 +21,7 @@ from girginosvm.daemon.cluster.quorum import build_quorum, collect_quorum
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
-from girginosvm.daemon.diagnostics.database_facts import read_tables
+from girginosvm.daemon.diagnostics.database_facts import networks_without_card, read_tables
 from girginosvm.daemon.diagnostics.file_check_facts import file_check_facts
 from girginosvm.daemon.diagnostics.local_facts import (
     certificate_facts,
@@ -176,6 +176,7 @@ class Doctor:
             vms_with_postponed_restore_tests=tables.vms_with_postponed_restore_tests,
             fast_failover=None if is_routine else await fast_failover_facts(self._context),
             failed_networks=tables.failed_networks,
+            networks_without_card=() if is_routine else await networks_without_card(self._context),
             networks_without_dns=tables.networks_without_dns,
             oversized_firewalls=tables.oversized_firewalls,
             kernel_tables=kernel_table_facts(self._config),

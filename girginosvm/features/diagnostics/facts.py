@@ -269,6 +269,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     vms_with_failed_restore_tests: tuple[str, ...] = ()
     vms_with_postponed_restore_tests: tuple[str, ...] = ()
     failed_networks: tuple[Network, ...] | None = None
+    networks_without_card: tuple[tuple[str, str], ...] = ()  # each with its bridge
     networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
     oversized_firewalls: tuple[tuple[str, int], ...] = ()  # name of the VM, and number of entries
     kernel_tables: tuple[KernelTable, ...] = ()

@@ -157,6 +157,8 @@ MESSAGES: Final = {
     "pool.ok": "pool {name}: {free} of {all} free",
     "network.ok": "all networks are set up on this node",
     "network.no-dns": "network {name} has only IPv6, and this node knows no name server with IPv6 for its guests",
+    "network.no-card": "bridge {bridge} has no network card on this node, so the VMs of network {name} reach nothing "
+    "outside it",
     "network.problem": "network {name} is not set up on this node: {why}",
     "network.large-firewall": "the firewalls of these VMs are over the limit, and cannot grow: {names}; "
     "the largest has {size} addresses and ports",
@@ -259,6 +261,7 @@ ADVICE: Final = {
     "disks": "{what}; to check again: girginosvm storage health",
     "pool": "girginosvm storage pool list; girginosvm storage disk list",
     "network.no-dns": "add one to /etc/resolv.conf of this node, or create the network again with --dns",
+    "network.no-card": "add a card to the bridge, or use another one; girginosvm node network lists both",
     "network": "girginosvm net show {name}",
     "network.large-firewall": "girginosvm fw show {name}; combine addresses into networks, or remove rules",
     "images.unknown": "girginosvm vm list --foreign shows VMs that may need them; delete the files if none does",

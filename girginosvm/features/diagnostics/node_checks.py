@@ -265,7 +265,7 @@ def _check_pool(pool: PoolReport) -> Check:
 
 
 def check_networks(facts: Facts) -> list[Check]:
-    """Every network is set up on this node, its guests get a name server, and no firewall is over its limit."""
+    """Every network is set up and connected here, its guests get a name server, and no firewall is over its limit."""
     if facts.failed_networks is None:
         return []
     results = [
@@ -275,6 +275,10 @@ def check_networks(facts: Facts) -> list[Check]:
     results += [
         check_result("network", "warn", "network.no-dns", "network.no-dns", name=name)
         for name in facts.networks_without_dns
+    ]
+    results += [
+        check_result("network", "warn", "network.no-card", "network.no-card", name=name, bridge=bridge)
+        for name, bridge in facts.networks_without_card
     ]
     if facts.oversized_firewalls:
         largest, size = max(facts.oversized_firewalls, key=lambda firewall: firewall[1])

@@ -171,7 +171,9 @@ def _choose_networks(db: Reader | Tx, spec: VmSpec, replacements: dict[str, str]
     for name in replacements:
         if all(nic.network != name for nic in spec.nics):
             detail = phrase("VM {name} had no interface in network {network}", name=spec.name, network=name)
-            raise Invalid("body-invalid", detail, errors=(field_error("/networks", detail),))
+            names = ", ".join(dict.fromkeys(nic.network for nic in spec.nics if nic.network))
+            hint = phrase("its networks were: {names}", names=names) if names else ""
+            raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/networks", detail),))
     found = {}
     for nic in spec.nics:
         name = replacements.get(nic.network, nic.network)

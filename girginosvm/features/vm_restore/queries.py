@@ -34,7 +34,7 @@ class RestoredDisk(msgspec.Struct, frozen=True):
 
 class RestorePreview(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """``result``: a copy with a new ID, the deleted VM with its ID, or new disks for the VM. ``refused`` has the reason
-    and the error code if the restore is not possible now."""
+    and the error code if the restore is not possible now. ``original_networks``: those that the VM had."""
 
     name: str
     taken_at: str
@@ -42,6 +42,7 @@ class RestorePreview(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     node: str = ""
     disks: list[RestoredDisk] = []
     networks: list[str] = []
+    original_networks: list[str] = []
     remarks: list[Remark] = []
     refused: str = ""
 
@@ -77,7 +78,11 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
             live=self.live,
         )
         backup = get_usable_backup(reader, self.backup)
-        preview = RestorePreview(name=self.name or backup.vm_name, taken_at=rfc3339(backup.taken_at_ms))
+        preview = RestorePreview(
+            name=self.name or backup.vm_name,
+            taken_at=rfc3339(backup.taken_at_ms),
+            original_networks=list(dict.fromkeys(nic.network for nic in backup.spec.nics if nic.network)),
+        )
         try:
             return (_in_place if self.replace else _new_vm)(reader, backup, request, preview)
         except Problem as error:

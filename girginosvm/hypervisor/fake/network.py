@@ -15,6 +15,8 @@ from girginosvm.core.host.network_types import (
     GatewayPin,
     InterfaceFilter,
     ManagementEndpoints,
+    NetworkDevice,
+    ObservedBridge,
     PinViolation,
     RouterAdvertisement,
     RoutingSpec,
@@ -100,6 +102,24 @@ class FakeRouting:
             with self._state.edit("routing") as section:
                 section.update(msgspec.to_builtins(spec))
         return self._problems(spec)
+
+    async def devices(self) -> tuple[NetworkDevice, ...]:
+        """Return eth0, the bridges, and the section ``network_devices``, in which tests can write others by name."""
+        await self._state.apply_faults("routing.devices")
+        devices = {"eth0": NetworkDevice(name="eth0", kind="card", has_link=True, addresses=("198.51.100.10/24",))}
+        for bridge in msgspec.convert(list(self._state.section("bridges").values()), list[ObservedBridge]):
+            ports = tuple(port for port in bridge.ports if not port.startswith(("gvm", "vnet")))
+            devices[bridge.name] = NetworkDevice(
+                name=bridge.name,
+                kind="bridge",
+                has_link=bool(ports) and bridge.name not in self._state.section("lost_uplinks"),
+                ports=ports,
+                addresses=bridge.addresses,
+                mtu=bridge.mtu,
+                managed=bridge.managed,
+            )
+        devices |= msgspec.convert(self._state.section("network_devices"), dict[str, NetworkDevice])
+        return tuple(device for _, device in sorted(devices.items()))
 
     async def answered_addresses(self) -> frozenset[str]:
         await self._state.apply_faults("routing.answered_addresses")

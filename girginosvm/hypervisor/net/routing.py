@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.network_types import PORT_FORWARDS, NetworkSpec, RoutingSpec, TapSpec
+from girginosvm.core.host.network_types import PORT_FORWARDS, NetworkDevice, NetworkSpec, RoutingSpec, TapSpec
 from girginosvm.hypervisor.net import firewalld, marks, relay, taps
 from girginosvm.hypervisor.net import routing_entries as entries
 from girginosvm.hypervisor.net.borrowed_parameters import BorrowedParameters
+from girginosvm.hypervisor.net.host_devices import describe_devices
 from girginosvm.hypervisor.net.iproute import find_uplink, link_changes, run_batch, set_parameter, show
 from girginosvm.hypervisor.net.nftables import Tables
 from girginosvm.hypervisor.net.routing_entries import Entry
@@ -79,6 +80,10 @@ class KernelRouting:
         problems = self._borrow_parameters(spec, devices) | await _ensure_entries(desired, links) | problems
         self._is_unused = is_unused and not problems
         return problems
+
+    async def devices(self) -> tuple[NetworkDevice, ...]:
+        """See ``Routing``."""
+        return describe_devices((await _links()).values())
 
     async def answered_addresses(self) -> frozenset[str]:
         """See ``Routing``."""

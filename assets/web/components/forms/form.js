@@ -38,6 +38,7 @@ function groupFields(properties, groups) {
  * change. `overrides`: replaced parts of the schema, by field name. `folded`: groups under "More options".
  * An override can also have `choices`: [[value, text]] for a select, `rows` for a text area, and `describe(row)` for
  * the text after the name of a referenced object. `accepts(row)` limits these objects.
+ * `labelText` is a label that the catalogue does not have as it is.
  * With `hasAutomatic` and the default "", a boolean has a third choice, which is not sent.
  * With `isSecret`, its value is not repeated below the form. `only`: the fields to show, in their order.
  * `locks(values)`: numbers that follow from other fields, by field name. They are shown, but neither edited nor sent.
@@ -273,7 +274,8 @@ const ruleOf = ({ "x-rule": rule }) => (rule ? (findText(`says.${rule.code}`) ??
 const asSentence = (text) => text && `${text[0].toLocaleUpperCase(language())}${text.slice(1)}.`;
 
 /** The label of a field. */
-const labelOf = (name, schema) => findText(`field.${schema["x-form"]?.label ?? name}`) ?? name.replaceAll("_", " ");
+const labelOf = (name, schema) =>
+  schema.labelText ?? findText(`field.${schema["x-form"]?.label ?? name}`) ?? name.replaceAll("_", " ");
 
 function hintOf(name, schema) {
   // Names follow different rules, so each is described by its own.

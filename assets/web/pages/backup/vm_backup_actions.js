@@ -36,7 +36,7 @@ export const backUp = (vm) =>
 function restoreRemarks(backup) {
   const element = h("span", { class: "remarks", role: "status" });
   let lastQuery = null;
-  async function load({ name, node, pool, networks }) {
+  async function load({ name, node, pool, networks = [] }) {
     const fields = Object.entries({ name, node, pool, networks: networks.join() });
     const query = String(new URLSearchParams(fields.filter(([, value]) => value)));
     if (query === lastQuery) return;
@@ -49,18 +49,45 @@ function restoreRemarks(backup) {
   return { element, load };
 }
 
-function restoreAsNew(backup) {
+/** A select for each network that the VM had: {fields, toPairs(values)}, which replaces their values by `networks`. */
+async function networkChoices(backup) {
+  const [preview, networks] = await Promise.all([get(path(backup, "restore")), get("/v1/networks?limit=500")]);
+  const originals = preview.original_networks ?? [];
+  const choices = networks.items.map(({ name, cidr }) => [name, [name, cidr].filter(Boolean).join(" · ")]);
+  const fieldOf = (name) =>
+    named("restore-networks", {
+      type: "string",
+      default: name,
+      labelText: t("field.restore-networks", { name }),
+      choices: choices.some(([each]) => each === name)
+        ? choices
+        : [[name, t("backup-restore.no-network", { name })], ...choices],
+    });
+  const fields = Object.fromEntries(originals.map((name, n) => [`network_${n}`, fieldOf(name)]));
+  function toPairs(values) {
+    const chosen = originals.map((name, n) => [name, values[`network_${n}`] ?? name]);
+    const pairs = chosen.filter(([old, now]) => old !== now).map((pair) => pair.join("="));
+    const others = Object.entries(values).filter(([name]) => !(name in fields));
+    return { ...Object.fromEntries(others), ...(pairs.length > 0 && { networks: pairs }) };
+  }
+  return { fields, toPairs };
+}
+
+async function restoreAsNew(backup) {
   const remarks = restoreRemarks(backup);
+  const networks = await networkChoices(backup).catch((problem) => void toast(problem.message, "fault"));
+  if (!networks) return;
   const text = t(backup.vm_exists ? "backup-restore.say" : "backup-restore.say.deleted", wordsOf(backup));
   dialogFor(backup, "RestoreBackup", "backup-restore", {
     text: [text, remarks.element],
+    extraFields: networks.fields,
+    adjust: networks.toPairs,
     formOptions: {
-      without: ["replace", "purge"],
+      only: ["name", "node", "pool", ...Object.keys(networks.fields), "start", "live"],
       preset: { name: backup.vm_exists ? `${backup.vm_name.slice(0, 54)}-restored` : backup.vm_name },
-      onChange: remarks.load,
+      onChange: (values) => remarks.load(networks.toPairs(values)),
       overrides: {
         pool: { "x-form": { hint: "restore-pool", empty: "backup-restore.same-pool" } },
-        networks: named("restore-networks"),
         start: named("restore-start"),
         live: named("restore-live"),
       },

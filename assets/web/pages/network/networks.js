@@ -11,6 +11,7 @@ import { causeText, number, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { removeNetwork } from "../delete_dialogs.js";
+import { missingCardNote } from "../node/host_network.js";
 import { arpGuardSection } from "./arp_guard.js";
 import { addressSections } from "./network_addresses.js";
 import { importNetworks } from "./network_import.js";
@@ -26,6 +27,7 @@ const presetText = (net) => t(`preset.${net.firewall ?? "open"}`);
 function networkDetails(net) {
   return [
     net.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, causeText(net.problem)))),
+    missingCardNote(net),
     h(
       "dl",
       { class: "facts" },

@@ -15,6 +15,7 @@ import { to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { unreachableText } from "../cluster/cluster.js";
 import { nodeDiskHealth } from "../storage/disk_health.js";
+import { devicesSection } from "./host_network.js";
 import { isEvacuated, nodeActions } from "./node_actions.js";
 import { nodeLog } from "./node_log.js";
 import {
@@ -48,8 +49,9 @@ function summaryTab({ name }) {
   // The processor has a place of its own, so that its unfolded lists stay open when the VMs change.
   const [mainColumn, sideColumn, processorPlace] = [1, 2, 3].map(() => h("div", { class: "stack" }));
   const disks = nodeDiskHealth(name);
+  const devices = devicesSection();
   const columns = [
-    h("div", { class: "stack" }, mainColumn, processorPlace),
+    h("div", { class: "stack" }, mainColumn, devices.element, processorPlace),
     h("div", { class: "stack" }, sideColumn, disks.element),
   ];
   let usage = null;
@@ -86,6 +88,7 @@ function summaryTab({ name }) {
       replaceContent(sideColumn, capacitySection(node), numaSection(node), membershipSection(node));
       updateGraphs(node);
       updateProcessor(node);
+      devices.update(node, isUnheard(node));
     },
     end() {
       disks.end();

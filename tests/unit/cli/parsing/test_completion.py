@@ -110,3 +110,24 @@ def test_completion_offers_flags_names_and_choices() -> None:
     assert offered("vm create --image al", image=["almalinux-10", "debian-12"]) == ["almalinux-10"]
     assert offered("vm list -f y") == ["yaml"]
     assert offered("completion z") == ["zsh"]
+
+
+def test_completion_offers_what_the_hosts_have(agent: Any) -> None:
+    kinds = (("eth0", "card", []), ("br0", "bridge", ["eth0"]), ("br0", "bridge", ["eth1"]), ("empty", "bridge", []))
+    devices = [{"name": name, "kind": kind, "ports": ports} for name, kind, ports in kinds]
+    agent.on("GET", "/v1/network-devices", (200, {"items": devices}))
+    agent.on("GET", "/v1/cpu-models", (200, {"items": [{"name": "EPYC"}]}))
+    agent.on("GET", "/v1/nodes?limit=1", (200, {"items": [{"id": "n1"}]}))
+    agent.on("GET", "/v1/nodes/n1/cpu", (200, {"machine_types": ["pc-q35-9.0"]}))
+    agent.on("GET", "/v1/vm-backups/5d0c/restore", (200, {"original_networks": ["public"]}))
+    agent.on("GET", "/v1/networks?limit=200", (200, {"items": [{"name": "lan"}]}))
+    names = completion.names_from_server(Client(agent.socket_path))
+    expected = {
+        "net create public --bridge ": ["br0"],
+        "vm create web --cpu-model ": ["EPYC", "host"],
+        "cpu-model set E": ["EPYC"],
+        "vm set web --machine-type ": ["latest", "pc-q35-9.0"],
+        "vm backup restore 5d0c --network ": ["public=lan"],
+        "vm backup restore 5d0c --network public = l": ["lan"],
+    }
+    assert {line: [word for word, _ in completion.candidates(line.split(" "), names)] for line in expected} == expected

@@ -1,0 +1,48 @@
+"""Warns about networks whose bridge has no network card, below the answers of the commands that concern them."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from girginosvm.cli.client import Client
+from girginosvm.cli.commands import Invocation
+from girginosvm.cli.errors import CliError
+
+_MAX_NAMES: Final = 10
+
+
+def warnings_for(invocation: Invocation, answer: dict[str, Any], client: Client) -> list[str]:
+    """Return the lines for `node network`, or for a command that has created or shown networks."""
+    if invocation.command["name"] == "node network":
+        return _describe(answer, None)
+    if answer.get("kind", "bridge") != "bridge":
+        return []
+    try:
+        devices = client.get("/v1/network-devices").value
+    except CliError:  # an older release
+        return []
+    name = answer.get("name") or invocation.values.get("name")
+    return _describe(devices, {name} if name else None)
+
+
+def _describe(devices: dict[str, Any], networks: set[str] | None) -> list[str]:
+    nodes: dict[tuple[str, str], list[str]] = {}
+    for each in devices["without_card"]:
+        if networks is None or each["network"] in networks:
+            nodes.setdefault((each["network"], each["bridge"]), []).append(each["node"])
+    lines = [
+        f"Warning: bridge {bridge} has no network card on {_names(names)}, so the VMs of network {network} reach "
+        "nothing outside their host."
+        for (network, bridge), names in nodes.items()
+    ]
+    if lines:
+        usable = sorted({item["name"] for item in devices["items"] if item["kind"] == "bridge" and item["ports"]})
+        choice = f", or use a bridge that has one: {_names(usable)}" if usable else ""
+        lines.append(f"Add a card to the bridge on each host{choice}. See girginosvm node network.")
+    if devices["unknown"]:
+        lines.append(f"The cards and bridges of these nodes are unknown: {_names(devices['unknown'])}.")
+    return lines
+
+
+def _names(names: list[str]) -> str:
+    return ", ".join(names[:_MAX_NAMES]) + (f" and {len(names) - _MAX_NAMES} more" if len(names) > _MAX_NAMES else "")

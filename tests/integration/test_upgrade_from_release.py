@@ -113,6 +113,9 @@ def _check_health(node: Node) -> None:
 def _run_protected_vm(nodes: dict[str, Node]) -> str:
     first = nodes["n1"]
     first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))
+    for node in nodes.values():
+        with host_of(node).edit("bridges") as bridges:
+            bridges["br0"] = {"name": "br0", "up": True, "ports": ["eth0"]}
     assert "code" not in (answer := first.call("POST", "/v1/networks", {"name": "office", "bridge": "br0"})), answer
     vm = run_vm(nodes, network="office")
     assert wait_for_end(first, request_until_accepted(first, f"/v1/vms/{vm}/replicas", target="n2"))["state"] == "done"

@@ -81,6 +81,8 @@ def _start_node(root: Path) -> PortalNode:
     with host.edit("capabilities") as capabilities:
         threads = [[core, core + cores] for core in range(cores)]
         capabilities["numa_nodes"] = [{"number": 0, "cores": threads, "memory_bytes": busy_release.HOST_MEMORY_BYTES}]
+    with host.edit("bridges") as bridges:
+        bridges["br-public"] = {"name": "br-public", "up": True, "ports": ["eth0"]}
     with host.edit("facts") as facts:
         facts.update(
             addresses=[f"192.0.2.{11 + _NODES.index(root.name)}"],

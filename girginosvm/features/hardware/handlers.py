@@ -16,11 +16,11 @@ from girginosvm.features.hardware import attachment_handlers
 from girginosvm.features.hardware.commands import ApplyOptions, GrowGuest
 from girginosvm.features.hardware.disks import AttachDiskTask, DetachDiskTask, GrowDiskTask
 from girginosvm.features.hardware.interfaces import AttachInterfaceTask, DetachInterfaceTask
-from girginosvm.features.network.leases.withdrawal import wait_until_unanswered
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.settled_domain import settled_domain
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
+from girginosvm.features.vm.on_host.address_waits import wait_until_unanswered
 from girginosvm.features.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.on_host.step_executor import disk_spec
 from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler, wait_until

@@ -12,8 +12,8 @@ from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavaila
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.interface.commands import CommitInterfaceChange
 from girginosvm.features.interface.task import ChangeAndResetTask, ChangeInterfaceTask
-from girginosvm.features.network.leases.withdrawal import wait_until_unanswered, wait_until_withdrawn
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
+from girginosvm.features.vm.on_host.address_waits import wait_until_unanswered, wait_until_withdrawn
 from girginosvm.features.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.on_host.task_executor import TaskContext, TaskHandler, wait_until
 from girginosvm.features.vm.tasks import decode_task, task_ended

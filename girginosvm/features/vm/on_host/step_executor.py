@@ -14,7 +14,6 @@ from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
-from girginosvm.features.network.leases.withdrawal import wait_until_unanswered
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.root_password.service import split_password
 from girginosvm.features.tpm import transfer as tpm
@@ -22,6 +21,7 @@ from girginosvm.features.uefi import transfer as uefi
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import serial_log
+from girginosvm.features.vm.on_host.address_waits import wait_until_unanswered
 from girginosvm.features.vm.on_host.cloud_init import fragile_routes, network_config, windows_network_config
 from girginosvm.features.vm.on_host.examine_adopted import examine
 from girginosvm.features.vm.tasks import decode_task

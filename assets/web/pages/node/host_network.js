@@ -25,9 +25,14 @@ function throttled(load) {
   };
 }
 
-function deviceLine(device) {
-  const isEmpty = device.kind === "bridge" && !hasCard(device);
-  const [kind, text] = isEmpty ? ["attn", "no-card"] : device.has_link ? ["run", "link"] : ["stop", "no-link"];
+/** Shape and text for a device. A bridge without a card gets a warning only if a network needs one. */
+function stateOf(device, unconnected) {
+  if (device.kind !== "bridge" || hasCard(device)) return device.has_link ? ["run", "link"] : ["stop", "no-link"];
+  return [unconnected.some((each) => each.bridge === device.name) ? "attn" : "stop", "no-card"];
+}
+
+function deviceLine(device, unconnected) {
+  const [kind, text] = stateOf(device, unconnected);
   const members = device.ports.join(", ") || device.parent;
   const details = [t(`hostnet.${device.kind}`), members, `MTU ${device.mtu}`].filter(Boolean).join(" · ");
   return h(
@@ -52,7 +57,7 @@ export function devicesSection() {
   const load = throttled((id) =>
     id
       ? get(`${PATH}?node=${encodeURIComponent(id)}`).then(
-          ({ items }) => list.replaceChildren(...items.map(deviceLine)),
+          (answer) => list.replaceChildren(...answer.items.map((device) => deviceLine(device, answer.without_card))),
           (problem) => say(problem.message),
         )
       : say(t("hostnet.unheard")),
@@ -115,7 +120,7 @@ export function bridgeNote(bridge, { kind, vlan, node }) {
   const cards = unique(devices.filter((device) => ["card", "bond"].includes(device.kind)).map((device) => device.name));
   const choice = names.length ? t("hostnet.choose", { names: listed(names) }) : t("hostnet.none", { names: listed(cards) });
   if (!bridge) return choice;
-  const warning = (text) => [h("b", { class: "bad" }, text), ` ${choice}`];
+  const warning = (text) => [shape("attn"), " ", h("b", {}, text), ` ${choice}`];
   const own = devices.filter((device) => device.name === bridge);
   if (own.some((device) => device.kind !== "bridge")) return warning(t("hostnet.not-bridge", { bridge }));
   const connected = new Set(own.filter(hasCard).map((device) => device.node));

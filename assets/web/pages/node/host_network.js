@@ -27,7 +27,7 @@ function throttled(load) {
 
 /** Shape and text for a device. A bridge without a card gets a warning only if a network needs one. */
 function stateOf(device, unconnected) {
-  if (device.kind !== "bridge" || hasCard(device)) return device.has_link ? ["run", "link"] : ["stop", "no-link"];
+  if (device.kind !== "bridge" || hasCard(device)) return device.has_link ? ["ok", "link"] : ["stop", "no-link"];
   return [unconnected.some((each) => each.bridge === device.name) ? "attn" : "stop", "no-card"];
 }
 

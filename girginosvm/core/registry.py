@@ -23,16 +23,29 @@ _SCHEMA_NAMES: Final[dict[type, str]] = {
 }
 
 
+class Backfill(msgspec.Struct, frozen=True):
+    """The work of a schema change for the rows that ``table`` has already. Later log entries do it in batches.
+
+    ``sql`` is one statement for the rows whose ``key`` is ``BETWEEN ?1 AND ?2``. That column has an index, a text or a
+    number in each row, and few rows with the same value. Other commands run between two batches.
+    """
+
+    table: str
+    key: str
+    sql: str
+
+
 class SchemaChange(msgspec.Struct, frozen=True):
     """One step in the history of a feature's tables.
 
     It never changes after its release: a golden file contains its checksum. It runs when the cluster reaches the
-    feature level ``level``.
+    feature level ``level``. From level 4 on, work that grows with the number of rows belongs into ``backfill``.
     """
 
     number: int
     sql: str
     level: int = 1
+    backfill: Backfill | None = None
 
 
 class AfterCommand(msgspec.Struct, frozen=True):
@@ -115,6 +128,7 @@ class Registry:
             resource: sql for feature in self.features for resource, sql in feature.object_names.items()
         }
         self.holdings = tuple(holding for feature in self.features for holding in feature.holdings)
+        self.backfills = _backfills(self.features)
         tenant_apis = [feature.tenant_api for feature in self.features]
         self.tenant_actions = tuple(kind for api in tenant_apis for kind in api.actions)
         self.tenant_resolvers = {name: resolver for api in tenant_apis for name, resolver in api.resolvers.items()}
@@ -136,6 +150,13 @@ class Registry:
     def deletes_node(self, state: Any, snapshot: Any, node: str) -> bool:
         """Whether ``node`` would lose data that only it has if ``snapshot`` replaced its state. Both are readers."""
         return any(feature.deletes_node(state, snapshot, node) for feature in self.features)
+
+
+def _backfills(features: tuple[Feature, ...]) -> dict[str, Backfill]:
+    """Return the backfills by the name of their schema change, in an order that no later release changes."""
+    changes = [(feature.name, change) for feature in features for change in feature.schema]
+    changes.sort(key=lambda pair: (pair[1].level, pair[0], pair[1].number))
+    return {f"{name}.{change.number}": change.backfill for name, change in changes if change.backfill}
 
 
 def _register_permissions(features: tuple[Feature, ...]) -> list[str]:

@@ -28,6 +28,7 @@ from girginosvm.core.errors import Conflict, InternalError, Invalid, Preconditio
 from girginosvm.core.holdings import Holding
 from girginosvm.core.log_entries import ApplyHalted, ChangedVms, Entry, NodeRemoved, UpgradeRequired
 from girginosvm.core.logger import Logger
+from girginosvm.core.registry import Backfill
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state import feature_level, idempotency
@@ -73,13 +74,14 @@ class EntryExecutor:
         supported_level: int,
         later_tables: LaterTables,
         holdings: tuple[Holding, ...],
+        backfills: dict[str, Backfill],
         hooks: CommandHooks,
         node: str,
     ) -> None:
         self._db, self._authorizer, self._log = db, authorizer, log
         self._decoder, self._schema = CommandDecoder(commands), schema
         self._supported_level, self._holdings, self._node = supported_level, holdings, node
-        self._later_tables, self._hooks = later_tables, hooks
+        self._later_tables, self._backfills, self._hooks = later_tables, backfills, hooks
         self._level = 0  # the active one after the last executed command
         self._changed_tables: set[str] = set()
         self._has_feature_tables = False
@@ -222,6 +224,7 @@ class EntryExecutor:
             level=self._level,
             later_tables=self._later_tables,
             holdings=self._holdings,
+            backfills=self._backfills,
             raise_level=self._raise_level,
             control=self._control_in_command,
             run_hooks=self._hooks.run_after,

@@ -8,7 +8,7 @@ A node stops applying if its release does not have a named step or has another v
 entries need the new tables, and without them the replicas would differ. Steps are tried before they are proposed
 (``SqliteStateMachine.schema_command``).
 
-If a step would take too long for one entry, later commands move the rows in parts.
+Nothing else is applied during a step, so it leaves the work for existing rows to later entries (``Backfill``).
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ class MigrateSchema(Command, frozen=True, kw_only=True):
 
 def checksum(step: SchemaChange) -> str:
     """Return the SHA-256 of a step's SQL, which detects an edit. A released step must never be edited."""
-    return hashlib.sha256(step.sql.encode()).hexdigest()
+    backfill = msgspec.structs.astuple(step.backfill) if step.backfill else ()
+    return hashlib.sha256("\n".join((step.sql, *backfill)).encode()).hexdigest()
 
 
 class SchemaChanges:

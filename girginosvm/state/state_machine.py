@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 import apsw
@@ -66,7 +66,8 @@ class SqliteStateMachine:
     """The only writer of the state database. Thread-safe: one thread applies, others may try schema changes.
 
     ``reject_reason`` checks a command before it is appended to the log (``CommandChecker``). ``node``: the id of this
-    node, which stops before it would delete its own data (``NodeRemoved``).
+    node, which stops before it would delete its own data (``NodeRemoved``). ``on_commit`` gets the changed tables
+    of each entry before the next one is applied; it must return at once and raise nothing.
     """
 
     def __init__(self, path: Path, registry: Registry, log: Logger, *, incarnation: str, node: str = "") -> None:
@@ -77,6 +78,8 @@ class SqliteStateMachine:
         self._registry, self._node = registry, node
         self._lock = threading.Lock()
         self.supported_level = registry.level
+        self.on_commit: Callable[[tuple[str, ...]], None] = lambda tables: None
+        self.backfills = registry.backfills
         self.later_tables = LaterTables(registry.features)
         self.reject_reason = CommandChecker(commands, self._schema, self.supported_level).reject_reason
         self._db = open_writer(path)
@@ -94,6 +97,7 @@ class SqliteStateMachine:
                 supported_level=self.supported_level,
                 later_tables=self.later_tables,
                 holdings=registry.holdings,
+                backfills=self.backfills,
                 hooks=CommandHooks(registry.features),
                 node=node,
             )
@@ -164,7 +168,7 @@ class SqliteStateMachine:
     def install(self, path: Path) -> AppliedPosition:
         """Replace the state by a snapshot, in one durable transaction of the open database.
 
-        SnapshotRejected: it is from another cluster, damaged, not newer than this state, or too large for the disk.
+        SnapshotRejected: it is from another cluster, damaged, older than this state, or too large for the disk.
         UpgradeRequired: only a newer release can install it. NodeRemoved: this node would lose its VMs. Nothing was
         changed in these cases. ApplyHalted: this node can apply nothing more.
         """
@@ -187,7 +191,7 @@ class SqliteStateMachine:
             ) from error
 
     def _check_installable(self, source: apsw.Connection) -> None:
-        """Raise if a snapshot is from another cluster, not newer than this state, or from a newer release, or if this
+        """Raise if a snapshot is from another cluster, older than this state, or from a newer release, or if this
         node was removed and would lose its data."""
         (cluster, pages), (source_cluster, source_pages) = (
             (
@@ -202,7 +206,7 @@ class SqliteStateMachine:
                 f"this node to {cluster} (page size {pages})"
             )
         position = applied_position(source)
-        if position.index <= self._applied_index:
+        if position.index < self._applied_index:
             raise SnapshotRejected(
                 f"it ends with entry {position.index}, and this database with entry {self._applied_index}"
             )
@@ -246,4 +250,5 @@ class SqliteStateMachine:
         self._applied_index, self._last_timestamp_ms = entry.index, entry.timestamp_ms
         self._chain, self.active_level = executed.chain, executed.level
         self._checkpoints.run_if_due()
+        self.on_commit(executed.tables)
         return ApplyResult(executed.outcomes, executed.tables, executed.vms)

@@ -16,6 +16,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.codec import Envelope
 from girginosvm.core.errors import Problem
 from girginosvm.core.holdings import Holding
+from girginosvm.core.registry import Backfill
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.state.event_buffer import Event, EventBuffer, Requester, Subject
@@ -50,6 +51,7 @@ class Tx(Database):
         level: int,
         later_tables: LaterTables,
         holdings: tuple[Holding, ...] = (),
+        backfills: dict[str, Backfill] | None = None,
         raise_level: Callable[[int, Iterable[Any]], tuple[str, ...]],
         control: Callable[[str], None],
         run_hooks: Callable[[Tx, Command], None],
@@ -66,6 +68,7 @@ class Tx(Database):
         self.log_time_ms = at_ms
         self.node = node  # where the request came in
         self.holdings = holdings  # of all features
+        self.backfills = backfills or {}
         actor = envelope.actor
         self.events = EventBuffer(Requester(actor.id, actor.name, actor.address, envelope.reason))
         self.halted_node = ""
@@ -131,6 +134,11 @@ class Tx(Database):
     def insert(self, table: str, **columns: Any) -> None:
         """Insert a row. Table and column names must come from the code."""
         self._db.execute(_insert_statement(table, tuple(columns)), tuple(columns.values()))
+
+    def next_keys(self, table: str, column: str, *, after: str | int | None, limit: int) -> list[str | int]:
+        """Return the values of a column that follow ``after``, in order; the first ones if that is None."""
+        condition, params = ("true", ()) if after is None else (f"{column} > ?", (after,))
+        return self.column(f"SELECT {column} FROM {table} WHERE {condition} ORDER BY 1 LIMIT ?", (*params, limit))
 
     def raise_level(self, level: int, steps: Iterable[Any]) -> tuple[str, ...]:
         """Raise the feature level and run its schema changes, ``steps`` (``SchemaStep``). Returns those that ran.

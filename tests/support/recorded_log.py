@@ -20,6 +20,7 @@ from girginosvm.features.auth import sessions as auth_sessions
 from girginosvm.features.auth import token_commands as auth_tokens
 from girginosvm.features.auth.tokens import digest
 from girginosvm.features.batch.commands import MigrateVms
+from girginosvm.features.cluster.backfills import ContinueBackfill
 from girginosvm.features.cluster.commands import InitCluster, RaiseFeatureLevel, StoreKeyFingerprint
 from girginosvm.features.event.commands import PruneHistory, SetRetention
 from girginosvm.features.image.commands import PullImage, RecordImage, RemoveImage, ReportImage
@@ -170,6 +171,7 @@ def record_cluster(log: LogRecorder) -> None:
     log.expect_refusal(
         "level-held", RaiseFeatureLevel(level=HIGHEST_SUPPORTED + 1, voters=(NODE,), reached=(NODE,), steps=())
     )
+    assert log.run(ContinueBackfill()) == {"step": ""}
 
 
 def record_storage(log: LogRecorder) -> None:

@@ -1,4 +1,4 @@
-"""Reports the release of this Raft process, updates the schema, and raises the cluster's feature level.
+"""Reports the release of this Raft process, updates the schema, raises the feature level, and runs backfills.
 
 The Raft process applies the log, so its release decides what a node supports. An outdated or unreachable node is only
 mentioned in the reason for waiting: it does not block what the others agree on.
@@ -21,6 +21,7 @@ from girginosvm.core.errors import Problem, problem_from_body
 from girginosvm.core.log_entries import ApplyHalted
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.agent.reporter import SEQUENCE_BITS
+from girginosvm.features.cluster.backfills import ContinueBackfill, unfinished_backfills
 from girginosvm.features.cluster.commands import RaiseFeatureLevel
 from girginosvm.features.node import service as nodes
 from girginosvm.features.node.commands import ReportRelease
@@ -31,6 +32,7 @@ from girginosvm.state.reader import Reader, ReaderPool
 from girginosvm.state.state_machine import SqliteStateMachine
 
 _CHECK_INTERVAL_S: Final = 1.0
+_BACKFILL_PAUSE_S: Final = 0.1  # between two batches, so that slower nodes keep up
 # A new leader may not know yet which nodes are reachable.
 _LEADER_SETTLE_MS: Final = 10_000
 _RAISE_RETRY_MS: Final = 30_000
@@ -62,6 +64,8 @@ class UpgradeManager:
         self._next_report_check_ms = 0
         self._next_raise_ms = 0
         self._wait_reason = ""
+        self._is_backfilling = False
+        self._backfilled_level = 0  # all backfills up to this level have ended
 
     async def run_before_start(self) -> None:
         """Update the schema and raise the feature level. Only a failed step of the active level is an error."""
@@ -70,16 +74,17 @@ class UpgradeManager:
         await self._attempt(self._raise_level)
 
     async def run(self) -> None:
-        """Check once a second until cancelled."""
+        """Check once a second until cancelled, and more often during a backfill."""
         while True:
             await self._check()
-            await asyncio.sleep(_CHECK_INTERVAL_S)
+            await asyncio.sleep(_BACKFILL_PAUSE_S if self._is_backfilling else _CHECK_INTERVAL_S)
 
     def close(self) -> None:
         """Close the database connections."""
         self._readers.close()
 
     async def _check(self) -> None:
+        self._is_backfilling = False
         status = self._raft.status()
         if status.halt_reason or status.snapshot_wait_reason:
             return
@@ -94,7 +99,8 @@ class UpgradeManager:
         if leader_for_ms < _LEADER_SETTLE_MS or now_ms < self._next_raise_ms:
             return
         is_behind = self._state_machine.active_level < self._state_machine.supported_level
-        if is_behind and not await self._attempt(self._raise_level):
+        has_succeeded = await self._attempt(self._continue_backfill)
+        if not has_succeeded or (is_behind and not await self._attempt(self._raise_level)):
             self._next_raise_ms = now_ms + _RAISE_RETRY_MS
 
     def _leader_for_ms(self, now_ms: int) -> int | None:
@@ -156,8 +162,19 @@ class UpgradeManager:
         )
         is_recorded = row is not None and (row["release"], row["level"]) == (report.release, report.level)
         if not is_recorded or log_time_ms - row["at_ms"] >= _REPORT_INTERVAL_MS:
-            await self._propose(report)
+            await self.propose_command(report)
         self._next_report_check_ms = self._clock.monotonic_ms() + _REPORT_CHECK_INTERVAL_MS
+
+    async def _continue_backfill(self) -> None:
+        """Propose one batch, if a schema change has rows left."""
+        level, backfills = self._state_machine.active_level, self._state_machine.backfills
+        if level == self._backfilled_level:
+            return
+        if await self._readers.read(lambda reader: unfinished_backfills(reader, backfills)):
+            await self.propose_command(ContinueBackfill())
+            self._is_backfilling = True
+        else:
+            self._backfilled_level = level
 
     async def _raise_level(self) -> None:
         """Raise the feature level to what all voters support, unless an update holds it.
@@ -184,12 +201,13 @@ class UpgradeManager:
             return
         steps = await asyncio.to_thread(self._state_machine.pending_schema_steps, level)
         await asyncio.to_thread(self._state_machine.dry_run_schema_steps, steps)
-        await self._propose(
+        await self.propose_command(
             RaiseFeatureLevel(level=level, voters=tuple(sorted(voters)), reached=tuple(sorted(reachable)), steps=steps)
         )
         self._log.info("level.raised", feature_level=level, reason=decision.reason)
 
-    async def _propose(self, command: Command) -> None:
+    async def propose_command(self, command: Command) -> None:
+        """Propose a command in the name of this node, and raise its problem."""
         versioned = feature_levels.encode_for_level(command, self._state_machine.active_level)
         data = codec.encode_node_command(
             self._member,

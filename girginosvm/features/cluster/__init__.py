@@ -3,7 +3,7 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.cluster import commands, responses, schema
+from girginosvm.features.cluster import backfills, commands, responses, schema
 from girginosvm.state.schema_changes import SchemaStep
 
 MANIFEST: Final = Feature(
@@ -12,6 +12,7 @@ MANIFEST: Final = Feature(
         commands.InitCluster,
         commands.StoreKeyFingerprint,
         commands.RaiseFeatureLevel,
+        backfills.ContinueBackfill,
         commands.RecordRecovery,
         commands.RecoverCluster,
     ),

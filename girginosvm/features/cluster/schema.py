@@ -1,4 +1,4 @@
-"""The table with the fingerprint of the cluster key."""
+"""The tables with the fingerprint of the cluster key, and with the progress of backfills."""
 
 from typing import Final
 
@@ -12,5 +12,13 @@ CREATE TABLE cluster_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), mark TEXT NOT NULL
 ) STRICT;
 """,
+    ),
+    # ``step`` names a schema change. It has no row before its first batch. ``last_key`` is JSON.
+    SchemaChange(
+        2,
+        """
+CREATE TABLE backfill (step TEXT PRIMARY KEY, last_key TEXT NOT NULL, is_done INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+""",
+        level=4,
     ),
 )

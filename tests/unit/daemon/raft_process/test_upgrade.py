@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,7 @@ from girginosvm.core.errors import Unavailable
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED, encode_for_level
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
-from girginosvm.core.registry import Registry, SchemaChange
+from girginosvm.core.registry import Backfill, Feature, Registry, SchemaChange
 from girginosvm.daemon.raft_process.upgrade import UpgradeManager
 from girginosvm.features.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
@@ -259,3 +260,26 @@ async def test_nothing_is_reported_before_the_tables_exist(tmp_path: Path) -> No
     upgrade.close()
     empty.close()
     node.close()
+
+
+async def test_leader_continues_a_backfill_until_it_has_ended(tmp_path: Path) -> None:
+    fill = Backfill("number", "n", "INSERT INTO square SELECT n * n FROM number WHERE n BETWEEN ?1 AND ?2")
+    numbers = "WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c WHERE n < 450) SELECT n FROM c"
+    schema = (
+        SchemaChange(1, f"CREATE TABLE number (n INTEGER PRIMARY KEY); INSERT INTO number {numbers}"),
+        SchemaChange(2, "CREATE TABLE square (n INTEGER PRIMARY KEY)", level=HIGHEST_SUPPORTED, backfill=fill),
+    )
+    leader = LeaderNode(tmp_path, Registry((*REGISTRY.features, Feature(name="square", schema=schema))))
+    with contextlib.closing(leader):
+        await leader.check_after()
+        leader.report_peers(HIGHEST_SUPPORTED, "n2", "n3")
+        assert await leader.check_after(after_ms=20_000) == ["RaiseLevel"]
+        assert await leader.check_after() == ["ContinueBackfill"]
+        leader.set_status(role="follower")
+        assert await leader.check_after() == []
+        leader.set_status(role="leader", term=4)
+        await leader.check_after()
+        proposed = [await leader.check_after(after_ms=20_000) for _ in range(3)]
+        assert proposed == [["ContinueBackfill"], ["ContinueBackfill"], []]
+        with contextlib.closing(dbs.open_reader(leader.path)) as db:
+            assert dbs.fetch_all(db, "SELECT count(*) AS n FROM square") == [{"n": 450}]

@@ -31,8 +31,8 @@ from girginosvm.core.system.root import resolve_root
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
 _MAX_RESTORED_VMS: Final = 10_000
 _OFFLINE_CODES: Final = ("agent-unreachable", "state-awaited")
-# The agent answers these commands after it has read a whole archive.
-_TRANSFERS: Final = ("restore", "backup download", "vm import")
+# The agent answers these commands after it has read a whole archive or database.
+_TRANSFERS: Final = ("restore", "backup download", "vm import", "cluster replace-database")
 _TRANSFER_TIMEOUT_S: Final = 3600.0
 
 

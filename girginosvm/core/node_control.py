@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Protocol
 
 import msgspec
 
+from girginosvm.core.errors import Unavailable
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
 
 
 class RaftView(msgspec.Struct, frozen=True, kw_only=True):
@@ -33,6 +36,14 @@ class NodeControl(Protocol):
         """Run `doctor`, and return what it calls a failure."""
         ...
 
+    async def connected_members(self) -> list[str]:
+        """Return the members that have a Raft connection to this node, the leader first."""
+        ...
+
+    async def replace_database(self, source: str) -> Path:
+        """Replace the database by that of the member ``source``. Returns the file in the archive with the old one."""
+        ...
+
 
 class SoleNode:
     """A healthy node that is its own cluster."""
@@ -50,3 +61,12 @@ class SoleNode:
     async def critical_findings(self) -> list[Message]:
         """There are none."""
         return []
+
+    async def connected_members(self) -> list[str]:
+        """There are none."""
+        return []
+
+    async def replace_database(self, source: str) -> Path:
+        """Raise Unavailable: there is no other member."""
+        detail = phrase("the database was not replaced: this node has no connection to a node to copy from")
+        raise Unavailable("database-not-replaced", detail)

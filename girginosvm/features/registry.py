@@ -92,6 +92,7 @@ FEATURES: Final = (
     "self_service",
     "node_log",
     "host_network",
+    "comparison",
     "vm_list",  # after every feature whose `after_command` changes VMs
 )
 

@@ -175,6 +175,14 @@ class ClusterNode:
 
         await await_result(propose)
 
+    async def replace_database(self, source: str) -> None:
+        """Replace the database by a snapshot of the member `source`. Raises `Unavailable` if that fails."""
+
+        def replace(callback: ResultCallback) -> None:
+            self._run_in_step(partial(self.node.replace_database, source, self._defer_callback(callback)))
+
+        await await_result(replace)
+
     def subscribe(self, subscriber: subscriptions.Subscriber) -> Callable[[], None]:
         """Report applied entries to a subscriber. Returns the function that ends the subscription."""
         return self._subscribers.subscribe(subscriber)

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from girginosvm.core.clock import Clock, RandomSource
-from girginosvm.core.errors import Unavailable
+from girginosvm.core.errors import OutcomeUnknown, Unavailable
 from girginosvm.core.log_entries import ApplyResult, ConfChange, Entry
 from girginosvm.core.logger import Logger
 from girginosvm.core.texts.phrases import phrase
@@ -149,6 +149,27 @@ class RawNode:
             deadline_ms = self._parts.clock.monotonic_ms() + self.timeouts.min_election_ms
             self._parts.send_all(self._parts.leader_state.start_transfer(peer, deadline_ms))
 
+    def replace_database(self, source: str, callback: ResultCallback) -> None:
+        """Replace the database by a snapshot of the member `source`. `callback` gets b"" after that, or a problem.
+
+        The journal stays, and with it the vote and all entries that this node has acknowledged.
+        """
+
+        def on_end(failure: str) -> None:
+            if self.stop_reason:  # the next start installs a snapshot that has arrived completely
+                detail = phrase("the Raft service stopped before the result was known")
+                callback(OutcomeUnknown("connection-lost", detail))
+            else:
+                detail = phrase("the database was not replaced: {reason}", reason=failure)
+                callback(Unavailable("database-not-replaced", detail) if failure else b"")
+
+        if self.stop_reason:
+            callback(
+                Unavailable("halted", phrase("this node has stopped: {stop_reason}", stop_reason=self.stop_reason))
+            )
+        else:
+            self._parts.snapshot_coordinator.replace_database(source, on_end, self._parts.clock.monotonic_ms())
+
     # State of this node.
 
     @property
@@ -277,6 +298,7 @@ class RawNode:
         parts.proposals.fail_all(problem, reason)
         parts.read_requests.fail_all(problem)
         parts.silence_requests.end_all()
+        parts.snapshot_coordinator.end_replacement(reason)
 
     def _send_proposals(self, now_ms: int) -> None:
         """Send waiting proposals to the leader, or append them if this node leads."""

@@ -169,6 +169,11 @@ class SingleNode:
             ),
         )
 
+    async def replace_database(self, source: str) -> None:
+        """Raise `database-not-replaced`: there is no other member."""
+        detail = phrase("the database was not replaced: this node has no connection to a node to copy from")
+        raise Unavailable("database-not-replaced", detail)
+
     def transfer_leadership(self, peer: str) -> None:
         """Do nothing: there is no other member."""
 

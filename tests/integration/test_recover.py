@@ -7,6 +7,7 @@ import json
 
 import pytest
 
+from tests.support.comparisons import compare
 from tests.support.crash_cases import create_running_vm
 from tests.support.node_cluster import StartNode, join, membership, wait_for_voters
 from tests.support.node_processes import Node, create_qcow2
@@ -146,6 +147,7 @@ def test_node_joins_recovered_cluster_by_snapshot(start_node: StartNode) -> None
     third.wait_until(lambda: token_names(third) >= names, "every acknowledged write")
     assert "raft.snapshot-installed" in (third.root / "log").read_text()
     assert last_event_id(third).partition(".")[0] == last_event_id(second).partition(".")[0]
+    assert compare([second, third]) == ["equal"] * 2
 
 
 def test_recovery_commits_unacknowledged_entries(start_node: StartNode) -> None:

@@ -62,6 +62,7 @@ KEYS = ("id", "node")  # fields that identify an item of a list
 
 def find_differences(old: Any, new: Any, path: str) -> Iterator[str]:
     """Yield a line for each value of the old answer that is missing or different now. New fields and items are fine."""
+    keys = ("name",) if path.startswith("/v1/alert-rules") else KEYS  # a rule has no ID
     if isinstance(old, dict) and isinstance(new, dict):
         for name, value in old.items():
             if name not in CHANGING_FIELDS and name != CHANGING_IN.get(path.partition(".")[0].partition("?")[0]):
@@ -73,9 +74,9 @@ def find_differences(old: Any, new: Any, path: str) -> Iterator[str]:
         and isinstance(new, list)
         and old
         and isinstance(old[0], dict)
-        and set(KEYS) & old[0].keys()
+        and set(keys) & old[0].keys()
     ):
-        key = next(name for name in KEYS if name in old[0])
+        key = next(name for name in keys if name in old[0])
         new_items = {item[key]: item for item in new}
         for item in old:
             yield from find_differences(item, new_items.get(item[key]), f"{path}[{item.get('name', item[key])}]")

@@ -10,6 +10,7 @@ from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from tests.integration.test_center_backup import add_destination
 from tests.integration.test_replicas import copies, prepare, wait_until_in_sync
 from tests.support.center_archives import back_up, recovery_key, restore
+from tests.support.comparisons import compare
 from tests.support.node_cluster import StartNode, join, start_voters
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.vm_pair import disks_of, host_of, migrate, power_of, run_vm, wait_for_end
@@ -77,6 +78,7 @@ def test_hosts_without_quorum_join_a_center_on_a_new_host(start_node: StartNode,
     assert not warns_of_restore(center)
     assert wait_for_end(center, migrate(center, replicated))["state"] == "done"
     assert FakeReplicas(host_of(second)).read(replicated) == "written meanwhile"
+    assert compare([center, first, second]) == ["equal"] * 3
 
 
 def test_vm_from_its_backup_stays_the_only_one_when_its_old_host_joins(start_node: StartNode, tmp_path: Path) -> None:

@@ -17,6 +17,7 @@ from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from tests.integration.test_center_certificate import run_cli
 from tests.integration.test_replicas import count_reported_voters, lose_power, resource_of
 from tests.integration.test_upgrade import Writer, have_equal_state, releases, token_names
+from tests.support.comparisons import compare
 from tests.support.node_cluster import StartNode, membership, start_voters, wait_for_voters
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.old_release import RELEASES, unpack_old_release
@@ -78,6 +79,7 @@ def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
     writer.wait_for_writes(third)
     writer.end()
     third.wait_until(lambda: have_equal_state(list(nodes.values())), "all three to be equal")
+    assert compare(list(nodes.values())) == ["equal"] * 3
     assert token_names(third) >= set(writer.acknowledged)
     assert _domain_events(nodes["n1"]) == before
     assert third.call("GET", "/v1/ha/summary")["failovers"] == 0

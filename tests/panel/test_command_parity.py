@@ -15,6 +15,7 @@ WEB = Path(__file__).resolve().parents[2] / "assets" / "web"
 # A browser cannot do these, for a reason that lies outside of our code.
 NEEDS_A_SHELL = {
     "cluster recover": "root on the host runs it, since no sign-in can be checked after the quorum is lost",
+    "cluster replace-database": "root on the host runs it, since the users in a wrong database prove nothing",
     "restore": "root on the host runs it; it replaces all users and sessions, and reads a file of the host",
     "run-script": "root on the host runs it, also while the services are stopped",
     "doctor settings": "it reads the files of the host, and works without a running node",

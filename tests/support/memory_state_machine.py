@@ -66,8 +66,8 @@ class RecordingStateMachine:
         if self.upgrade_reason:
             raise UpgradeRequired(self.upgrade_reason)
         entries = msgspec.msgpack.decode(self.snapshots.read(path.name), type=list[Entry])
-        if entries[-1].index <= self.applied_index():
-            raise SnapshotRejected("it is no newer")
+        if entries[-1].index < self.applied_index():
+            raise SnapshotRejected("it is older")
         self.entries = entries
         return self.position
 

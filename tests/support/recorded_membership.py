@@ -25,6 +25,7 @@ from girginosvm.features.center.certificate_commands import (
 from girginosvm.features.center.commands import DemoteCenter, PromoteCenter, ReportCenter
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster.responses import LostMember
+from girginosvm.features.comparison.commands import RecordNewDatabase, ReportDigests, StartComparison
 from girginosvm.features.ha.policy_commands import ArmHa
 from girginosvm.features.installation.commands import ReportInstallation
 from girginosvm.features.join.admission import AdmitMember
@@ -60,9 +61,26 @@ def record_members(log: LogRecorder) -> None:
     log.run(ReportInstallation(address="192.0.2.12", name="m2"), node=FIRST)
     log.run(ReportInstallation(address="192.0.2.13", problem="the host refused the password"), node=FIRST)
     _record_joining_vm(log)
+    _record_comparisons(log)
     _record_removal(log)
     _record_ca_rotation(log)
     log.expect_refusal("member-gone", ReportMember(member=THIRD, name="m2", **FIRST_ADDRESSES), node=THIRD)
+
+
+def _record_comparisons(log: LogRecorder) -> None:
+    """Two databases differ, one is replaced, and a later comparison deletes the older reports."""
+    members = log.engine.reader.column("SELECT id FROM member ORDER BY id")
+    first = log.run(StartComparison(), node=FIRST)["index"]
+    for member in members:
+        log.run(ReportDigests(member=member, index=first, tables={"vm": member[:8], "node": "1"}), node=member)
+    log.expect_refusal("not-your-row", ReportDigests(member=members[1], index=first, tables={}), node=FIRST)
+    second = log.run(RecordNewDatabase(member=FIRST, source=members[1]), node=FIRST)["index"]
+    assert log.run(ReportDigests(member=FIRST, index=first, tables={}), node=FIRST) == {"recorded": False}
+    for member in members:
+        log.run(ReportDigests(member=member, index=second, tables={"vm": "2"}), node=member)
+    third = log.run(StartComparison(), node=FIRST)["index"]
+    log.run(ReportDigests(member=FIRST, index=third, tables={"vm": "3"}), node=FIRST)
+    log.run(StartComparison(), node=FIRST)
 
 
 def _record_joins(log: LogRecorder) -> None:

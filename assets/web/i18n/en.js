@@ -1341,6 +1341,7 @@ export default {
   "checked.lag": "Replication lag",
   "checked.journal": "Raft log",
   "checked.database": "Database",
+  "checked.comparison": "Comparison of the databases",
   "checked.history": "Event log",
   "checked.disk": "Disk space",
   "checked.certificate": "Certificates",

@@ -1341,6 +1341,7 @@ export default {
   "checked.lag": "Replikasyon gecikmesi",
   "checked.journal": "Raft günlüğü",
   "checked.database": "Veritabanı",
+  "checked.comparison": "Veritabanlarının karşılaştırılması",
   "checked.history": "Olay günlüğü",
   "checked.disk": "Disk alanı",
   "checked.certificate": "Sertifikalar",

@@ -119,6 +119,7 @@ _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
     "center demote": "{node} is no longer a center.",
     "center promote": "{node} is now a center, at {public_url}.",
     "cluster recover": "The recovery of the cluster on {node} has begun.",
+    "cluster replace-database": "{node} has a copy of the database of {source}. Its former one is in {archive}.",
     "cluster restored": "The restore is confirmed.[ VMs started: {vms_started}.]",
     "drbd promote": {"status": "{vm} was taken over and {status}.", "": "{vm} was taken over."},
     "drbd recover": {

@@ -144,7 +144,9 @@ def build_components(
         _build_installation(base, membership, propose),
         RestoreService(context, membership, gate, base.random_source, restart),
     )
-    context.control = AgentControl(base.raft_client, services.doctor, query_database=base.readers.read)
+    context.control = AgentControl(
+        base.raft_client, services.doctor, base.clock, base.config.path(), query_database=base.readers.read
+    )
     backend = ApiBackend(
         executor,
         context,

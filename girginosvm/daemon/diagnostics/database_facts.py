@@ -18,6 +18,7 @@ from girginosvm.features.backup_policy.status import LatePolicy, late_policies
 from girginosvm.features.center import certificates as center_certificates
 from girginosvm.features.center import service as centers
 from girginosvm.features.cluster_restore.queries import count_missing
+from girginosvm.features.comparison import verdicts
 from girginosvm.features.context import NodeContext
 from girginosvm.features.dcim.shared_risks import SharedRisk, find_shared_risks
 from girginosvm.features.diagnostics import facts
@@ -42,6 +43,7 @@ from girginosvm.state.reader import Reader
 
 _OLD_TOKEN_MS: Final = 180 * 86_400_000
 _DAY_MS: Final = 86_400_000
+_OVERDUE_INTERVALS: Final = 3  # a restart at the wrong moment lets a node miss one comparison
 
 
 class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,6 +51,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     pools: tuple[facts.PoolReport, ...] = ()
     pool_directories: tuple[str, ...] = ()
+    comparison: facts.Comparison | None = None
     replication: facts.Replication | None = None
     replication_network: facts.ReplicationNetwork | None = None
     failover: facts.Failover | None = None
@@ -131,6 +134,7 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
     now_ms = context.log_clock.now_ms(reader.log_time_ms)
     return msgspec.structs.replace(
         tables,
+        comparison=comparison_facts(reader, context.node, now_ms),
         vms_missing_since_restore=count_missing(reader) if is_paused(reader) else None,
         vms_with_damaged_backups=backup_checks.vms_with_damage(reader),
         vms_with_failed_backup_checks=backup_checks.vms_with_failed_checks(reader),
@@ -161,6 +165,29 @@ async def networks_without_card(context: NodeContext) -> tuple[tuple[str, str], 
         return tuple((each.network, each.bridge) for each in (await own_devices(context)).without_card)
     except Problem:  # the check of the database or of the reconcilers reports the reason
         return ()
+
+
+def comparison_facts(reader: Reader, node: str, now_ms: int) -> facts.Comparison | None:
+    """Return the last comparison of this node's database; None if the cluster has no other copy."""
+    joined_ms = reader.mapping("SELECT id, at_ms FROM member WHERE state = 'member'")
+    if len(joined_ms) < 2:
+        return None
+    all_verdicts = verdicts.load_verdicts(reader, now_ms)
+    own = all_verdicts.get(node)
+    if own is None:
+        # From this time on, the node has had a partner.
+        since_ms = max(joined_ms.get(node, now_ms), sorted(joined_ms.values())[1])
+        sql = "SELECT 1 FROM comparison WHERE at_ms BETWEEN ? AND ?"
+        is_overdue = reader.one(sql, (since_ms, now_ms - verdicts.REPORT_WAIT_MS)) is not None
+    else:
+        is_overdue = now_ms - own.at_ms > _OVERDUE_INTERVALS * verdicts.interval_ms(reader)
+    return facts.Comparison(
+        verdict=own,
+        age_minutes=max(0, now_ms - own.at_ms) // 60_000 if own else 0,
+        is_overdue=is_overdue,
+        member_count=len(joined_ms),
+        differing=tuple(sorted(verdict.name for verdict in all_verdicts.values() if verdict.state != "equal")),
+    )
 
 
 async def _oversized_user_data(context: NodeContext) -> tuple[str, ...]:

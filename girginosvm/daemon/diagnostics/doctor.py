@@ -151,6 +151,7 @@ class Doctor:
             unapplied_entries=count_unapplied_entries(status),
             journal=journal_facts(status, host_stats.disk_usage(self._config.path("raft", "journal"))),
             database=database,
+            comparison=tables.comparison,
             clock_offsets=clock_offsets,
             hypervisor=hypervisor,
             wrong_labels=await asyncio.to_thread(self._find_wrong_labels, tables.pool_directories),

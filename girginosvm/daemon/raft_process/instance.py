@@ -19,6 +19,7 @@ from girginosvm.daemon import seen_entry, service_manager
 from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.raft_process import recovery, restore
+from girginosvm.daemon.raft_process.comparison import DatabaseComparer
 from girginosvm.daemon.raft_process.leadership import LeadershipMonitor, hand_over_before_stop
 from girginosvm.daemon.raft_process.upgrade import UpgradeManager
 from girginosvm.features.registry import REGISTRY
@@ -91,6 +92,15 @@ class RaftInstance:
         self._upgrade = UpgradeManager(
             self.raft, self._state_machine, database, self.member, self._clock, self._random_source, log
         )
+        self._comparer = DatabaseComparer(
+            self._state_machine,
+            database,
+            self.member,
+            self._clock,
+            log,
+            status=self.raft.status,
+            propose=self._upgrade.propose_command,
+        )
 
     async def run(self, stop: asyncio.Event) -> Restart | None:
         """Run until ``stop`` is set or the agent requests a restart. Returns that request."""
@@ -128,6 +138,7 @@ class RaftInstance:
             await hand_over_before_stop(self.raft, self._clock, self._log)
         server.close()
         await self.raft.stop()
+        self._comparer.close()
         self._upgrade.close()
         self._state_machine.close()
         return restart_requested.result() if restart_requested.done() and not stop.is_set() else None
@@ -142,6 +153,7 @@ class RaftInstance:
         if isinstance(self.raft, ClusterNode):
             leadership = LeadershipMonitor(self.raft, self._clock, self._log)
             tasks.append(asyncio.create_task(leadership.run()))
+            tasks.append(asyncio.create_task(self._comparer.run()))
             tasks.append(asyncio.create_task(self._watch_certificates(self.raft)))
             on_request, set_election_rank = leadership.agent_seen, leadership.set_election_rank
         server = await start_server(

@@ -10,6 +10,7 @@ from girginosvm.features.diagnostics import node_checks as node
 from girginosvm.features.diagnostics.alert_channel_checks import check_alert_channels
 from girginosvm.features.diagnostics.backup_policy_checks import check_backup_policies
 from girginosvm.features.diagnostics.center_backup_checks import check_center_backup
+from girginosvm.features.diagnostics.comparison_checks import check_comparison
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.file_checks import check_files
 from girginosvm.features.diagnostics.physical_disk_checks import check_physical_disks
@@ -27,6 +28,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     cluster.check_lag,
     node.check_journal,
     node.check_database,
+    check_comparison,
     node.check_user_data,
     node.check_disk,
     check_physical_disks,

@@ -12,6 +12,7 @@ import msgspec
 
 from girginosvm.core.host.connection_types import KernelTable
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.comparison.verdicts import Verdict
 from girginosvm.features.diagnostics.responses import Quorum, State
 
 DATA_DIRECTORIES: Final = ("db", "raft", "pki", "storage", "images", "seeds", "serial")  # whose disks are checked
@@ -38,6 +39,16 @@ class Database(msgspec.Struct, frozen=True):
     event_log_error: str
     event_count: int
     incomplete_reason: str  # why not everything was checked
+
+
+class Comparison(msgspec.Struct, frozen=True, kw_only=True):
+    """The last comparison of this node's database with those of other nodes. ``verdict`` is None if there was none."""
+
+    verdict: Verdict | None
+    age_minutes: int
+    is_overdue: bool
+    member_count: int
+    differing: tuple[str, ...]  # names of the nodes whose last verdict is not ``equal``
 
 
 class FileSystem(msgspec.Struct, frozen=True):
@@ -240,6 +251,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     unapplied_entries: int = 0  # committed, and not in the database yet
     journal: Journal | None = None
     database: Database | None = None
+    comparison: Comparison | None = None
     file_systems: tuple[FileSystem, ...] = ()
     physical_disks: PhysicalDisks | None = None
     certificates: tuple[Certificate, ...] = ()

@@ -57,6 +57,15 @@ MESSAGES: Final = {
     "database.wal": "the write-ahead log has grown to {size}: something blocks its checkpoint",
     "database.unfinished": "{size}, no errors found; {why}",
     "database.ok": "{size}, no errors found",
+    "comparison.none": "the database has not been compared with those of the other nodes yet",
+    "comparison.missed": "the database has never been compared with another one: this node or all others have missed "
+    "the last comparison",
+    "comparison.old": "the database was last compared with those of other nodes {minutes} min ago",
+    "comparison.equal": "the database was equal on {count} of {total} nodes {minutes} min ago; none is known to differ",
+    "comparison.others": "the database of these nodes differed at their last comparison: {names}",
+    "comparison.odd": "this node's database differed from that of the majority {minutes} min ago; tables: {tables}",
+    "comparison.undecided": "the databases of {names} differed {minutes} min ago, and no majority shows which is "
+    "right; tables: {tables}",
     "history.broken": "{why}",
     "history.ok": "the last {count} events are intact",
     "disk.inodes": "only {count} inodes are free for {where}",
@@ -213,6 +222,11 @@ ADVICE: Final = {
     "journal.large": "journalctl -u girginosvm-raft | grep journal.not-compacted",
     "database.damaged": "girginosvm explain database-damaged",
     "database.wal": "systemctl restart girginosvm",
+    "comparison.late": "wait for the next comparison; if this stays: journalctl -u girginosvm-raft -g comparison",
+    "comparison.others": "on these nodes: girginosvm doctor",
+    "comparison.replace": "girginosvm cluster replace-database",
+    "comparison.decide": "decide which node is right; on each other one: girginosvm cluster replace-database --source "
+    "NODE",
     "history": "girginosvm event verify",
     "disk": "df -h {place}; df -i {place}",
     "certificate.file": "ls -l {path}",

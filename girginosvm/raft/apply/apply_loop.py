@@ -2,8 +2,8 @@
 
 If peers have compacted the entries that this node needs, it receives a snapshot (`snapshot_transfer`). The snapshot
 becomes the base of the log in one step, once the database contains it durably. Until then log and acknowledgements stay
-as they are. The same happens if the database lacks entries that this node's own log has compacted
-(`snapshot_coordinator`).
+as they are. The same happens if the database lacks entries that this node's own log has compacted, or
+if an operator has it replaced (`snapshot_coordinator`).
 
 The log in memory is bounded: after so many applied entries or bytes the database is made durable, and the log keeps
 only a tail. The tail spares members that are slightly behind a snapshot.
@@ -115,6 +115,8 @@ class ApplyLoop:
         self.submitted_index = max(applied_index, log.first_index - 1)
         self._log_at_start = log.last_index, log.size_bytes
         self.halt_reason = ""
+        self.is_replacing = False  # the database is wrong, and waits for a snapshot although the log continues it
+        self.install_error = ""  # why the last snapshot was rejected
 
     @property
     def is_installing(self) -> bool:
@@ -123,8 +125,18 @@ class ApplyLoop:
 
     @property
     def needs_snapshot(self) -> bool:
-        """The database lacks entries that the log has compacted. Nothing can be applied before a snapshot arrives."""
-        return self.applied_index < self._log.first_index - 1
+        """Nothing is applied before a snapshot arrives: the database is being replaced, or lacks compacted entries."""
+        return self.is_replacing or self.applied_index < self._log.first_index - 1
+
+    @property
+    def required_index(self) -> int:
+        """The entry that the needed snapshot must contain. A replaced database must not go back in time."""
+        return self.submitted_index if self.is_replacing else self._log.first_index - 1
+
+    def start_replacing(self) -> None:
+        """Apply no further entries until a snapshot is installed, or until `is_replacing` is reset."""
+        self.is_replacing, self.install_error = True, ""
+        self._log_at_start = self._log.last_index, self._log.size_bytes
 
     @property
     def backlog_reason(self) -> str:
@@ -153,7 +165,7 @@ class ApplyLoop:
     def can_use(self, committed: int, snapshot: SnapshotMeta) -> bool:
         """The snapshot contains something that this node needs."""
         if self.needs_snapshot:
-            return snapshot.index >= self._log.first_index - 1
+            return snapshot.index >= self.required_index
         return not log_contains(self._log, committed, snapshot)
 
     def tick(self, core: RaftCore, connected: Set[str], now_ms: int) -> bool:
@@ -253,12 +265,14 @@ class ApplyLoop:
         """Let the log continue after the snapshot. Returns False if the snapshot was rejected."""
         receiver = self._snapshots.receiver
         if position is None or receiver.offer is None:
+            self.install_error = reject_reason
             receiver.on_install_rejected(reject_reason, now_ms)
             return False
         if self._log.term_at(position.index) != position.term:
             self._log.reset_to_snapshot(EntryId(position.index, position.term), receiver.offer.conf_history)
             self._callbacks.on_timestamp(position.at_ms)
         self.applied_index = self.submitted_index = position.index
+        self.is_replacing = False
         receiver.on_installed(self._log.required_batch)
         self._proposals.on_snapshot_installed()
         self._logger.info("raft.snapshot-installed", index=position.index, term=position.term)

@@ -4,12 +4,17 @@ A node must ask if its database lacks entries that its log has compacted: the fi
 copy. Its promises are intact, since term, vote and acknowledged entries are in the journal, and compacted entries were
 committed. So it votes and acknowledges as usual, but it cannot apply anything before it has a snapshot. It asks one
 member after the other, because the leader may be this node itself, or lack a database as well.
+
+A database that differs from those of the others is replaced in the same way, but only by the snapshot of one chosen
+member. It stays in use until then, so the node just continues with it if no snapshot arrives.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence, Set
 from typing import Final
+
+import msgspec
 
 from girginosvm.core.parsing.units import format_size
 from girginosvm.raft.apply.apply_loop import ApplyLoop
@@ -21,6 +26,7 @@ from girginosvm.raft.messages import Message, SnapshotOffer, SnapshotRequest, de
 REQUEST_INTERVAL_MS: Final = 1000  # between requests to the same peer: it may be creating a snapshot
 PEER_TIMEOUT_MS: Final = 15_000  # without an offer, before the next peer is asked
 DECLINED_MS: Final = 100  # after a peer that has no snapshot
+REPLACEMENT_STALL_MS: Final = 60_000  # without progress, before a replacement is given up
 _SNAPSHOT_REQUEST: Final = declined(SnapshotRequest).message
 
 
@@ -74,6 +80,15 @@ class SnapshotRequester:
         self._started_ms, self._next_request_ms = now_ms, max(now_ms, self._declined_ms + DECLINED_MS)
 
 
+class _Replacement(msgspec.Struct):
+    """The database is being replaced by that of `source`. `on_end` gets the reason of a failure, or ""."""
+
+    source: str
+    on_end: Callable[[str], None]
+    progress_ms: int
+    received_bytes: int = 0
+
+
 class SnapshotCoordinator:
     """The decisions of one node. `committed` is always the commit index of its core."""
 
@@ -82,6 +97,39 @@ class SnapshotCoordinator:
     ) -> None:
         self._apply_loop, self._transfer, self._log = apply_loop, transfer, log
         self._requester, self._send = SnapshotRequester(send), send
+        self._replacement: _Replacement | None = None
+
+    def replace_database(self, source: str, on_end: Callable[[str], None], now_ms: int) -> None:
+        """Install a snapshot of the member `source`. `on_end` gets "" after that, or the reason of a failure."""
+        if self._replacement is not None or self._apply_loop.needs_snapshot or self._transfer.receiver.offer:
+            on_end("this node is copying a database already")
+        else:
+            self._replacement = _Replacement(source, on_end, now_ms)
+            self._apply_loop.start_replacing()
+
+    def end_replacement(self, failure: str) -> None:
+        """Tell the caller of `replace_database`, if there is one, and apply entries again."""
+        replacement, self._replacement = self._replacement, None
+        if replacement is not None:
+            self._apply_loop.is_replacing = False
+            replacement.on_end(failure)
+
+    def _check_replacement(self, replacement: _Replacement, connected: Set[str], now_ms: int) -> None:
+        apply_loop, receiver = self._apply_loop, self._transfer.receiver
+        if receiver.offer is not None and receiver.received_bytes > replacement.received_bytes:
+            replacement.received_bytes, replacement.progress_ms = receiver.received_bytes, now_ms
+        if not apply_loop.is_replacing:
+            self.end_replacement("")
+        elif apply_loop.halt_reason or apply_loop.install_error:
+            self.end_replacement(apply_loop.halt_reason or f"the copy cannot be used: {apply_loop.install_error}")
+        elif receiver.is_complete:  # it is going to be installed, even after a crash
+            return
+        elif replacement.source not in connected:
+            receiver.finish()
+            self.end_replacement("there is no connection to the other node")
+        elif now_ms - replacement.progress_ms >= REPLACEMENT_STALL_MS:
+            receiver.finish()
+            self.end_replacement(f"the copy has made no progress for {REPLACEMENT_STALL_MS // 1000} s")
 
     def on_peer_needs_snapshot(self, peer: str, after: int, committed: int, now_ms: int) -> bool:
         """Offer a member a snapshot that contains the entry `after`. False if this node has no such snapshot."""
@@ -104,6 +152,8 @@ class SnapshotCoordinator:
 
     def on_offer(self, peer: str, offer: SnapshotOffer, committed: int, now_ms: int, *, is_leader: bool) -> None:
         """Accept the offer if it comes from the leader or from the peer that was asked, and this node can use it."""
+        if self._replacement is not None and peer != self._replacement.source:
+            return
         was_asked = self._apply_loop.needs_snapshot and peer == self._requester.peer
         if (
             (is_leader or was_asked)
@@ -113,18 +163,23 @@ class SnapshotCoordinator:
             self._transfer.receiver.on_offer(peer, offer, now_ms)
 
     def tick(self, connected: Set[str], leader: str, now_ms: int) -> None:
-        """Ask for a snapshot while the database lacks entries that the log has compacted."""
+        """Ask for a snapshot while this node needs one."""
+        if self._replacement is not None:
+            self._check_replacement(self._replacement, connected, now_ms)
         if not self._apply_loop.needs_snapshot or self._apply_loop.halt_reason:
             return
-        peers = request_order(self._log.conf_state, connected, leader)
+        replacement = self._replacement
+        peers = [replacement.source] if replacement else request_order(self._log.conf_state, connected, leader)
         needs_offer = self._transfer.receiver.needs_offer(now_ms)
-        self._requester.tick(self._log.first_index - 1, peers, now_ms, needs_offer=needs_offer)
+        self._requester.tick(self._apply_loop.required_index, peers, now_ms, needs_offer=needs_offer)
 
     @property
     def wait_reason(self) -> str:
         """Why nothing can be applied before a snapshot arrives, and what is done about it; "" if none is needed."""
         if not self._apply_loop.needs_snapshot:
             return ""
+        if self._replacement is not None:
+            return f"the database is being replaced by a copy from {self._replacement.source}"
         receiver = self._transfer.receiver
         return describe_progress(
             self._apply_loop.applied_index,

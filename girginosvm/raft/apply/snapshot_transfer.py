@@ -205,6 +205,11 @@ class SnapshotReceiver:
         return self._phase == "idle" or (self._phase == "requesting" and now_ms - self._progress_ms >= STALL_MS)
 
     @property
+    def is_complete(self) -> bool:
+        """All chunks have arrived, and the snapshot is being checked or installed."""
+        return self._phase in ("checking", "installing")
+
+    @property
     def is_installing(self) -> bool:
         """The database is being replaced."""
         return self._phase == "installing"

@@ -26,6 +26,7 @@ from girginosvm.raft.ipc.protocol import (
     HELLO_TIMEOUT_S,
     MAX_FRAME_BYTES,
     ClientMessage,
+    FetchDatabase,
     FrameProtocol,
     GetSilence,
     GetStatus,
@@ -182,6 +183,10 @@ class RaftClient:
             return int((await self._request(lambda request_id: GetSilence(request_id, member), 1.0)).result)
         except Problem:
             return 0
+
+    async def replace_database(self, source: str) -> None:
+        """Replace the database by a snapshot of the member `source`, and return when that is installed."""
+        await self._request(lambda request_id: FetchDatabase(request_id, source), 3600.0)
 
     async def restart(self, mode: Literal["open", "again"], address: str = "") -> None:
         """Ask the raft process to start again (see `Restart`). It answers before it does."""

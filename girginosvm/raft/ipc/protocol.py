@@ -76,6 +76,13 @@ class GetSilence(msgspec.Struct, frozen=True, tag="silence"):
     member: str
 
 
+class FetchDatabase(msgspec.Struct, frozen=True, tag="fetch"):
+    """Asks to replace the database by a snapshot of the member `source`. The answer comes when that has ended."""
+
+    id: int
+    source: str
+
+
 class Restart(msgspec.Struct, frozen=True, tag="turn"):
     """Asks the raft process to start again, in one of these modes.
 
@@ -110,7 +117,15 @@ class ResyncEvent(msgspec.Struct, frozen=True, tag="anew"):
 
 
 Request = (
-    Propose | GetStatus | ProposeConfChange | TransferLeadership | SetElectionRank | ReadBarrier | GetSilence | Restart
+    Propose
+    | GetStatus
+    | ProposeConfChange
+    | TransferLeadership
+    | SetElectionRank
+    | ReadBarrier
+    | GetSilence
+    | FetchDatabase
+    | Restart
 )
 ClientMessage = Hello | Request
 ServerMessage = Hello | Response | TablesChangedEvent | ResyncEvent

@@ -19,6 +19,7 @@ from girginosvm.raft.consensus import proposals
 from girginosvm.raft.ipc.protocol import (
     HELLO_TIMEOUT_S,
     MAX_FRAME_BYTES,
+    FetchDatabase,
     FrameProtocol,
     GetSilence,
     GetStatus,
@@ -58,6 +59,8 @@ class RaftService(Protocol):
     async def read_barrier(self) -> None: ...
 
     async def silence_at_leader_ms(self, member: str) -> int: ...
+
+    async def replace_database(self, source: str) -> None: ...
 
 
 class ServerHooks(msgspec.Struct, frozen=True):
@@ -195,6 +198,8 @@ class _ClientConnection(FrameProtocol):
                     await self._raft.read_barrier()
                 case GetSilence(member=member):
                     result = b"%d" % await self._raft.silence_at_leader_ms(member)
+                case FetchDatabase(source=source):
+                    await self._raft.replace_database(source)
                 case Restart():
                     self._hooks.restart(message)
                 case GetStatus():

@@ -51,8 +51,8 @@ class RegisterStateMachine:
     def install(self, path: Path) -> AppliedPosition:
         """Replace the state by a snapshot, in one durable transaction."""
         entries = msgspec.msgpack.decode(self.snapshots.read(path.name), type=list[Entry])
-        if len(entries) <= self.applied_index():
-            raise SnapshotRejected("the snapshot is not newer")
+        if len(entries) < self.applied_index():
+            raise SnapshotRejected("the snapshot is older")
         self.entries, self.registers, self.outcomes, self.executed = [], {}, {}, []
         for entry in entries:
             self.apply(entry)

@@ -8,6 +8,7 @@ from collections import defaultdict
 
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.raft.apply.apply_loop import Retention
+from girginosvm.raft.apply.snapshot_coordinator import REPLACEMENT_STALL_MS
 from girginosvm.raft.consensus.core import Timeouts
 from girginosvm.raft.transport.dialer import needs_connection
 from tests.simulation.raft.fault_steps import lose_host
@@ -224,6 +225,24 @@ class Storm(Faults):
         for key, operations in sorted(self.operations.items()):
             if not is_linearizable(operations):
                 raise InvariantViolation(f"the reads of {key} are not linearizable")
+
+
+class ReplacementStorm(Storm):
+    """A storm in which operators have databases replaced by those of other members. ``replaced`` has the answers."""
+
+    extra_faults = ("add_node", *["replace_database"] * 8)
+    recovery_timeout_ms = REPLACEMENT_STALL_MS + Storm.recovery_timeout_ms
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed)
+        self.replaced: list[bytes | Problem] = []
+
+    def _replace_database(self) -> None:
+        host = self._pick_host()
+        if host.node is not None:
+            source = self.cluster.rng.choice([name for name in self.cluster.hosts if name != host.name])
+            host.node.replace_database(source, self.replaced.append)
+            host.wake()
 
 
 class HardStorm(Storm):

@@ -18,7 +18,7 @@ from tests.simulation.raft.invariants import InvariantViolation
 from tests.simulation.raft.linearizability import NEVER, Operation, is_linearizable
 from tests.simulation.raft.register_state_machine import Put
 from tests.simulation.raft.simulated_cluster import RaftHost, SimulatedCluster
-from tests.simulation.raft.storm import HardStorm, Storm
+from tests.simulation.raft.storm import HardStorm, ReplacementStorm, Storm
 from tests.simulation.replay_seed import run_with_hash_seeds
 
 FIRST, COUNT = int(os.environ.get("FIRST", "0")), int(os.environ.get("SEEDS", "40"))
@@ -50,6 +50,13 @@ def test_storms_keep_raft_invariants() -> None:
     assert terms >= 2 * COUNT
     assert changes >= COUNT // 2
     assert installs >= COUNT // 2
+
+
+def test_replaced_databases_keep_raft_invariants() -> None:
+    storms = {seed: ReplacementStorm(seed) for seed in range(FIRST, FIRST + max(1, COUNT // 8))}
+    for seed, storm in storms.items():
+        run_or_explain(storm, seed)
+    assert sum(storm.replaced.count(b"") for storm in storms.values()) >= COUNT // 16
 
 
 def test_storm_of_seed_46_keeps_raft_invariants() -> None:

@@ -19,11 +19,12 @@ SENT_BY_NODES = {
 
 # By the reason. A name in lower case stands for all commands of that feature.
 LEFT_OUT = {
+    "the nodes of the walk share one database": {"comparison"},
     "identity providers concern no VM": {"identity_provider"},
     "users, tokens, centers and the installation of hosts concern no VM": {"auth", "center", "installation"},
     "keys, votes and releases of the cluster concern no VM": {
         *("RecordKeyMark", "ReportTrust", "KeepAuthority", "OfferAuthority", "AdvanceAuthority", "RevokeJoinToken"),
-        *("OrderLead", "ReportRelease", "RaiseLevel", "ReportVoters"),
+        *("OrderLead", "ReportRelease", "RaiseLevel", "ContinueBackfill", "ReportVoters"),
     },
     "they concern no VM, and a key that backups need cannot be removed": {
         *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey"),

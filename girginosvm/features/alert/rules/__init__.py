@@ -10,6 +10,7 @@ from girginosvm.features.alert.lifecycle import RuleSettings
 from girginosvm.features.alert.rules import (
     backups,
     channels,
+    databases,
     drills,
     findings,
     licences,
@@ -24,11 +25,11 @@ from girginosvm.features.alert.rules import (
 from girginosvm.features.alert.rules.rule import Rule
 from girginosvm.state.records import Database
 
-RULES: Final = {
-    rule.name: rule
-    for module in (nodes, racks, findings, storage, vms, drills, updates, licences, portal, backups, channels, quotas)
-    for rule in module.RULES
-}
+_MODULES: Final = (
+    *(nodes, databases, racks, findings, storage, vms, drills),
+    *(updates, licences, portal, backups, channels, quotas),
+)
+RULES: Final = {rule.name: rule for module in _MODULES for rule in module.RULES}
 
 
 def find_name(db: Database, text: str) -> str | None:

@@ -22,6 +22,7 @@ from girginosvm.features.clone_move.commands import AdvanceClone
 from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
+from girginosvm.features.comparison.commands import RecordNewDatabase, ReportDigests
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.conversion.reports import AdoptedHardware, BookConversion, CommitConversion
 from girginosvm.features.converter.reports import ReportImport
@@ -139,6 +140,8 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "MoveBeforeShutdown": lambda: MoveBeforeShutdown(vm="v", node=NODE),
     "EndHostShutdown": lambda: EndHostShutdown(node=NODE),
     "FailBackAutomatically": lambda: FailBackAutomatically(vm="v", node=NODE, epoch=0),
+    "ReportDigests": lambda: ReportDigests(member=NODE, index=1, tables={}),
+    "RecordNewDatabase": lambda: RecordNewDatabase(member=NODE, source="n3"),
     "ReportFindings": lambda: ReportFindings(node=NODE),
     "ReportStorageHealth": lambda: ReportStorageHealth(node=NODE, parts=()),
     "ReportTraffic": lambda: ReportTraffic(node=NODE, vms=()),

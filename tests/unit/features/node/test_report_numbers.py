@@ -48,6 +48,7 @@ UNNUMBERED = {
     "ReportCenterBackup",  # names its backup and the state that it ends
     "ReportLocalArchives",  # is repeated until the database has it
     "ReportNodeUpdate",  # names its check or its turn
+    "ReportDigests",  # names the log index of its comparison
     "ReportScan",  # names the log index of its request
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe

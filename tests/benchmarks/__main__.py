@@ -21,6 +21,7 @@ from tests.benchmarks import (
     failover,
     firewall,
     frozen_guest,
+    held_changes,
     http_writes,
     import_file,
     import_pause,
@@ -64,6 +65,7 @@ BENCHMARKS = {
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",
     "level": "the change from feature level 2 to the newest with up to 100,000 VMs",
+    "hold": "how long changes wait for level 4 and later, and for a comparison of databases, with 100,000 VMs",
     "metrics": "the agent of a host with up to 10,000 running VMs, with and without measuring their load",
     "agent": "the agent of the leader with 256 nodes and 100,000 VMs: idle, and for each change",
     "alerts": "the rules of alerts with 256 nodes and 100,000 VMs",
@@ -100,6 +102,7 @@ _IN_FOLDER = (
 )
 _WITHOUT_FOLDER = (
     ("alerts", alert_rules),
+    ("hold", held_changes),
     ("boot", vm_boot),
     ("login", vm_login),
     ("snapshot", vm_changes),

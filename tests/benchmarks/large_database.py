@@ -11,6 +11,7 @@ import http.client
 import json
 import statistics
 import time
+from pathlib import Path
 
 from girginosvm.state import sqlite
 from tests.benchmarks.result_table import print_row
@@ -47,8 +48,13 @@ def copy_vm_rows(node: Node, first: int = 1, last: int = VM_COUNT, **expressions
 
     `expressions` are SQL for further columns that differ.
     """
+    copy_rows_in(node.root / "var/lib/girginosvm/db/state.db", first, last, **expressions)
+
+
+def copy_rows_in(database: Path, first: int = 1, last: int = VM_COUNT, **expressions: str) -> None:
+    """Do the work of `copy_vm_rows` in this file."""
     expressions |= _COPY_EXPRESSIONS
-    db = sqlite.open_writer(node.root / "var/lib/girginosvm/db/state.db")
+    db = sqlite.open_writer(database)
     try:
         template_id = str(sqlite.fetch_all(db, "SELECT id FROM vm ORDER BY created_index, id LIMIT 1")[0]["id"])
         with db:

@@ -17,7 +17,6 @@ from tests.support.comparisons import (
     read_rows,
     wait_for_comparison,
 )
-from tests.support.crash_cases import create_running_vm
 from tests.support.node_cluster import StartNode, join, membership, start_voters, wait_for_voters, write_token
 from tests.support.node_processes import REPO, Node, create_qcow2
 
@@ -59,7 +58,8 @@ def test_odd_leader_is_found_and_replaced_beside_its_running_vm(start_node: Star
     name = wait_for_voters(nodes["n1"], 3)["leader"]
     odd, other = nodes[name], next(node for node in everyone if node is not nodes[name])
     odd.upload_image("tiny", create_qcow2(odd.root / "tiny.qcow2"))
-    vm = create_running_vm(odd)
+    vm = odd.call("POST", "/v1/vms", {"name": "web", "image": "tiny", "memory_mb": 64, "node": name})["vm"]
+    odd.wait_for(f"/v1/vms/{vm}", lambda reply: reply["state"] == "running")
     assert vm in odd.host_state()["domains"]
     assert compare(everyone) == ["equal"] * 3
     assert odd.request("POST", REPLACE, {})[1]["code"] == "database-source-unknown"

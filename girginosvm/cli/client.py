@@ -84,6 +84,8 @@ class Client:
         self._own_ca = own_ca
         self._timeout_s = timeout_s
         self._sleep = sleep
+        # Whether the last answer came from a node that gets no changes from the cluster.
+        self.is_outdated = False
 
     @property
     def address(self) -> str:
@@ -168,7 +170,9 @@ class Client:
         tries, polls = 0, 0
         while True:
             try:
-                return _read_response(*self._open(method, path, data, headers, timeout=self._timeout_s))
+                response = _read_response(*self._open(method, path, data, headers, timeout=self._timeout_s))
+                self.is_outdated = "x-outdated" in response.headers
+                return response
             except CliError as error:
                 if error.code == "request-in-flight" and polls < _MAX_IN_FLIGHT_POLLS:
                     polls += 1

@@ -326,7 +326,7 @@ def translate_error(command: CliCommand, error: CliError, commands: Sequence[Cli
             error.hint = f"{prog} {command['name']} --help"
     elif error.code == "agent-unreachable" and command["name"] == "quorum":
         error.hint = (
-            "VMs are not affected. To check both services: systemctl status girginosvm girginosvm-raft; "
+            "To check both services: systemctl status girginosvm girginosvm-raft; "
             "to list the VMs: virsh -c qemu:///system list --all"
         )
     elif error.family == "Missing":

@@ -15,6 +15,7 @@ from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import output
 from girginosvm.cli.display.cells import escape_control_characters
+from girginosvm.cli.display.outdated_notes import outdated_notes
 from girginosvm.cli.errors import (
     EXIT_CODES,
     INTERRUPTED,
@@ -89,7 +90,9 @@ class CommandLine:
             mistakes.refuse(client)
             if command["name"] in aliases.CREATE_OR_CHANGE.values() and words[name_length - 1] != "set":
                 remote.require_new_name(invocation, client, self._console)
-            return self._run_remote(invocation, client)
+            exit_code = self._run_remote(invocation, client)
+            self._console.print_paragraphs(outdated_notes(invocation, client))
+            return exit_code
         except CliError as error:
             if command["name"] == "doctor" and error.code in _OFFLINE_CODES and not self._is_remote(invocation):
                 return self._run_offline_doctor(invocation, error.detail)
@@ -245,10 +248,12 @@ class CommandLine:
             return 0
         if command["name"] == "node list" and invocation.is_table and not invocation.values.get("fields"):
             table_additions.add_memory_in_use(value["items"], client)
+        if command["name"] == "ha explain" and invocation.is_table and value.get("outdated"):
+            del value["facts"], value["outdated"]  # they would read as present ones
         self._console.print_result(value, invocation)
         if command["name"] == "vm list" and invocation.is_table:
             self._print_note(table_additions.restart_note(value["items"]))
-        if command["name"] == "ha status" and invocation.is_table and value["items"]:
+        if command["name"] == "ha status" and invocation.is_table and value["items"] and not client.is_outdated:
             for note in table_additions.worst_outage_notes(client):
                 self._print_note(note)
         if command["name"] in ("net show", "node network") and invocation.is_table:

@@ -9,6 +9,11 @@ def rfc3339(at_ms: int) -> str:
     return f"{datetime.fromtimestamp(seconds, UTC).isoformat()[:19]}.{ms:03d}Z"
 
 
+def readable_time(at_ms: int) -> str:
+    """Format milliseconds since 1970 for a sentence, in UTC."""
+    return f"{rfc3339(at_ms)[:19].replace('T', ' ')} UTC"
+
+
 def parse_time_ms(text: str) -> int:
     """Parse a time of ISO 8601, or one as in e-mail; without a zone it is UTC. Raises ValueError."""
     from email.utils import parsedate_to_datetime  # rarely needed

@@ -20,13 +20,15 @@ class Result(msgspec.Struct, frozen=True, kw_only=True, dict=True):
 
     ``value`` is a struct or plain data, which is encoded as JSON; None is an empty body. The result is at least as new
     as the applied ``index``. ``replayed`` marks the recorded result of an earlier request with the same
-    Idempotency-Key. ``status`` 0 stands for the status that the action declares.
+    Idempotency-Key. ``status`` 0 stands for the status that the action declares. ``is_outdated``: the node that
+    answers gets no changes from the cluster.
     """
 
     value: Any = None
     index: int = 0
     replayed: bool = False
     status: int = 0
+    is_outdated: bool = False
 
     @cached_property
     def json(self) -> TaggedJson:

@@ -31,6 +31,10 @@ _RESPONSE_HEADERS: Final[dict[str, Any]] = {
         "be out of date by this time. Missing if there was no contact since the node started.",
         "schema": {"type": "integer"},
     },
+    "X-Outdated": {
+        "description": "`true` while the node gets no changes from the cluster, so that stored values may be outdated.",
+        "schema": {"type": "string"},
+    },
 }
 _PROBLEM: Final[dict[str, Any]] = {
     "type": "object",

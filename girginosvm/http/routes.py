@@ -221,6 +221,8 @@ def _result_headers(result: Result, leader_age_ms: int | None) -> dict[str, str]
     headers = {"X-Applied-Index": str(result.index), "Cache-Control": "no-store"}
     if leader_age_ms is not None:
         headers["X-Leader-Age-Ms"] = str(leader_age_ms)
+    if result.is_outdated:
+        headers["X-Outdated"] = "true"
     if result.replayed:
         headers["Idempotency-Replayed"] = "true"
     return headers

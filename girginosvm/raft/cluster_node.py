@@ -31,7 +31,7 @@ from girginosvm.raft.log.journal import Journal
 from girginosvm.raft.log.journal_writer import JournalWriterThread
 from girginosvm.raft.node_parts import InitialState
 from girginosvm.raft.raw_node import RawNode
-from girginosvm.raft.status import FLUSH_TASK, NO_LEADER_MS, Status, compute_lag, disk_stall_message
+from girginosvm.raft.status import FLUSH_TASK, NO_LEADER_MS, Status, TermChange, compute_lag, disk_stall_message
 from girginosvm.raft.transport import dialer
 from girginosvm.raft.transport.tls_files import TlsFiles
 from girginosvm.raft.transport.tls_transport import TlsTransport
@@ -149,6 +149,10 @@ class ClusterNode:
             self._run_in_step(lambda: self.node.ask_silence(member, lambda ms: deferred_callback(b"%d" % ms)))
 
         return int(await await_result(ask))
+
+    def change_after_term(self, term: int) -> TermChange | None:
+        """See ``RaftLog.change_after_term``."""
+        return self.node.log.change_after_term(term)
 
     def transfer_leadership(self, peer: str) -> None:
         """If this node leads, transfer leadership to a peer. `status` shows whether that succeeded."""

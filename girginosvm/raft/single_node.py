@@ -38,7 +38,7 @@ from girginosvm.raft.consensus.proposals import (
 from girginosvm.raft.log.journal import Journal
 from girginosvm.raft.log.journal_records import HardState
 from girginosvm.raft.log.log_clock import SteadyClock
-from girginosvm.raft.status import FLUSH_TASK, FlushTimes, Status, disk_stall_message
+from girginosvm.raft.status import FLUSH_TASK, FlushTimes, Status, TermChange, disk_stall_message
 from girginosvm.raft.subscriptions import Subscriber, Subscribers, TablesChanged
 
 T = TypeVar("T")
@@ -184,6 +184,10 @@ class SingleNode:
     async def silence_at_leader_ms(self, member: str) -> int:
         """Return 0: there is no other member."""
         return 0
+
+    def change_after_term(self, term: int) -> TermChange | None:
+        """Return None: there are no elections."""
+        return None
 
     def subscribe(self, subscriber: Subscriber) -> Callable[[], None]:
         """Report applied entries to a subscriber. Returns the function that ends the subscription."""

@@ -68,6 +68,16 @@ class Status(msgspec.Struct, frozen=True):
     snapshot_wait_reason: str = ""  # which compacted entries the database lacks, and from where a snapshot comes
 
 
+class TermChange(msgspec.Struct, frozen=True):
+    """Where the log passes to a later term: the log times of the last entry before that, and of the first one after.
+
+    The cluster has committed nothing in between.
+    """
+
+    before_ms: int
+    after_ms: int
+
+
 def responsive_members(status: Status) -> frozenset[str]:
     """Connected members that have sent a message recently.
 

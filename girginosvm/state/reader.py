@@ -19,6 +19,7 @@ import apsw
 from girginosvm.core.access import Role
 from girginosvm.core.codec import ExpectedRows
 from girginosvm.core.errors import Unavailable
+from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.event_chain import ChainCheck, ChainPosition, pruned_position, verify_from, verify_tail
 from girginosvm.state.fingerprint import rows_digest
@@ -30,10 +31,14 @@ T = TypeVar("T")
 
 
 class Viewpoint(NamedTuple):
-    """The node that reads: its member id ("" if no node does), and whether it is cut off from the other nodes."""
+    """The node that reads: its member id ("" if no node does), and whether it is cut off from the cluster's changes.
+
+    Such a node cannot store what happens on its own host either. So ``host`` then has what the host says.
+    """
 
     node: str = ""
     cut_off: bool = False
+    host: HostView = HostView()
 
 
 class _Position(NamedTuple):

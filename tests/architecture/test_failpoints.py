@@ -46,6 +46,8 @@ PROPOSES = "ends in Client.propose, which has failpoints"
 INSTALLS = "daemon/installation: changes only a new host, where the next installation continues"
 SIGNS_IN = "daemon/api/sign_in: its steps are listed here themselves"
 ASKS_PROVIDER = "asks an identity provider, and changes nothing"
+ASKS_RAFT = "asks the raft process, and changes nothing"
+ASKS_HOST = "daemon/diagnostics/own_host.py: observes the host, and changes nothing"
 ASKS_SYSTEMD = "asks systemd, and changes nothing"
 ENDS_GUESTS = "daemon/guest_shutdown.py: nothing continues it; the host goes off, or the agent starts the guests again"
 REASONS = {
@@ -206,8 +208,16 @@ REASONS = {
     "self._membership.addresses": READS_DATABASE,
     "self._executor.read_barrier": READS_DATABASE,
     "self._status": READS_DATABASE,
-    "self._viewpoint": "asks for the time since the last contact with a leader, and changes nothing",
-    "leader_contact.is_isolated": "asks for the time since the last contact with a leader, and changes nothing",
+    "self._leader_contact.is_cut_off": ASKS_RAFT,
+    "self._is_cut_off": ASKS_RAFT,
+    "self._own_host.list_vms": ASKS_HOST,
+    "self._own_host.view": ASKS_HOST,
+    "own_host.view": ASKS_HOST,
+    "self._ask_host": ASKS_HOST,
+    "answer": ASKS_HOST,
+    "separated_on_host": READS_DATABASE,
+    "self._path.unlink": "deletes the notes of a lost quorum; the next process finds that they are reported",
+    "self.viewpoint": "asks for the last contact with a leader, and then the host, and changes nothing",
     "self._is_outdated": "asks for the time since the last contact with a leader, and changes nothing",
     "self._is_isolated": "asks for the time since the last contact with a leader, and changes nothing",
     "is_isolated": "asks for the time since the last contact with a leader, and changes nothing",

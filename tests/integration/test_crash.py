@@ -26,6 +26,7 @@ from tests.integration.test_acme import ACME_FAILPOINTS
 from tests.integration.test_alert_channels import CHANNEL_FAILPOINTS
 from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
+from tests.integration.test_frozen_vms import LEADERLESS_FAILPOINTS
 from tests.integration.test_guest_probe import PROBE_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
 from tests.integration.test_live_restores import LIVE_RESTORE_FAILPOINTS
@@ -108,6 +109,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *NETWORK_FAILPOINTS,
         *ACME_FAILPOINTS,
         *CHANNEL_FAILPOINTS,
+        *LEADERLESS_FAILPOINTS,
         *PORTAL_FAILPOINTS,
         *JOIN_FAILPOINTS,
         *COPY_FAILPOINTS,

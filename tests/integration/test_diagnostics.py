@@ -79,7 +79,7 @@ def test_quorum_reports_two_paused_nodes(start_node: StartNode) -> None:
         assert (exit_code, stderr, quorum["leader"], quorum["voters_reached"]) == (7, "", "", 1)
         assert quorum["says"] == (
             "no quorum, so no changes are possible: 1 of 3 voting nodes are reachable, and 2 are needed; "
-            "unreachable: n1, n2. Running VMs are not affected"
+            "unreachable: n1, n2"
         )
         commands = [command["command"] for command in quorum["by_hand"]]
         assert "systemctl start girginosvm-raft girginosvm" in commands

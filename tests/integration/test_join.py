@@ -261,8 +261,7 @@ def test_node_without_quorum_answers_reads_only(start_node: StartNode) -> None:
     view = second.wait_for("/v1/membership", lambda reply: not reply["leader"])
     assert view["quorum"] is False
     problem = (
-        "no quorum, so no changes are possible: 1 of 2 voting nodes are reachable, and 2 are "
-        "needed; unreachable: n1. Running VMs are not affected"
+        "no quorum, so no changes are possible: 1 of 2 voting nodes are reachable, and 2 are needed; unreachable: n1"
     )
     assert problem in view["problems"]
     assert len(second.call("GET", "/v1/nodes")["items"]) == 2

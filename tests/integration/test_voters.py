@@ -166,8 +166,7 @@ def test_one_of_two_voters_cannot_write(start_node: StartNode) -> None:
     nodes["n1"].stop()
     cluster = nodes["n2"].wait_for("/v1/membership", lambda answer: not answer["quorum"])
     quorum_problem = (
-        "no quorum, so no changes are possible: 1 of 2 voting nodes are reachable, and 2 are "
-        "needed; unreachable: n1. Running VMs are not affected"
+        "no quorum, so no changes are possible: 1 of 2 voting nodes are reachable, and 2 are needed; unreachable: n1"
     )
     assert quorum_problem in cluster["problems"]
     assert acknowledged in token_ids(nodes["n2"])

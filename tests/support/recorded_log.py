@@ -80,6 +80,7 @@ from tests.support.recorded_offers import record_offers
 from tests.support.recorded_plans import record_plans
 from tests.support.recorded_portal import record_portal
 from tests.support.recorded_processors import record_processors
+from tests.support.recorded_quorum_losses import record_quorum_losses
 from tests.support.recorded_racks import record_racks
 from tests.support.recorded_recovery_keys import record_recovery_keys
 from tests.support.recorded_replicas import record_replicas
@@ -140,6 +141,7 @@ def record_log(engine: Engine) -> None:
         record_updates,
         record_recovery_keys,
         record_alert_channels,
+        record_quorum_losses,
         record_expiry,
         record_expired_backups,
         record_cluster_restore,

@@ -124,7 +124,9 @@ class Portal:
             random_source=random_source,
         )
         register_preflight_checks(self.executor, context, self._is_cut_off)
-        contact = SimpleNamespace(is_isolated=self._is_cut_off, is_outdated=self._is_cut_off)
+        contact = SimpleNamespace(
+            is_isolated=self._is_cut_off, is_cut_off=self._is_cut_off, is_outdated=self._is_cut_off
+        )
         services = Services(*[MagicMock()] * len(Services._fields))
         self.api = ApiBackend(self.executor, context, AppliedIndex(), contact, services, MagicMock(), cluster="")
         access = AgentAccess(self.executor, self.api, context, self._read)

@@ -550,6 +550,7 @@ export default {
   "title.vm-migrating": "Sanal makine başka bir düğüme taşınıyor",
   "title.vm-missing": "Sanal makine bulunamadı",
   "title.vm-not-responding": "Sanal makine yanıt vermiyor",
+  "title.vm-frozen": "Sanal makine donmuş",
   "title.vm-off": "Sanal makine kapalı",
   "title.vm-paused": "Sanal makine duraklatılmış",
   "title.vm-required": "Sanal makinenin adını yazın",

@@ -65,7 +65,9 @@ def mark_stale(value: Any) -> Any:
         return {**value, "seen_at": "now"} if "seen_at" in value else value
     if "seen_at" in value:  # a node; programs get the released name of the state
         return {**value, "state": "unreachable"} if value.get("state") == "silent" else value
-    return {**value, "state": f"was {value['state']}"} if "state" in value else value
+    if "state" not in value:
+        return value
+    return {**value, "state": f"was {value['state']}"} | ({"agent": None} if "agent" in value else {})
 
 
 def _mark_stale_copy(row: Any) -> Any:
@@ -143,7 +145,9 @@ def is_row_list(value: Any) -> bool:
 
 def field_lines(name: str, value: Any) -> list[str]:
     """Format a field: the output of a program, and a list of texts with commas, have a line for each text."""
-    if isinstance(value, list) and (name == "output" or any(isinstance(item, str) and ", " in item for item in value)):
+    if isinstance(value, list) and (
+        name in ("output", "vms_say") or any(isinstance(item, str) and ", " in item for item in value)
+    ):
         return [format_cell(name, item) for item in value]
     return [format_cell(name, value)]
 

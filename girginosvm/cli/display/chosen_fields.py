@@ -9,7 +9,8 @@ from typing import Any, Final
 
 FIELDS: Final[dict[str, tuple[str, ...]]] = {
     "vm show": (
-        *("name", "project", "customer", "state", "state_reason", "desired", "problem", "pending", "suspension"),
+        *("name", "project", "customer", "state", "frozen_since", "state_reason", "desired", "problem", "pending"),
+        "suspension",
         *("restart_changes", "ours", "node", "addresses", "plan", "vcpu", "memory_mb", "disk_gb", "limits", "image"),
         *("os", "firmware", "secure_boot", "tpm", "iso", "second_iso", "boot", "cpu_model", "machine_type", "pinning"),
         *("disk_bus", "nic_model", "acceleration", "agent", "snapshots", "ssh_keys", "anti_affinity"),
@@ -30,7 +31,10 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("kind", "subject_name", "state", "step", "progress", "transfer", "problem", "node", "actor", "why"),
         *("created_at", "finished_at", "id"),
     ),
-    "quorum": ("quorum", "says", "node", "leader", "voters", "voters_reached", "may_fail", "members", "by_hand"),
+    "quorum": (
+        *("quorum", "says", "vms_say", "node", "leader", "voters", "voters_reached", "may_fail"),
+        *("members", "by_hand"),
+    ),
     "whoami": (
         *("name", "role", "kind", "provider", "second_factor", "recovery_codes_left", "must_change_password"),
         "must_enable_second_factor",

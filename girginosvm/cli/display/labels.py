@@ -95,6 +95,7 @@ LABELS: Final = {
     "has_ca_cert": "Own CA certificate",
     "head": "Last hash",
     "heard": "Up to date",
+    "vms_say": "VMs",
     "heard_ms": "Last contact",
     "here": "This node",
     "holder": "Cause",

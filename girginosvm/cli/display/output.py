@@ -95,7 +95,11 @@ class Console:
     def print_notes(self, value: Any, invocation: Invocation) -> None:
         """Print on stderr what a user has to know after this result."""
         notes = result_notes(invocation.command["name"], value) if invocation.is_table else []
-        for note in (*notes, *result_warnings(invocation.command["name"], value)):
+        self.print_paragraphs([*notes, *result_warnings(invocation.command["name"], value)])
+
+    def print_paragraphs(self, notes: Sequence[str]) -> None:
+        """Print texts on stderr, below the result."""
+        for note in notes:
             self.stdout.flush()
             for line in ("", *wrap_on_terminal(note, 0, self.stderr_is_tty)):
                 self.print_message(line)

@@ -12,7 +12,7 @@ from girginosvm.cli.display.columns import NESTED_COLUMNS, TEXT_LISTS
 # Values that are copied as a whole, so they stay in one line.
 _UNBROKEN: Final = frozenset({"command", "key", "sentence", "ssh_keys", "host_key"})
 # Lists whose items have a line each.
-_ONE_A_LINE: Final = frozenset({"recovery_codes", "ssh_keys"})
+_ONE_A_LINE: Final = frozenset({"recovery_codes", "ssh_keys", "vms_say"})
 # Columns that are shown even if all rows have "no" or 0 in them.
 _VERDICTS: Final = frozenset(
     {"reached", "reachable", "ok", "enabled", "quorum", "on_all_nodes", "number", "vms", "free", "used"}

@@ -75,6 +75,17 @@ class ObservedLease(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the other host has just said that it cannot serve the VM."""
         return self.spec is not None and self.offered_ms > 0 and now_ms - self.offered_ms < self.spec.wait_ms * MAX_AGE
 
+    @property
+    def ends_ms(self) -> int:
+        """When the lease ends in the kernel, unless it is renewed; 0 if the host has never had one."""
+        return self.renewed_ms + int(self.spec.wait_ms * DURATION) if self.spec and self.renewed_ms else 0
+
+    def drops_frames(self, now_ms: int) -> bool:
+        """Whether the VM has interfaces that pass nothing now, because they are closed or their lease has ended."""
+        if self.spec is None or not self.spec.subjects:
+            return False
+        return self.spec.closed or (self.spec.role == "enforce" and now_ms >= self.ends_ms)
+
     def covers(self, subjects: Iterable[str]) -> bool:
         """Whether these taps and addresses are cut off when the lease ends, in whichever role it has by then."""
         return self.spec is None or set(subjects) <= set(self.spec.subjects)

@@ -98,6 +98,12 @@ class ObservedReplica(msgspec.Struct, frozen=True, kw_only=True):
         return bool(self.peers) and all(peer.connection == "connected" for peer in self.peers)
 
     @property
+    def connection(self) -> str:
+        """The worst state of the connections to other copies; empty if there is no other copy."""
+        connections = {peer.connection for peer in self.peers}
+        return next((state for state in ("off", "connecting", "connected") if state in connections), "")
+
+    @property
     def peer_disk(self) -> str:
         """The state of the other copy; unknown without a connection."""
         return self.peers[0].disk if self.is_connected else "unknown"

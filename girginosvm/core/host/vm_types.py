@@ -76,3 +76,51 @@ class Counters(msgspec.Struct, frozen=True, kw_only=True):
     sent_bytes: int
     uptime_s: int | None = None  # of a VM: also the time on other hosts before a live migration
     interfaces: tuple[tuple[str, int, int], ...] = ()  # of a VM: each tap device, with the bytes received and sent
+
+
+class VmOnHost(msgspec.Struct, frozen=True, kw_only=True):
+    """A VM that the database has on this node.
+
+    ``state`` is that of its domain, ``frozen``, or ``unknown`` if the host does not say. ``is_as_stored``: the database
+    has the same one. A VM is frozen while its ``writes_wait`` or its ``network_waits``, and has been since
+    ``frozen_since_ms`` at the latest, by this host's clock.
+    """
+
+    id: str
+    name: str
+    is_managed: bool = True
+    state: str
+    reason: str = ""
+    is_as_stored: bool = False
+    writes_wait: bool = False
+    network_waits: bool = False
+    frozen_since_ms: int = 0
+
+
+class CopyOnHost(msgspec.Struct, frozen=True):
+    """This host's copy of the replicated disks of a VM, in the words of `drbd status`."""
+
+    vm: str
+    disk: str
+    connection: str
+
+
+class HostView(msgspec.Struct, frozen=True, kw_only=True, cache_hash=True):
+    """What a host says itself about its VMs. A node shows this while it cannot store it in the database.
+
+    ``problem`` says which part of the host has not answered. ``copies`` is None if that was DRBD.
+    """
+
+    vms: tuple[VmOnHost, ...] = ()
+    copies: tuple[CopyOnHost, ...] | None = None
+    problem: str = ""
+
+    @property
+    def frozen(self) -> dict[str, VmOnHost]:
+        """The frozen VMs by ID."""
+        return {vm.id: vm for vm in self.vms if vm.state == "frozen"}
+
+    @property
+    def changed(self) -> dict[str, VmOnHost]:
+        """The VMs whose stored state is not the present one, or may not be, by ID."""
+        return {vm.id: vm for vm in self.vms if not vm.is_as_stored}

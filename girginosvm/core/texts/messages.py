@@ -125,6 +125,8 @@ MESSAGES: Final = {
     "ha.no-replacement": "the VM gets no new copy of its disks: {why}",
     "ha.no-migration": "the processor of {standby} allows no live migration of this guest",
     "ha.same-domain": "its standby node {standby} is in the same failure domain, {domain}",
+    "ha.frozen": "the VM is frozen since {since}: its writes or its network wait for {standby} or a quorum",
+    "ha.unknown": "this node is cut off from the cluster, and does not know what is protected or has failed over",
     "ha.no-quorum": "the cluster would have no quorum, so no VM is taken over",
     "ha.loses-standby": "it keeps running without its standby node {standby}, and is not protected",
     "ha.waits-for-quorum": "its writes and its network wait until {standby} or a quorum is back",

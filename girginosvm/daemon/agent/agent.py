@@ -31,6 +31,7 @@ from girginosvm.daemon.cluster.import_preparation import prepare_import
 from girginosvm.daemon.cluster.node_import import import_node
 from girginosvm.daemon.reconcilers.alert_channels import channel_reconcilers
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler, certificate_names
+from girginosvm.daemon.reconcilers.quorum_loss import QuorumLossReporter
 from girginosvm.daemon.secrets import Keyring, load_keyring
 from girginosvm.features import center_backup, storage_health, update
 from girginosvm.features.auth.service import has_users
@@ -180,7 +181,8 @@ class Agent:
             detail = "the database lacks changes that this node has acted on, so it manages no VM before it has them"
             self._log.warning("agent.database-behind", detail=detail)
             starts_vms_early = False
-        self._controllers.start(group, channel_reconcilers(context, components.membership))
+        self._controllers.start(group, channel_reconcilers(context, components.membership, components.own_host))
+        self._controllers.start(group, (QuorumLossReporter(context, self._client, components.own_host.view),))
         if self._config.witness:  # it has the whole database, and may be the only voter that survives
             self._controllers.start(group, center_backup.MANIFEST.reconcilers(context))
             self._controllers.start(group, storage_health.MANIFEST.reconcilers(context))

@@ -31,7 +31,13 @@ def membership_reconcilers(
     membership, query_database, propose = components.membership, base.readers.read, components.reporter.report
     node, status = components.node_context.node, base.raft_client.status
     context = components.node_context
-    doctor = Doctor(context, membership, tls_context=components.certificates.client_context, reconciler_errors=list)
+    doctor = Doctor(
+        context,
+        membership,
+        components.own_host,
+        tls_context=components.certificates.client_context,
+        reconciler_errors=list,
+    )
     return (
         MembershipReconciler(
             membership,

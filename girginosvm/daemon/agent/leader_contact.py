@@ -30,6 +30,7 @@ class LeaderContact:
         self._started_ms = clock.monotonic_ms()
         self._requested_ms: int | None = None
         self._last_contact_ms: int | None = None
+        self._is_halted = False
         self._refresh_task: asyncio.Task[None] | None = None
 
     async def age_ms(self) -> int | None:
@@ -52,6 +53,10 @@ class LeaderContact:
         age_ms = await self.age_ms()
         return age_ms is None or age_ms >= UNREACHABLE_AFTER_MS
 
+    async def is_cut_off(self) -> bool:
+        """Whether the cluster's changes do not reach the database: this node is isolated, or applies no entries."""
+        return await self.is_isolated() or self._is_halted
+
     async def is_outdated(self) -> bool:
         """Whether there was no contact for a minute. Without any contact, the time since the start counts."""
         age_ms = await self.age_ms()
@@ -61,13 +66,14 @@ class LeaderContact:
 
     async def _refresh(self, now_ms: int) -> None:
         try:
-            age_ms = (await self._status()).leader_silent_ms
+            status = await self._status()
         except Problem:
             return
         else:
             # None after a restart of the Raft process: the earlier contact still counts.
-            if age_ms is not None:
-                self._last_contact_ms = now_ms - age_ms
+            if status.leader_silent_ms is not None:
+                self._last_contact_ms = now_ms - status.leader_silent_ms
+            self._is_halted = bool(status.halt_reason)
         finally:
             self._refresh_task = None
 

@@ -35,6 +35,7 @@ from girginosvm.daemon.cluster.restore import RestoreService
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.diagnostics.doctor import Doctor
 from girginosvm.daemon.diagnostics.health import HealthCheck
+from girginosvm.daemon.diagnostics.own_host import OwnHost
 from girginosvm.daemon.installation.service import InstallationService
 from girginosvm.daemon.secrets import HashingLimiter, Keyring, hash_password
 from girginosvm.daemon.seen_entry import SeenEntry
@@ -65,7 +66,7 @@ from girginosvm.hypervisor.drivers import Disks, Host
 from girginosvm.hypervisor.fake.probes import FakeProbes
 from girginosvm.hypervisor.tcp_probes import TcpProbes
 from girginosvm.raft.ipc.client import RaftClient
-from girginosvm.state.reader import ReaderPool, Viewpoint
+from girginosvm.state.reader import ReaderPool
 
 
 class Dependencies(NamedTuple):
@@ -98,6 +99,7 @@ class Components(NamedTuple):
     bootstrap: ClusterBootstrap
     installation: InstallationService
     tenant_backend: TenantApiBackend
+    own_host: OwnHost
 
 
 def build_components(
@@ -106,7 +108,7 @@ def build_components(
     """Create everything that depends on the node's identity. ``restart`` restarts the agent."""
     hashing_limiter, leader_contact = HashingLimiter(), LeaderContact(base.raft_client.status, base.clock)
     gate = ProposalGate(base.raft_client.propose)
-    executor = _build_executor(base, identity.member, keyring, hashing_limiter, leader_contact, gate)
+    executor = _build_executor(base, keyring, hashing_limiter, gate)
     propose = _node_proposer(
         executor, Actor(kind="node", id=f"node:{identity.member}", name=base.node_name, role=Role.ADMIN)
     )
@@ -119,6 +121,8 @@ def build_components(
         cluster=identity.cluster,
     )
     context = _build_context(base, identity, keyring, reporter, membership, peers, seen)
+    own_host = OwnHost(context, leader_contact.is_cut_off)
+    executor.viewpoint = own_host.viewpoint
     register_preflight_checks(executor, context, leader_contact.is_isolated)
     auth = _build_auth(base, propose, keyring, hashing_limiter, leader_contact)
     bootstrap = ClusterBootstrap(
@@ -137,6 +141,7 @@ def build_components(
         Doctor(
             context,
             membership,
+            own_host,
             tls_context=certificates.client_context,
             reconciler_errors=base.controllers.current_errors,
         ),
@@ -159,7 +164,16 @@ def build_components(
     tenant_access = AgentAccess(executor, backend, context, base.readers.read_inline)
     tenant_backend = build_tenant_backend(REGISTRY, tenant_access, leader_contact, base.random_source)
     return Components(
-        backend, membership, context, propose, reporter, certificates, bootstrap, services.installation, tenant_backend
+        backend,
+        membership,
+        context,
+        propose,
+        reporter,
+        certificates,
+        bootstrap,
+        services.installation,
+        tenant_backend,
+        own_host,
     )
 
 
@@ -302,16 +316,8 @@ def _build_installation(base: Dependencies, membership: MembershipService, propo
 
 
 def _build_executor(
-    base: Dependencies,
-    member: str,
-    keyring: Keyring,
-    hashing_limiter: HashingLimiter,
-    leader_contact: LeaderContact,
-    gate: ProposalGate,
+    base: Dependencies, keyring: Keyring, hashing_limiter: HashingLimiter, gate: ProposalGate
 ) -> Executor:
-    async def viewpoint() -> Viewpoint:
-        return Viewpoint(member, await leader_contact.is_isolated())
-
     return Executor(
         REGISTRY,
         base.readers,
@@ -322,7 +328,6 @@ def _build_executor(
         random_source=base.random_source,
         hashing_limiter=hashing_limiter,
         read_barrier=base.raft_client.read_barrier,
-        viewpoint=viewpoint,
         authorizing_rows=expected_actor_rows,
     )
 

@@ -188,7 +188,9 @@ class ApiBackend:
         handler = self._handlers[type(request)]
 
         async def run() -> Result:
-            return await handler(request, caller, idempotency_key=idempotency_key, reason=reason)
+            result = await handler(request, caller, idempotency_key=idempotency_key, reason=reason)
+            is_outdated = request.action.method == "GET" and await self._leader_contact.is_cut_off()
+            return msgspec.structs.replace(result, is_outdated=True) if is_outdated else result
 
         with self._removal_hint():
             if not idempotency_key or caller.actor is None:

@@ -106,7 +106,7 @@ class Executor:
         self._readers = readers
         self._propose = propose
         self.read_barrier = read_barrier
-        self._viewpoint = viewpoint
+        self.viewpoint = viewpoint
         self._authorizing_rows = authorizing_rows
         self._keyring = keyring
         self._hash = hash_password
@@ -189,13 +189,13 @@ class Executor:
     async def query(self, query: Query, actor: Actor) -> Result:
         """Run a query on the local database, in one transaction. A streamed one returns JSON in the format gzip."""
         access.authorize(actor, type(query).action.permission)
-        viewpoint = await self._viewpoint()
+        viewpoint = await self.viewpoint()
 
         def fetch(reader: Reader) -> Result:
             reader.viewpoint, reader.role = viewpoint, actor.role
             resolved = self._resolve_for(actor, query, reader)
             value = fetch_as_gzip(resolved, reader) if isinstance(resolved, StreamedQuery) else resolved.fetch(reader)
-            return Result(value=value, index=reader.applied_index)
+            return Result(value=value, index=reader.applied_index, is_outdated=viewpoint.cut_off)
 
         if isinstance(query, StreamedQuery):
             async with self._streamed_query_lock:
@@ -224,7 +224,7 @@ class Executor:
     ) -> Result:
         actor = sender.actor
         # Only the query of a precondition depends on the viewpoint.
-        viewpoint = Viewpoint() if precondition is None else await self._viewpoint()
+        viewpoint = Viewpoint() if precondition is None else await self.viewpoint()
 
         def prepare(reader: Reader) -> _PreparedCommand | dbs.Row:
             """The prepared command, or the row of the request that already used this key."""

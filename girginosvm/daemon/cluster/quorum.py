@@ -154,7 +154,7 @@ def manual_steps(snapshot: ClusterSnapshot, libvirt_uri: str) -> list[ManualStep
         steps.append(
             ManualStep("journalctl -u girginosvm-raft -n 50", "shows why the Raft service of this node does not work")
         )
-        steps.append(ManualStep("systemctl restart girginosvm-raft", "restarts it; VMs are not affected"))
+        steps.append(ManualStep("systemctl restart girginosvm-raft", "restarts it; that stops no VM"))
     # A notice says itself what to do: the others would not take this node back, whichever of them are started.
     unreachable = [row for row in view.rows if row.id in view.quorum_voters - view.reachable and not snapshot.notice]
     if unreachable:
@@ -195,7 +195,7 @@ def _restart_steps(unreachable: list[MemberRow]) -> list[ManualStep]:
 def _virsh_steps(libvirt_uri: str) -> list[ManualStep]:
     virsh = f"virsh -c {libvirt_uri}"
     return [
-        ManualStep(f"{virsh} list --all", "shows the VMs of this node; they keep running"),
+        ManualStep(f"{virsh} list --all", "shows the VMs of this node, also frozen ones as running"),
         ManualStep(f"{virsh} reboot NAME-12345678", "reboots a VM; use the name from that list"),
         ManualStep(
             f"systemctl stop girginosvm && {virsh} shutdown NAME-12345678",

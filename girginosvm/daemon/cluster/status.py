@@ -61,7 +61,7 @@ def build_membership(snapshot: ClusterSnapshot, releases: ReleaseOverview, *, re
         level=releases.level,
         level_reason=level.reason,
         level_said=level.message,
-        members=_describe_members(view, releases),
+        members=_describe_members(view, releases, is_halted=bool(status and status.halt_reason)),
         problems=_list_problems(snapshot, removed=removed),
     )
 
@@ -80,7 +80,7 @@ def _list_problems(snapshot: ClusterSnapshot, *, removed: bool) -> list[str]:
     ]
 
 
-def _describe_members(view: ClusterView, releases: ReleaseOverview) -> list[responses.Member]:
+def _describe_members(view: ClusterView, releases: ReleaseOverview, *, is_halted: bool) -> list[responses.Member]:
     release_by_node = {release.id: release for release in releases.nodes}
     return [
         responses.Member(
@@ -94,7 +94,7 @@ def _describe_members(view: ClusterView, releases: ReleaseOverview) -> list[resp
             heard=is_state_current(
                 is_local=row.id == view.node,
                 is_unresponsive=row.id in releases.unreachable,
-                is_cut_off=view.is_isolated,
+                is_cut_off=view.is_isolated or is_halted,
             ),
             lag=view.lag.get(row.id),
             witness=row.witness,

@@ -8,6 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Problem
+from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.ids import is_uuid
 from girginosvm.daemon.api import settings_token
 from girginosvm.features.alert_channel.records import ChannelHealth, channel_health
@@ -210,6 +211,18 @@ def _recovery_key_facts(reader: Reader) -> facts.RecoveryKey | None:
 def _replication_facts(reader: Reader, node: str) -> facts.Replication | None:
     copies = replicas.names_of_vms_with_copy(reader, node)
     return facts.Replication(len(copies), replicas.names_of_separated_vms(reader, node)) if copies else None
+
+
+async def separated_on_host(context: NodeContext, host: HostView) -> tuple[str, ...]:
+    """Return the VMs whose copy on this node is stored as separated, or is not confirmed by the host as equal."""
+    equal = {copy.vm for copy in host.copies or () if (copy.disk, copy.connection) == ("up-to-date", "connected")}
+
+    def fetch(reader: Reader) -> tuple[str, ...]:
+        sql = "SELECT vm.id, vm.name FROM replica r JOIN vm ON vm.id = r.vm WHERE r.node = ? ORDER BY vm.id"
+        doubted = {name for vm, name in reader.mapping(sql, (context.node,)).items() if vm not in equal}
+        return tuple(sorted({*doubted, *replicas.names_of_separated_vms(reader, context.node)}))
+
+    return await context.read(fetch)
 
 
 def replication_network_facts(reader: Reader, node: str, address: str) -> facts.ReplicationNetwork | None:

@@ -15,13 +15,14 @@ from girginosvm.core import access
 from girginosvm.core.access import Role
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import Problem, Unauthenticated
+from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.settings import Settings
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.quorum import build_quorum, collect_quorum
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
-from girginosvm.daemon.diagnostics.database_facts import networks_without_card, read_tables
+from girginosvm.daemon.diagnostics.database_facts import networks_without_card, read_tables, separated_on_host
 from girginosvm.daemon.diagnostics.file_check_facts import file_check_facts
 from girginosvm.daemon.diagnostics.local_facts import (
     certificate_facts,
@@ -33,12 +34,14 @@ from girginosvm.daemon.diagnostics.local_facts import (
     kernel_table_facts,
     shutdown_facts,
 )
+from girginosvm.daemon.diagnostics.own_host import OwnHost
 from girginosvm.daemon.diagnostics.physical_disk_facts import physical_disk_facts
 from girginosvm.daemon.diagnostics.probe_facts import fast_failover_facts
 from girginosvm.features.context import NodeContext
 from girginosvm.features.diagnostics import checks, facts, requests
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.responses import Check, Diagnosis, Quorum
+from girginosvm.features.diagnostics.vm_checks import host_sentences
 from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.node import service as nodes
 from girginosvm.features.timestamps import rfc3339
@@ -51,7 +54,7 @@ from girginosvm.hypervisor.drbd import kernel_module
 from girginosvm.raft.status import Status
 from girginosvm.state.reader import Reader
 
-REQUESTS: Final = (requests.ShowQuorum, requests.ShowDoctor)
+REQUESTS: Final = (requests.ShowQuorum, requests.ListLocalVms, requests.ShowDoctor)
 _MAX_CHECKED_BYTES: Final = 512 * 1024 * 1024  # the pages of a larger database are not checked
 _MAX_CHECKED_EVENTS: Final = 20_000
 _DATABASE_CHECK_MS: Final = 6 * 3_600_000  # between two routine checks of an intact database
@@ -66,6 +69,7 @@ class Doctor:
         self,
         context: NodeContext,
         membership: MembershipService,
+        own_host: OwnHost,
         *,
         tls_context: Callable[[], ssl.SSLContext],
         reconciler_errors: Callable[[], Iterable[str]],
@@ -73,19 +77,24 @@ class Doctor:
         self._context = context
         self._config: Settings = context.settings
         self._membership = membership
+        self._own_host = own_host
         self._tls_context = tls_context
         self._reconciler_errors = reconciler_errors
         self._diagnosis: asyncio.Task[Diagnosis] | None = None
         self._database_due_ms = 0
 
     async def handle(self, request: AgentRequest, caller: Caller) -> Result:
-        """Answer `doctor` or `quorum`."""
+        """Answer `doctor`, `quorum` or `vm local`."""
         if caller.actor is None:
             raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         access.authorize(caller.actor, request.action.permission)
         if isinstance(request, requests.ShowDoctor):
             return Result(value=_hide_tokens(await self.run_checks(), caller.actor.role))
+        if isinstance(request, requests.ListLocalVms):
+            return Result(value=await self._own_host.list_vms())
         quorum = await self._collect_quorum(await self._membership.snapshot())
+        if not quorum.quorum:
+            quorum = msgspec.structs.replace(quorum, vms_say=host_sentences(await self._own_host.view()))
         return Result(value=quorum, index=quorum.applied_index)
 
     async def _collect_quorum(self, snapshot: ClusterSnapshot, *, probes_members: bool = True) -> Quorum:
@@ -144,8 +153,10 @@ class Doctor:
         )
         changed, refused = await asyncio.to_thread(changed_settings, self._config)
         removed_notice, split_notice = self._membership.notices
+        host = None if quorum.quorum or is_routine else await self._own_host.view()
         return Facts(
             quorum=quorum,
+            host=host,
             removed_notice=removed_notice,
             split_notice=split_notice,
             unapplied_entries=count_unapplied_entries(status),
@@ -167,7 +178,7 @@ class Doctor:
             cluster_key_days=file_age_days(self._config.path("pki", "cluster.key"), now_ms),
             ports=self._check_ports(status, tables.center_bind, tables.portal_bind),
             pools=tables.pools,
-            replication=await self._check_replication(tables.replication, is_routine=is_routine),
+            replication=await self._check_replication(tables.replication, host, is_routine=is_routine),
             replication_network=tables.replication_network,
             failover=tables.failover,
             vms_missing_since_restore=tables.vms_missing_since_restore,
@@ -253,13 +264,15 @@ class Doctor:
         return facts.Hypervisor(host.libvirt, host.qemu, host.acceleration.value, host.acceleration_reason)
 
     async def _check_replication(
-        self, found: facts.Replication | None, *, is_routine: bool
+        self, found: facts.Replication | None, host: HostView | None, *, is_routine: bool
     ) -> facts.Replication | None:
         """Add what the host says about DRBD. A kernel that was updated may lack its module after the next boot."""
         if found is None:
             return None
         problem = await self._context.host.replicas.problem()
         next_boot_problem = "" if is_routine or self._config.fake_host else await kernel_module.find_next_boot_problem()
+        if host is not None:
+            found = msgspec.structs.replace(found, separated=await separated_on_host(self._context, host))
         return msgspec.structs.replace(found, problem=problem, next_boot_problem=next_boot_problem)
 
     def _find_wrong_labels(self, pool_directories: Iterable[str]) -> tuple[facts.WrongLabel, ...] | None:

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import msgspec
+
 from girginosvm.daemon.agent.controllers import Reconciler
 from girginosvm.daemon.cluster.quorum import read_only_reason
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
+from girginosvm.daemon.diagnostics.own_host import OwnHost
 from girginosvm.features.alert_channel.sending.quorum_watch import Contact, QuorumWatch
 from girginosvm.features.alert_channel.sending.reconciler import DeliveryReconciler
 from girginosvm.features.alert_channel.sending.sender import Sender
 from girginosvm.features.context import NodeContext
+from girginosvm.features.diagnostics.vm_checks import host_sentences
 from girginosvm.features.membership.votes import reported_voters
 
 
-def channel_reconcilers(context: NodeContext, membership: MembershipService) -> tuple[Reconciler, ...]:
+def channel_reconcilers(
+    context: NodeContext, membership: MembershipService, own_host: OwnHost
+) -> tuple[Reconciler, ...]:
     """Return the reconcilers. They run on every node, and do not wait for a quorum."""
 
     async def is_leading() -> bool:
@@ -22,7 +28,11 @@ def channel_reconcilers(context: NodeContext, membership: MembershipService) -> 
 
     async def contact() -> Contact:
         voters = await context.read(reported_voters)
-        return contact_of(await membership.snapshot(), voters, is_removed=membership.removed)
+        found = contact_of(await membership.snapshot(), voters, is_removed=membership.removed)
+        if found.has_leader or context.settings.witness:
+            return found
+        host = await own_host.view()
+        return msgspec.structs.replace(found, frozen=tuple(host.frozen), vms_say=tuple(host_sentences(host)))
 
     sender = Sender(context)
     return DeliveryReconciler(context, sender, is_leading), QuorumWatch(context, sender, contact)

@@ -25,13 +25,16 @@ class Outage(msgspec.Struct, frozen=True, kw_only=True):
     """A time in which this node has had no leader, with its latest message. Times are those of this node's clock.
 
     ``number`` counts the messages. ``sent`` are the channels that have the latest one, and ``settled`` the recipients
-    that have it of the other channels.
+    that have it of the other channels. ``frozen`` are the IDs of the frozen VMs of this host, and ``vms_say`` is what
+    the host has said of its VMs.
     """
 
     node: str
     node_name: str
     since_ms: int
     unreachable: tuple[str, ...]
+    frozen: tuple[str, ...] = ()
+    vms_say: tuple[str, ...] = ()
     number: int = 1
     at_ms: int
     has_ended: bool = False
@@ -74,10 +77,7 @@ class Outage(msgspec.Struct, frozen=True, kw_only=True):
             since=rfc3339(self.since_ms),
             at=rfc3339(self.at_ms),
             text=self._text(),
-            advice=""
-            if self.has_ended
-            else f"run `girginosvm quorum` on {self.node_name}. Without a quorum, VMs keep running, but there are no "
-            "changes, no failovers and no other alerts",
+            advice="" if self.has_ended else self._advice(),
         )
         title = title_of(cluster.label, (notice,))
         return Notification(type="alerts", timestamp=notice.at, cluster=cluster, title=title, notices=(notice,))
@@ -85,6 +85,11 @@ class Outage(msgspec.Struct, frozen=True, kw_only=True):
     def _text(self) -> str:
         if self.has_ended:
             return f"the quorum is back: node {self.node_name} has a leader again"
-        if self.unreachable:
-            return f"no quorum: node {self.node_name} has no leader, and cannot reach {', '.join(self.unreachable)}"
-        return f"no quorum: node {self.node_name} has no leader"
+        unreachable = f", and cannot reach {', '.join(self.unreachable)}" if self.unreachable else ""
+        frozen = f"; frozen VMs there: {len(self.frozen)}" if self.frozen else ""
+        return f"no quorum: node {self.node_name} has no leader{unreachable}{frozen}"
+
+    def _advice(self) -> str:
+        general = "Without a quorum there are no changes, failovers or other alerts, and protected VMs can freeze"
+        of_host = (text[:1].upper() + text[1:] for text in self.vms_say)
+        return ". ".join([f"run `girginosvm quorum` on {self.node_name}", general, *of_host])

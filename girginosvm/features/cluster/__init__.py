@@ -3,7 +3,7 @@
 from typing import Final
 
 from girginosvm.core.registry import Feature
-from girginosvm.features.cluster import backfills, commands, responses, schema
+from girginosvm.features.cluster import backfills, commands, quorum_loss, responses, schema
 from girginosvm.state.schema_changes import SchemaStep
 
 MANIFEST: Final = Feature(
@@ -15,6 +15,7 @@ MANIFEST: Final = Feature(
         backfills.ContinueBackfill,
         commands.RecordRecovery,
         commands.RecoverCluster,
+        quorum_loss.ReportQuorumLoss,
     ),
     schema=schema.CHANGES,
     schema_names={SchemaStep: "Step", responses.LostMember: "GivenUp"},
@@ -23,6 +24,11 @@ MANIFEST: Final = Feature(
     event_messages={
         "cluster.founded": "the cluster was created",
         "cluster.level-raised": "the cluster's feature level was raised to {level}: {why}",
+        "cluster.quorum-lost": "the cluster had no quorum from {since} to {until}, as node {name} has seen",
+        "cluster.quorum-lost.earlier": (
+            "the cluster had no quorum from {since} or earlier to {until}, as node {name} has seen since its start. "
+            "The last change before was at {last_change}"
+        ),
         "cluster.recovered": (
             "the cluster was recovered without {names}, from log entry {index} of term {term}. Reason: {proof}"
         ),

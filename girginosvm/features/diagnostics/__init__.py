@@ -19,7 +19,7 @@ def _handlers() -> dict[Any, Any]:
 
 MANIFEST: Final = Feature(
     name="diagnostics",
-    actions=(requests.ShowQuorum, requests.ShowDoctor, support_bundle.DownloadSupportBundle),
+    actions=(requests.ShowQuorum, requests.ListLocalVms, requests.ShowDoctor, support_bundle.DownloadSupportBundle),
     admin_permissions=("diagnostics.collect",),
     handlers=_handlers,
     schema_names={responses.ManualStep: "ByHand"},

@@ -13,6 +13,7 @@ from girginosvm.features.diagnostics.center_backup_checks import check_center_ba
 from girginosvm.features.diagnostics.comparison_checks import check_comparison
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.file_checks import check_files
+from girginosvm.features.diagnostics.messages import check_result
 from girginosvm.features.diagnostics.physical_disk_checks import check_physical_disks
 from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.rack_checks import check_racks
@@ -21,10 +22,12 @@ from girginosvm.features.diagnostics.replication_network_checks import check_rep
 from girginosvm.features.diagnostics.responses import Check, State
 from girginosvm.features.diagnostics.restore_checks import check_restore
 from girginosvm.features.diagnostics.verification_checks import check_verification
+from girginosvm.features.diagnostics.vm_checks import check_vms
 
 CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_agent,
     cluster.check_raft,
+    check_vms,
     cluster.check_lag,
     node.check_journal,
     node.check_database,
@@ -64,12 +67,33 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_reconcilers,
     node.check_settings,
 )
+# These judge only what nodes have reported. While no report can be stored, "ok" would say nothing about the present.
+_OF_REPORTS: Final = frozenset(
+    {
+        node.check_pools,
+        cluster.check_failover,
+        node.check_networks,
+        node.check_operations,
+        cluster.check_nodes,
+        check_backup_policies,
+        check_alert_channels,
+    }
+)
 _SEVERITY: Final[dict[State, int]] = {"fail": 0, "warn": 1, "ok": 2}
 
 
 def run_checks(facts: Facts) -> list[Check]:
     """The results of all checks, the worst first, otherwise in the order of ``CHECKS``."""
-    results = [result for check in CHECKS for result in check(facts)]
+    results, unknown = [], []
+    for check in CHECKS:
+        for result in check(facts):
+            if result.state == "ok" and facts.host is not None and check in _OF_REPORTS:
+                unknown.append(result.name)
+            else:
+                results.append(result)
+    if unknown:
+        names = ", ".join(dict.fromkeys(unknown))
+        results.append(check_result("stored data", "warn", "stored.outdated", "raft.stands", names=names))
     return sorted(results, key=lambda result: _SEVERITY[result.state])
 
 

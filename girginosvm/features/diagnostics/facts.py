@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.host.connection_types import KernelTable
+from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.comparison.verdicts import Verdict
 from girginosvm.features.diagnostics.responses import Quorum, State
@@ -246,6 +247,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     agent_error: str = ""  # why the agent does not answer
     raft_error: str = ""  # the same of the Raft process, when the agent cannot report it
     quorum: Quorum | None = None
+    host: HostView | None = None  # None: changes are possible, so the database has what the host has reported
     removed_notice: str = ""  # other members report that this node was removed
     split_notice: str = ""  # other members were recovered without this node
     unapplied_entries: int = 0  # committed, and not in the database yet

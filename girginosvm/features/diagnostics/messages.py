@@ -22,11 +22,11 @@ MESSAGES: Final = {
     "quorum.trouble": "{why}",
     "quorum.notice": "{why}",
     "quorum.never-led": "the cluster has no leader, so no changes are possible, although {here} of {voters} voting "
-    "nodes are reachable; running VMs are not affected",
+    "nodes are reachable",
     "quorum.unled": "the cluster has had no leader for {seconds} s, so no changes are possible, although {here} of "
-    "{voters} voting nodes are reachable; running VMs are not affected",
+    "{voters} voting nodes are reachable",
     "quorum.lost": "no quorum, so no changes are possible: {here} of {voters} voting nodes are reachable, and {need} "
-    "are needed; unreachable: {names}. Running VMs are not affected",
+    "are needed; unreachable: {names}",
     "quorum.cut-off": "this node reaches none of the voting nodes that it knows ({names}), so no changes are possible "
     "through it. If all of them were replaced while it was off, it has to join the cluster again",
     "quorum.only-here": "this node is the only voting node: changes are possible while it runs",
@@ -37,6 +37,12 @@ MESSAGES: Final = {
     "To tolerate a failure, add a third node or a witness (girginosvm witness add)",
     "quorum.leads-none": "{leader} leads, and {here} of {voters} voting nodes are reachable: if one more fails, no "
     "changes are possible",
+    "vms.frozen": "frozen on this host since {since}: {names}. Their writes or their network wait for their standby "
+    "node or a quorum",
+    "vms.unknown": "this host does not say what state its VMs are in ({why}); unknown: {names}",
+    "vms.running": "VMs that run on this host and are not frozen: {running} of {count}. The state of VMs on other "
+    "nodes is not known",
+    "stored.outdated": "not known while this node has only stored data: {names}",
     "agent.away": "{why}",
     "raft.away": "{why}",
     "raft.removed": "{why}",
@@ -126,8 +132,8 @@ MESSAGES: Final = {
     "machines.ok": "no orphaned VMs",
     "replication.problem": "{why}",
     "replication.next-boot": "after the next reboot, this node could not use its replicated disks: {why}",
-    "replication.separated": "the copies of the disks of these VMs are not equal: {names}; another node cannot take "
-    "them over without a loss",
+    "replication.separated": "the copies of the disks of these VMs are not known to be equal: {names}; another node "
+    "may lack their last writes",
     "replication-network.missing": "this host does not have its replication_address {address}, so that is not used",
     "replication-network.partial": "these nodes have no replication_address of the same IP version, so disks are "
     "replicated to them over the other network: {names}",
@@ -212,6 +218,8 @@ ADVICE: Final = {
     "recovery-key.known": "change the credentials of the destinations, and use a new key: girginosvm backup key rotate",
     "raft.parted": "girginosvm membership status",
     "raft.lacking": "wait, then run the check again; girginosvm explain database-behind",
+    "vms.frozen": "bring their standby nodes or a majority of the voting nodes back; girginosvm explain vm-frozen",
+    "vms.unknown": "virsh list --all; journalctl -u girginosvm -n 50",
     "raft.stands": "girginosvm quorum",
     "raft.unreached": "on these nodes: systemctl status girginosvm-raft",
     "raft.late": "run the check again; if it stays, ping the leader's address",

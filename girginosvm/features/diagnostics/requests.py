@@ -1,7 +1,7 @@
 """Requests that the agent answers itself, since they need more than the database."""
 
 from girginosvm.core.action import AgentRequest, action
-from girginosvm.features.diagnostics.responses import Diagnosis, Quorum
+from girginosvm.features.diagnostics.responses import Diagnosis, LocalVms, Quorum
 
 
 @action(
@@ -13,9 +13,21 @@ from girginosvm.features.diagnostics.responses import Diagnosis, Quorum
     examples=("girginosvm quorum",),
 )
 class ShowQuorum(AgentRequest, frozen=True, kw_only=True):
-    """Without a quorum, changes are not possible, but running VMs are not affected. This command also works then, and
-    lists what can be done on the hosts. It shows what the connected node sees; an observer has no connection to other
-    observers. Exit code: 0 with a quorum, 7 without."""
+    """Without a quorum, changes are not possible, and protected VMs can freeze. This command also works then. It names
+    the frozen VMs of the node, and lists what can be done on the hosts. It shows what the connected node sees; an
+    observer has no connection to other observers. Exit code: 0 with a quorum, 7 without."""
+
+
+@action(
+    "GET /v1/host/vms",
+    cli="vm local",
+    permission="diagnostics.read",
+    summary="Ask the host of this node which of its VMs run, and which are frozen",
+    response=LocalVms,
+    examples=("girginosvm vm local",),
+)
+class ListLocalVms(AgentRequest, frozen=True, kw_only=True):
+    """The answer comes from libvirt, DRBD and the leases of the connected node, and needs no quorum."""
 
 
 @action(

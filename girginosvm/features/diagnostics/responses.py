@@ -1,4 +1,4 @@
-"""REST answers of `quorum` and `doctor`."""
+"""REST answers of `quorum`, `doctor` and `vm local`."""
 
 from __future__ import annotations
 
@@ -43,12 +43,13 @@ class QuorumMember(msgspec.Struct, frozen=True, kw_only=True):
 class Quorum(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the cluster has a quorum, so that changes are possible, and its members. ``may_fail``: how many more
     voting nodes may fail at once without losing the quorum. ``says`` describes the state in English; ``code`` and
-    ``values`` are the same text for translation."""
+    ``values`` are the same text for translation. ``vms_say``: without a quorum, what is known of the VMs."""
 
     quorum: bool
     says: str
     code: str
     values: dict[str, str | int]
+    vms_say: list[str] = []
     node: str
     leader: str
     leader_age_ms: int | None
@@ -83,3 +84,27 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     version: str
     at: str
     checks: list[Check]
+
+
+class LocalVm(msgspec.Struct, frozen=True, kw_only=True):
+    """A VM as its host sees it. ``state``: running, paused, stopped, crashed, frozen, or unknown if the host does not
+    say. It is frozen while its ``writes_wait`` or its ``network_waits``, and has been since ``frozen_since`` at the
+    latest."""
+
+    id: str
+    name: str
+    state: str
+    writes_wait: bool
+    network_waits: bool
+    frozen_since: str | None
+
+
+class LocalVms(msgspec.Struct, frozen=True, kw_only=True):
+    """The VMs of the node that answers. ``outdated``: that node gets no changes from the cluster, so a VM may have
+    moved or failed over. ``problem``: which part of the host has not answered. ``says`` sums it up in English."""
+
+    node: str
+    outdated: bool
+    problem: str
+    says: list[str]
+    items: list[LocalVm]

@@ -9,7 +9,9 @@ from itertools import count
 
 import msgspec
 
+from girginosvm.core.errors import NoQuorum
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.drill.responses import Outcome, VmOutcome
 from girginosvm.features.ha.decision import FailoverFacts, obstacles
 from girginosvm.features.ha.facts import VMS_SQL, load_facts
@@ -162,3 +164,10 @@ def _outcome(row: WatchedVm, outcome: Outcome, *reasons: Message) -> VmOutcome:
         detail="; ".join(reason.text for reason in reasons),
         messages=list(reasons),
     )
+
+
+def require_present_state(reader: Reader) -> None:
+    """Raise NoQuorum on a node that is cut off: it would predict from a state that a failure has already ended."""
+    if reader.viewpoint.cut_off:
+        detail = phrase("this node is cut off from the cluster, so it cannot say what a further failure would do")
+        raise NoQuorum("no-fresh-read", detail, hint="girginosvm quorum")

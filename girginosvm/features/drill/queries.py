@@ -13,7 +13,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.drill.prediction import Predictor
+from girginosvm.features.drill.prediction import Predictor, require_present_state
 from girginosvm.features.drill.responses import Outage, OutageDrill, Outages, Outcome, VmOutcome
 from girginosvm.features.node import service as nodes
 from girginosvm.features.reserve import service as reserve
@@ -92,6 +92,7 @@ class DrillOutage(Query, frozen=True, kw_only=True):
         if self.node and self.domain:
             detail = phrase("name either a node or a failure domain")
             raise Invalid("query-invalid", detail, hint=phrase("girginosvm ha outages lists all of them"))
+        require_present_state(reader)
         outage, outcomes = _predict(reader, self._failures(reader))[0]
         outcomes.sort(key=lambda vm: (get_args(Outcome).index(vm.outcome), vm.starts_after_ms or 0, vm.vm))
         return OutageDrill(**msgspec.structs.asdict(outage), outcomes=outcomes)
@@ -121,6 +122,9 @@ class ListOutages(Query, frozen=True, kw_only=True):
     computes_long = True
 
     def fetch(self, reader: Reader) -> Outages:
+        if reader.viewpoint.cut_off:
+            unknown = message("ha.unknown")
+            return Outages([], [unknown], [unknown.text])
         items = [outage for outage, _ in _predict(reader, _all_failures(reader))]
         warnings = _reserve_warnings(reader)
         return Outages(items, warnings, [warning.text for warning in warnings])

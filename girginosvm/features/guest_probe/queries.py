@@ -16,8 +16,8 @@ from girginosvm.state.records import Record
 
 _WATCHED: Final = """SELECT vm.id, vm.created_index, vm.name, ifnull(node.name, vm.node) AS node_name,
   ifnull(p.probe, 'off') AS probe, ifnull(o.options ->> 'watchdog', 0) AS watchdog,
-  CASE WHEN p.vm IS NULL THEN 'off' WHEN vm.node IN (SELECT node FROM node_away) THEN 'unknown' ELSE p.state END
-    AS state,
+  CASE WHEN p.vm IS NULL THEN 'off' WHEN ? OR vm.node IN (SELECT node FROM node_away) THEN 'unknown'
+    ELSE p.state END AS state,
   ifnull((SELECT max(at_ms) FROM guest_reset WHERE vm = vm.id), 0) AS reset_at_ms
 FROM vm LEFT JOIN guest_probe p ON p.vm = vm.id LEFT JOIN vm_option o ON o.vm = vm.id
 LEFT JOIN node ON node.id = vm.node
@@ -39,8 +39,8 @@ class GuestProbe(msgspec.Struct, frozen=True, kw_only=True):
     """A VM with a probe or a watchdog device.
 
     ``state``: answering; waiting for the first answer since the boot; unanswered, but the guest works; hung; resting;
-    off; or unknown, since its node is unreachable. ``resets``: those of the last hour that count towards a hold.
-    ``reset_at``: the last one. Times that do not apply are empty.
+    off; or unknown, since its node is unreachable or the one that answers is cut off. ``resets``: those of the last
+    hour that count towards a hold. ``reset_at``: the last one. Times that do not apply are empty.
     """
 
     id: str
@@ -80,7 +80,7 @@ class ListGuestProbes(ListQuery, frozen=True, kw_only=True):
     """All VMs with a probe or a watchdog device. `ha set` gives them one."""
 
     def fetch(self, reader: Reader) -> GuestProbes:
-        rows, cursor = load_page(_Watched, reader, _WATCHED, _COLUMNS, self)
+        rows, cursor = load_page(_Watched, reader, _WATCHED, _COLUMNS, self, sql_params=(reader.viewpoint.cut_off,))
         return GuestProbes([_guest_probe(reader, row) for row in rows], cursor, reader.applied_index)
 
 

@@ -11,6 +11,7 @@ import msgspec
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import Invalid, NotFound, field_error
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.host.vm_types import VmOnHost
 from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
@@ -42,7 +43,7 @@ from girginosvm.features.replica.failover_policy import (
     load_policy,
     replace_after_s,
 )
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.timestamps import readable_time, rfc3339
 from girginosvm.features.tpm import service as tpm
 from girginosvm.features.uefi import service as uefi
 from girginosvm.features.vm.service import get_vm
@@ -171,7 +172,26 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
                 drills=drills,
             )
         )
-    return items
+    if not reader.viewpoint.cut_off:
+        return items
+    frozen = reader.viewpoint.host.frozen
+    return [_while_cut_off(item, frozen.get(item.id)) for item in items]
+
+
+def _while_cut_off(item: responses.Protection, frozen: VmOnHost | None) -> responses.Protection:
+    """Replace the stored protection of a VM by what this node knows without the cluster."""
+    reasons = [message("ha.unknown")]
+    if frozen:
+        reasons.insert(0, message("ha.frozen", since=readable_time(frozen.frozen_since_ms), standby=item.standby))
+    return msgspec.structs.replace(
+        item,
+        state="frozen" if frozen else "unknown",
+        detail=reasons[0].text,
+        messages=reasons,
+        warnings=[],
+        starts_after_ms=None,
+        network_after_ms=None,
+    )
 
 
 def _list_protections(reader: Reader, request: ListQuery, sql: str, *params: int) -> responses.Protections:
@@ -288,17 +308,20 @@ class ExplainFailover(Query, frozen=True, kw_only=True):
         row, policy = _load_vm(reader, self.vm), load_policy(reader)
         (item,) = _protections(reader, [row])
         facts = load_facts(reader, row, reader.log_time_ms)
-        if facts.protected:  # the standby node alone knows the lease, and would have taken over at its end
+        is_outdated = reader.viewpoint.cut_off
+        # The standby node alone knows the lease, and would have taken over at its end.
+        if facts.protected and not is_outdated:
             facts = msgspec.structs.replace(facts, lease_left_ms=policy.stale_after_s * 1000)
         last = reader.load_one(StoredDecision, _DECISIONS + " WHERE vm = ? ORDER BY number DESC LIMIT 1", (self.vm,))
         return responses.Explanation(
             vm=item.vm,
             state=item.state,
-            decision=_present_reason(reader, facts, policy).text,
+            decision=item.detail if is_outdated else _present_reason(reader, facts, policy).text,
             obstacles=[reason.text for reason in item.messages],
             last_decision=_recorded_decision(last).text if last else "",
             last_decision_at=_time(last.at_ms if last else 0),
             facts=facts,
+            outdated=is_outdated,
         )
 
 
@@ -352,7 +375,8 @@ class SummarizeHa(Query, frozen=True, kw_only=True):
             switched_by=switch["switched_by"],
             replicated_vms=states.total(),
             protected_vms=states["protected"],
-            unprotected_vms=states.total() - states["protected"] - states["stopped"],
+            unprotected_vms=states.total() - states["protected"] - states["stopped"] - states["unknown"],
+            unknown_vms=states["unknown"],
             window_s=window_s,
             failovers=len(outages_ms),
             vms_not_started=len({row["vm"] for row in rows if row["action"] == "hold"}),

@@ -24,6 +24,7 @@ class Protection(msgspec.Struct, frozen=True, kw_only=True):
     one, such as a processor that allows no live migration. ``detail`` has both. ``failovers``: those of the last hour
     that count towards a hold. If it would be taken over, the VM would run ``starts_after_ms`` after the failure, and
     have its network after ``network_after_ms``; its guest then has to boot.
+    A node that is cut off from the cluster has only two states: frozen, for a VM of its own host, and unknown.
     ``resets`` are those of a hung guest, which have a hold of their own.
 
     ``former_node``: where the VM was before a failover. With ``failback`` it returns there by itself.
@@ -74,7 +75,8 @@ class Drill(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Explanation(msgspec.Struct, frozen=True, kw_only=True):
-    """The decision about a VM now, the facts behind it, and the last one that was recorded."""
+    """The decision about a VM now, the facts behind it, and the last one that was recorded. ``outdated``: the node
+    that answers is cut off from the cluster, so the facts are only the last known ones."""
 
     vm: str
     state: str
@@ -83,6 +85,7 @@ class Explanation(msgspec.Struct, frozen=True, kw_only=True):
     last_decision: str
     last_decision_at: str
     facts: FailoverFacts
+    outdated: bool = False
 
 
 class RecordedDecision(msgspec.Struct, frozen=True, kw_only=True):
@@ -118,7 +121,8 @@ class RecordedDecisions(msgspec.Struct, frozen=True):
 
 
 class HaSummary(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings, and how many VMs are protected now. Stopped VMs do not count as unprotected.
+    """The settings, and how many VMs are protected now. Stopped VMs do not count as unprotected, nor do
+    ``unknown_vms``, of which a node that is cut off from the cluster does not know it.
 
     Within ``window_s``: the ``failovers``, the VMs whose failover was prevented (``vms_not_started``), and the longest
     time from the last contact with a host until its VM ran again. ``replace_after_s``: how long a standby node may be
@@ -132,6 +136,7 @@ class HaSummary(msgspec.Struct, frozen=True, kw_only=True):
     replicated_vms: int = 0
     protected_vms: int = 0
     unprotected_vms: int = 0
+    unknown_vms: int = 0
     window_s: int
     failovers: int = 0
     vms_not_started: int = 0

@@ -82,7 +82,7 @@ def unresponsive_nodes(reader: Reader) -> tuple[str, ...]:
 
 def stale_nodes(reader: Reader) -> frozenset[str]:
     """Return the nodes for which the answering node has only the last known state."""
-    local_node, is_cut_off = reader.viewpoint
+    local_node, is_cut_off = reader.viewpoint.node, reader.viewpoint.cut_off
     unresponsive = reader.mapping(f"SELECT id, {UNRESPONSIVE_SQL} AS is_unresponsive FROM node ORDER BY id")
     return frozenset(
         node

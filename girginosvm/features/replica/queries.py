@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 from girginosvm.core.action import ListQuery, action
+from girginosvm.core.host.vm_types import CopyOnHost
 from girginosvm.features.node import service as nodes
 from girginosvm.features.replica import service as replicas
 from girginosvm.features.replica.responses import Replica, Replicas
@@ -68,7 +71,17 @@ class ListReplicas(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Replicas:
         rows, cursor = load_page(_ListedCopy, reader, _SQL, _COLUMNS, self)
         stale = nodes.stale_nodes(reader)
+        if (viewpoint := reader.viewpoint).cut_off and viewpoint.host.copies is None:
+            stale |= {viewpoint.node}
+        elif viewpoint.cut_off:
+            on_host = {copy.vm: copy for copy in viewpoint.host.copies or ()}
+            rows = [_as_on_host(row, on_host.get(row.vm_id)) if row.node == viewpoint.node else row for row in rows]
         return Replicas([_to_response(reader, row, stale) for row in rows], cursor, reader.applied_index)
+
+
+def _as_on_host(row: _ListedCopy, copy: CopyOnHost | None) -> _ListedCopy:
+    disk, connection = (copy.disk, copy.connection) if copy else ("missing", "")
+    return msgspec.structs.replace(row, disk=disk, connection=connection)
 
 
 def _to_response(reader: Reader, row: _ListedCopy, stale: frozenset[str]) -> Replica:

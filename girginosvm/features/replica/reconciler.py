@@ -316,14 +316,13 @@ def _differs(report: ReportReplica, before: ObservedCopy) -> bool:
 
 def _report(node: str, vm: str, replica: ObservedReplica | None, problem: Problem | None) -> ReportReplica:
     peers = replica.peers if replica else ()
-    connections = {peer.connection for peer in peers}
     percent = min((peer.synced_percent for peer in peers), default=100)
     return ReportReplica(
         vm=vm,
         node=node,
         is_primary=bool(replica and replica.primary),
         disk=replica.known_disk if replica else "missing",
-        connection=next((state for state in ("off", "connecting", "connected") if state in connections), ""),
+        connection=replica.connection if replica else "",
         synced_percent=percent if percent in (0, 100) else percent // _PERCENT_STEP * _PERCENT_STEP,
         changed_bytes=_rounded(max((peer.out_of_sync_bytes for peer in peers), default=0)),
         problem_code=problem.code if problem else "",

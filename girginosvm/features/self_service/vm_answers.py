@@ -96,12 +96,13 @@ def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
 def _load_fields(reader: Reader, customer: str, vms: list[str]) -> list[dict[str, Any]]:
     ids, stale = msgspec.json.encode(vms).decode(), stale_nodes(reader)
     operations = running_operations(reader, customer, ids)
+    changed = reader.viewpoint.host.changed  # one that is frozen or off on this host may run on another one by now
     return [
         {
             "id": row.id,
             "name": row.name,
             "project": row.project,
-            "state": "unknown" if row.node in stale else _STATES.get(row.state, "unknown"),
+            "state": "unknown" if row.node in stale or row.id in changed else _STATES.get(row.state, "unknown"),
             "suspended": row.suspended,
             "suspension_reason": _suspension_reason(reader, row.id) if row.suspended else "",
             "plan": row.plan,

@@ -7,7 +7,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.node.service import node_names
+from girginosvm.features.node.service import node_names, stale_nodes
 from girginosvm.features.storage import records
 from girginosvm.features.storage.responses import Pool, PoolOnNode, Pools, RetainedDisk, RetainedDisks
 from girginosvm.features.storage.service import get_pool, holds_snapshots, pool_capacity
@@ -42,6 +42,7 @@ class _ListedPool(records.Pool, frozen=True, kw_only=True):
 
 class _ReportedSpace(Record, frozen=True, kw_only=True):
     pool: str
+    node: str
     node_name: str
     capacity_bytes: int
     free_bytes: int
@@ -53,7 +54,7 @@ class _ReportedSpace(Record, frozen=True, kw_only=True):
 def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
     """Return the space of these pools on each node, by pool, in order of the nodes' names."""
     by_pool: dict[str, list[PoolOnNode]] = {pool: [] for pool in pools}
-    marks = ", ".join("?" * len(pools))
+    marks, stale = ", ".join("?" * len(pools)), stale_nodes(reader)
     for row in reader.load(
         _ReportedSpace,
         "SELECT f.*, ifnull(node.name, f.node) AS node_name, ifnull(booked_bytes, 0) AS booked_bytes FROM pool_found f "
@@ -69,6 +70,7 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
                 booked_bytes=row.booked_bytes,
                 problem=row.problem,
                 problem_code=row.problem_code,
+                heard=row.node not in stale and not reader.viewpoint.cut_off,
             )
         )
     return by_pool

@@ -5,7 +5,7 @@ import msgspec
 
 class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
     """A storage pool on one node. ``booked_bytes``: provisioned to disks. ``problem_code`` is pool-unavailable if the
-    pool is not mounted, or its disk was replaced."""
+    pool is not mounted, or its disk was replaced. ``heard``: false if the figures are only the last known ones."""
 
     node: str
     capacity_bytes: int
@@ -13,6 +13,7 @@ class PoolOnNode(msgspec.Struct, frozen=True, kw_only=True):
     booked_bytes: int
     problem: str
     problem_code: str = ""
+    heard: bool = True
 
 
 class Pool(msgspec.Struct, frozen=True, kw_only=True):

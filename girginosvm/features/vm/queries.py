@@ -8,6 +8,7 @@ from girginosvm.core.access import Role
 from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
 from girginosvm.core.errors import Conflict, ErrorInfo, NotFound
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.host.vm_types import VmOnHost
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.customer.vm_external_ids import find_by_external_id
@@ -26,8 +27,16 @@ from girginosvm.features.vm.records import has_delete_protection
 from girginosvm.features.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm.suspensions import describe_suspension
-from girginosvm.features.vm_list.search import WORD_LISTS, find_candidates
-from girginosvm.features.vm_list.source import ALL_VMS, CHOSEN_VMS, PUBLIC_STATE, UNMANAGED_VMS, json_list
+from girginosvm.features.vm_list.host_fields import host_fields
+from girginosvm.features.vm_list.search import WORD_LISTS, find_candidates, within_scope
+from girginosvm.features.vm_list.source import (
+    ALL_VMS,
+    CHOSEN_VMS,
+    PUBLIC_STATE,
+    UNMANAGED_VMS,
+    json_list,
+    with_given_states,
+)
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record, to_record
@@ -119,11 +128,12 @@ class _NamedNic(records.Nic, frozen=True, kw_only=True):
 
 
 class _Overlay(msgspec.Struct, frozen=True):
-    """What changes the view of VMs beyond their own rows: nodes whose data is old, and errors of VMs that run on a
-    second node, by VM id."""
+    """What changes the view of VMs beyond their own rows: nodes whose data is old, errors of VMs that run on a
+    second node, and VMs of which this node's host says something else than the database. The last two are by VM id."""
 
     stale_nodes: frozenset[str]
     duplicates: dict[str, ErrorInfo]
+    on_host: dict[str, VmOnHost]
 
 
 def _overlay(reader: Reader, stale_nodes: frozenset[str], vms: list[str]) -> _Overlay:
@@ -141,7 +151,7 @@ def _overlay(reader: Reader, stale_nodes: frozenset[str], vms: list[str]) -> _Ov
         )
         for row in rows
     }
-    return _Overlay(stale_nodes, duplicates)
+    return _Overlay(stale_nodes, duplicates, reader.viewpoint.host.changed)
 
 
 def _restart_fields(reader: Reader, row: _ListedVm) -> dict[str, Any]:
@@ -191,7 +201,7 @@ def _vm_fields(reader: Reader, row: _ListedVm, overlay: _Overlay) -> dict[str, A
         "problem": overlay.duplicates.get(row.id)
         or (ErrorInfo(row.problem_code, row.problem) if row.problem_code else None),
         "created_at": rfc3339(row.created_at_ms) if row.created_at_ms is not None else None,
-    }
+    } | host_fields(overlay.on_host.get(row.id))
 
 
 def _pending(row: _ListedVm, overlay: _Overlay) -> Pending | None:
@@ -269,7 +279,11 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Vms:
         stale_nodes = nodes.stale_nodes(reader)
-        sql, params = self._rows_to_choose_from(reader, sorted(stale_nodes))
+        states = {vm.id: vm.state for vm in reader.viewpoint.host.changed.values() if vm.is_managed}
+        sql, params = self._rows_to_choose_from(reader, sorted(stale_nodes), list(states))
+        params = (json_list(sorted(stale_nodes)), *params)
+        if states:  # so that filter and order go by them, too
+            sql, params = with_given_states(sql), (msgspec.json.encode(states).decode(), *params)
         rows, cursor = fetch_page(
             reader,
             sql,
@@ -278,23 +292,31 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
             indexed_fields=frozenset({"name"}),
             word_list_fields=WORD_LISTS,
             numbered_fields=frozenset({"addresses"}),
-            sql_params=(json_list(sorted(stale_nodes)), *params),
+            sql_params=params,
         )
         overlay = _overlay(reader, stale_nodes, [row["id"] for row in rows])
         listed = (to_record(_ListedVm, row) for row in rows)
         items = [Vm(**_vm_fields(reader, row, overlay), networks=row.network.split()) for row in listed]
         return Vms(items, cursor, reader.applied_index)
 
-    def _rows_to_choose_from(self, reader: Reader, stale_nodes: list[str]) -> tuple[str, tuple[str, ...]]:
+    def _rows_to_choose_from(
+        self, reader: Reader, stale_nodes: list[str], changed: list[str]
+    ) -> tuple[str, tuple[str, ...]]:
         """Return the SQL for the VMs that can be on the page, and its parameters after the first.
 
-        Below feature level 3 there are neither indexes nor customers, so these are all VMs, or none.
+        Below feature level 3 there are neither indexes nor customers, so these are all VMs, or none. The index
+        has another state of the ``changed`` VMs than their host, so each of them may be on the page, or drop out of it.
         """
         only_of_customers = bool(self.customer) or reader.role is Role.BILLING
         unmanaged = f" UNION ALL {UNMANAGED_VMS}" if self.foreign and not only_of_customers else ""
         if not reader.has_table("vm_list"):
             return f"{ALL_VMS} WHERE false" if only_of_customers else ALL_VMS + unmanaged, ()
-        vms = find_candidates(reader, self, stale_nodes, customer=self.customer, only_of_customers=only_of_customers)
+        scope: dict[str, Any] = {"customer": self.customer, "only_of_customers": only_of_customers}
+        vms = find_candidates(
+            reader, msgspec.structs.replace(self, limit=self.limit + len(changed)), stale_nodes, **scope
+        )
+        if changed:
+            vms = sorted({*vms, *within_scope(reader, changed, **scope)})
         return CHOSEN_VMS + unmanaged, (json_list(vms),)
 
 

@@ -48,6 +48,8 @@ class Pending(msgspec.Struct, frozen=True, kw_only=True):
 
 class Vm(msgspec.Struct, frozen=True, kw_only=True):
     """A VM. ``desired``: the power state that users requested. ``state``: the state that its node last reported.
+    A node that is cut off from the cluster asks its host for its own VMs. Their state can then also be `frozen`, with
+    ``frozen_since``, or `unknown`.
     ``heard``: whether ``state`` is current; false: it is the last known state, because the VM's node is unreachable or
     the node that answers is cut off from the cluster. ``pending``: a request that has not been carried out yet.
 
@@ -90,6 +92,7 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     problem: ErrorInfo | None
     created_at: str | None
     networks: list[str] | msgspec.UnsetType = msgspec.UNSET
+    frozen_since: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class PlacementReason(msgspec.Struct, frozen=True):

@@ -76,6 +76,14 @@ def find_candidates(
     ]
 
 
+def within_scope(reader: Reader, vms: Sequence[str], *, customer: str, only_of_customers: bool) -> list[str]:
+    """Return those of the VMs that a list for this customer, or for all customers, may have."""
+    scope = _scope(customer, only_of_customers=only_of_customers)
+    where = " AND ".join(["id IN (SELECT value FROM json_each(?))", *(each.sql for each in scope)])
+    params = (json_list(vms), *(value for each in scope for value in each.params))
+    return reader.column(f"SELECT id FROM vm_list WHERE {where} ORDER BY id", params)
+
+
 def _scope(customer: str, *, only_of_customers: bool) -> list[SqlCondition]:
     if customer:
         sql = "customer_name = (SELECT name FROM customer WHERE id = ?)"

@@ -94,3 +94,8 @@ def stored_rows(db: Database, vms: Sequence[str]) -> dict[str, Row]:
 def json_list(values: Sequence[str | int]) -> str:
     """Return values as a parameter for ``json_each``."""
     return msgspec.json.encode(values).decode()
+
+
+def with_given_states(sql: str) -> str:
+    """Return a statement for VMs with a new first parameter: a JSON object with states that replace the stored ones."""
+    return sql.replace(PUBLIC_STATE, f"""ifnull(? ->> ('$."' || vm.id || '"'), {PUBLIC_STATE})""")

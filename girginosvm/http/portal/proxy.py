@@ -136,7 +136,7 @@ def _passed_headers(headers: Iterable[tuple[str, str]]) -> CIMultiDict[str]:
 
 def _no_answer(is_unchanged: bool) -> Problem:
     if is_unchanged:
-        detail = phrase("the service is not available at the moment; running VMs are not affected")
+        detail = phrase("the service is not available at the moment")
         return Unavailable("portal-unavailable", detail, retry_after_s=2)
     return OutcomeUnknown("portal-interrupted", phrase("the service did not answer; check whether the change was made"))
 

@@ -196,7 +196,7 @@ def _no_leader_error() -> NoQuorum:
         "girginosvm quorum shows which voting nodes are unreachable: "
         "start them, or repair the network. Only if most of them are lost for good: girginosvm cluster recover"
     )
-    detail = phrase("the change was not made: the cluster has no leader. Running VMs are not affected")
+    detail = phrase("the change was not made: the cluster has no leader")
     return NoQuorum("no-leader", detail, hint=hint, retry_after_s=1)
 
 

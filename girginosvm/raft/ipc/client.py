@@ -30,6 +30,7 @@ from girginosvm.raft.ipc.protocol import (
     FrameProtocol,
     GetSilence,
     GetStatus,
+    GetTermChange,
     Hello,
     Propose,
     ProposeConfChange,
@@ -45,7 +46,7 @@ from girginosvm.raft.ipc.protocol import (
     encode_frame,
     read_frame,
 )
-from girginosvm.raft.status import Status
+from girginosvm.raft.status import Status, TermChange
 from girginosvm.raft.subscriptions import TablesChanged
 
 _BACKOFF_MIN_S: Final = 0.05
@@ -187,6 +188,12 @@ class RaftClient:
     async def replace_database(self, source: str) -> None:
         """Replace the database by a snapshot of the member `source`, and return when that is installed."""
         await self._request(lambda request_id: FetchDatabase(request_id, source), 3600.0)
+
+    async def change_after_term(self, term: int) -> TermChange | None:
+        """Return where this node's log passes from a term to a later one; None if it has no such place."""
+        response = await self._request(lambda request_id: GetTermChange(request_id, term), 5.0)
+        change: TermChange | None = msgspec.msgpack.decode(response.result, type=TermChange | None)
+        return change
 
     async def restart(self, mode: Literal["open", "again"], address: str = "") -> None:
         """Ask the raft process to start again (see `Restart`). It answers before it does."""

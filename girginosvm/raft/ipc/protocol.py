@@ -83,6 +83,13 @@ class FetchDatabase(msgspec.Struct, frozen=True, tag="fetch"):
     source: str
 
 
+class GetTermChange(msgspec.Struct, frozen=True, tag="term-change"):
+    """Asks where the log passes from this term to a later one. The result is a `TermChange` or nil, in MessagePack."""
+
+    id: int
+    term: int
+
+
 class Restart(msgspec.Struct, frozen=True, tag="turn"):
     """Asks the raft process to start again, in one of these modes.
 
@@ -125,6 +132,7 @@ Request = (
     | ReadBarrier
     | GetSilence
     | FetchDatabase
+    | GetTermChange
     | Restart
 )
 ClientMessage = Hello | Request

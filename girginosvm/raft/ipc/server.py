@@ -23,6 +23,7 @@ from girginosvm.raft.ipc.protocol import (
     FrameProtocol,
     GetSilence,
     GetStatus,
+    GetTermChange,
     Hello,
     Propose,
     ProposeConfChange,
@@ -37,7 +38,7 @@ from girginosvm.raft.ipc.protocol import (
     decode_client_message,
     encode_frame,
 )
-from girginosvm.raft.status import Status
+from girginosvm.raft.status import Status, TermChange
 from girginosvm.raft.subscriptions import Subscriber, TablesChanged
 
 _MAX_UNSENT_BYTES: Final = 8 * MAX_FRAME_BYTES  # an agent that reads too slowly is disconnected, and reads all again
@@ -61,6 +62,7 @@ class RaftService(Protocol):
     async def silence_at_leader_ms(self, member: str) -> int: ...
 
     async def replace_database(self, source: str) -> None: ...
+    def change_after_term(self, term: int) -> TermChange | None: ...
 
 
 class ServerHooks(msgspec.Struct, frozen=True):
@@ -200,6 +202,8 @@ class _ClientConnection(FrameProtocol):
                     result = b"%d" % await self._raft.silence_at_leader_ms(member)
                 case FetchDatabase(source=source):
                     await self._raft.replace_database(source)
+                case GetTermChange(term=term):
+                    result = msgspec.msgpack.encode(self._raft.change_after_term(term))
                 case Restart():
                     self._hooks.restart(message)
                 case GetStatus():

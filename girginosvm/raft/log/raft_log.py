@@ -11,6 +11,7 @@ only a different one truncates the log.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Callable
 from typing import Final
 
@@ -33,6 +34,7 @@ from girginosvm.raft.log.journal_records import (
     TruncateAfter,
 )
 from girginosvm.raft.messages import MAX_APPEND_BYTES, WireEntry
+from girginosvm.raft.status import TermChange
 
 # Kinds of entries as the library sees them: the first byte of its command. The values are sent to other members.
 COMMANDS: Final = b"\0"
@@ -166,6 +168,14 @@ class RaftLog(LibraryJournal):  # type: ignore[misc]
     def conf_index(self) -> int:
         """The entry of the newest membership change. The next change must wait until it is committed."""
         return self._conf_history[-1][0]
+
+    def change_after_term(self, term: int) -> TermChange | None:
+        """Return where the first term after this one begins; None if there is none, or its place was compacted."""
+        position = bisect_right(self._entries, term, key=lambda entry: entry[2])
+        if not 1 < position < len(self._entries):  # the base entry has no time
+            return None
+        before, after = (decode_entry(command[1:]) for command, _, _ in self._entries[position - 1 : position + 1])
+        return TermChange(before.timestamp_ms, after.timestamp_ms)
 
     def demotes(self, peer: str) -> bool:
         """The newest membership change removes this member's vote."""

@@ -24,7 +24,7 @@ LEFT_OUT = {
     "users, tokens, centers and the installation of hosts concern no VM": {"auth", "center", "installation"},
     "keys, votes and releases of the cluster concern no VM": {
         *("RecordKeyMark", "ReportTrust", "KeepAuthority", "OfferAuthority", "AdvanceAuthority", "RevokeJoinToken"),
-        *("OrderLead", "ReportRelease", "RaiseLevel", "ContinueBackfill", "ReportVoters"),
+        *("OrderLead", "ReportRelease", "RaiseLevel", "ContinueBackfill", "ReportVoters", "ReportQuorumLoss"),
     },
     "they concern no VM, and a key that backups need cannot be removed": {
         *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey"),

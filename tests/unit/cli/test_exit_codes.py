@@ -57,7 +57,7 @@ def test_quorum_without_agent_exits_with_7_and_hint(run_cli: Callable[..., Any],
     result = run_cli(f"quorum --socket {tmp_path}/none.sock")
     assert (result.code, result.stdout) == (7, "")
     assert "no agent answers at" in result.stderr
-    assert "VMs are not affected. To check both services: systemctl status girginosvm girginosvm-raft" in result.stderr
+    assert "To check both services: systemctl status girginosvm girginosvm-raft" in result.stderr
 
 
 @pytest.mark.parametrize(("worst", "code"), [("ok", 0), ("warn", 1), ("fail", 2), ("another", 2)])

@@ -27,11 +27,16 @@ _MAX_RETRY_S: Final = 300.0
 
 
 class Contact(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether this node votes and has a leader. ``unreachable`` has the names of the voters that it cannot reach."""
+    """Whether this node votes and has a leader. ``unreachable`` has the names of the voters that it cannot reach.
+
+    Without a leader, ``frozen`` has the IDs of the frozen VMs of its host, and ``vms_say`` describes all its VMs.
+    """
 
     is_voter: bool
     has_leader: bool
     unreachable: tuple[str, ...] = ()
+    frozen: tuple[str, ...] = ()
+    vms_say: tuple[str, ...] = ()
 
 
 class QuorumWatch:
@@ -102,12 +107,15 @@ class QuorumWatch:
                 since_ms=wall_ms - leaderless_ms,
                 at_ms=wall_ms,
                 unreachable=contact.unreachable,
+                frozen=contact.frozen,
+                vms_say=contact.vms_say,
             )
-        return (
-            outage.followed(wall_ms, contact.unreachable, has_ended=False)
-            if outage.is_reminder_due(wall_ms)
-            else outage
-        )
+        # VMs that freeze later are told after a minute at most, so that a link that comes and goes floods no channel.
+        has_news = not set(contact.frozen) <= set(outage.frozen) and wall_ms - outage.at_ms >= DELAY_MS
+        if not (has_news or outage.is_reminder_due(wall_ms)):
+            return outage
+        followed = outage.followed(wall_ms, contact.unreachable, has_ended=False)
+        return msgspec.structs.replace(followed, frozen=contact.frozen, vms_say=contact.vms_say)
 
     async def _send(self, outage: Outage, channel: StoredChannel) -> None:
         context, message_id = self._context, outage.message_id(channel.id)

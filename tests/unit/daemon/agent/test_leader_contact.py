@@ -19,6 +19,7 @@ class RaftProcess:
     def __init__(self) -> None:
         self.age_ms: int | None = 0
         self.is_unreachable = False
+        self.halt_reason = ""
         self.request_count = 0
         self.is_responding = asyncio.Event()
         self.is_responding.set()
@@ -28,7 +29,7 @@ class RaftProcess:
         await self.is_responding.wait()
         if self.is_unreachable:
             raise Unavailable("raft-away", "the Raft service of this node does not respond")
-        return Status("n1", 1, 1, 1, 1, 0, "", 0, leader_silent_ms=self.age_ms)
+        return Status("n1", 1, 1, 1, 1, 0, self.halt_reason, 0, leader_silent_ms=self.age_ms)
 
 
 @pytest.fixture
@@ -126,3 +127,12 @@ async def test_node_is_outdated_after_a_minute_without_contact(raft: RaftProcess
         assert not await contact.is_outdated()
         clock.mono += 1
         assert await contact.is_outdated()
+
+
+async def test_node_that_applies_no_entries_is_cut_off_although_it_has_a_leader(
+    raft: RaftProcess, clock: FakeClock
+) -> None:
+    assert not await LeaderContact(raft.status, clock).is_cut_off()
+    raft.halt_reason = "the disk is full"
+    contact = LeaderContact(raft.status, clock)
+    assert (await contact.is_cut_off(), await contact.is_isolated()) == (True, False)

@@ -76,7 +76,7 @@ def test_quorum_without_majority_names_missing_voters_and_steps() -> None:
     assert (quorum.quorum, quorum.leader, quorum.voters_reached, quorum.may_fail) == (False, "", 1, 0)
     assert quorum.says == (
         "no quorum, so no changes are possible: 1 of 3 voting nodes are reachable, and 2 are needed; "
-        "unreachable: n2, n3. Running VMs are not affected"
+        "unreachable: n2, n3"
     )
     commands = advised_commands(quorum)
     assert commands[0] == "systemctl start girginosvm-raft girginosvm"
@@ -97,8 +97,7 @@ def test_quorum_is_lost_when_leader_is_silent() -> None:
     quorum = build_quorum(snapshot(replace(FOLLOWER, leader_silent_ms=PEER_TIMEOUT_MS)))
     assert (quorum.quorum, quorum.leader) == (False, "")
     assert quorum.says == (
-        "the cluster has had no leader for 2 s, so no changes are possible, although 3 of 3 voting "
-        "nodes are reachable; running VMs are not affected"
+        "the cluster has had no leader for 2 s, so no changes are possible, although 3 of 3 voting nodes are reachable"
     )
     assert "girginosvm cluster recover" not in advised_commands(quorum)
 

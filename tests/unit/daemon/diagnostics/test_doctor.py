@@ -101,7 +101,7 @@ async def test_only_administrators_see_the_check_of_tokens(
         checks = [Check("tokens", "warn", "billing does not expire"), Check("clock", "ok", "correct")]
         return Diagnosis(verdict="warn", node="n1", version="", at="", checks=checks)
 
-    service = doctor.Doctor(Mock(), Mock(), tls_context=Mock(), reconciler_errors=list)
+    service = doctor.Doctor(Mock(), Mock(), Mock(), tls_context=Mock(), reconciler_errors=list)
     monkeypatch.setattr(service, "run_checks", run_checks)
     result = await service.handle(ShowDoctor(), Caller(actor=Actor("session", "p1", "ada@example.org", role)))
     assert ([check.name for check in result.value.checks], result.value.verdict) == (names, verdict)

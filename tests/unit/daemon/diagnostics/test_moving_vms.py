@@ -59,7 +59,7 @@ async def is_reported(
         return (ObservedDomain(id=vm, name="web", managed=True, generation=1, power=power),)
 
     context = Mock(node=node, read=read, **{"host.domains.observe": observe, "settings.witness": False})
-    doctor = Doctor(context, Mock(), tls_context=Mock(), reconciler_errors=list)
+    doctor = Doctor(context, Mock(), Mock(), tls_context=Mock(), reconciler_errors=list)
     orphans = await doctor._find_orphan_domains()
     assert orphans is not None
     return bool(orphans)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.identity import NodeAddresses
@@ -46,6 +47,16 @@ def test_lost_quorum_is_sent_after_a_minute_then_hourly_and_its_return_once(vote
     voter.contact = LOST
     voter.pass_time(70)
     assert voter.attempts[4].message.notices[0].alert != notices[0].alert
+
+
+def test_frozen_vms_are_named_and_those_that_freeze_later_are_told_at_once(voter) -> None:
+    voter.pass_time(300)
+    voter.contact = replace(LOST, frozen=("id",), vms_say=("frozen on this host: mail",))
+    voter.pass_time(600)
+    before, after = (sent.message.notices[0] for sent in voter.attempts)
+    assert (after.alert, after.text) == (before.alert, f"{before.text}; frozen VMs there: 1")
+    assert after.advice == f"{before.advice}. Frozen on this host: mail"
+    assert "keep running" not in before.advice
 
 
 def test_short_losses_send_nothing(voter) -> None:

@@ -20,6 +20,7 @@ from girginosvm.features.center.commands import ReportCenter
 from girginosvm.features.center_backup.reports import ReportLocalArchives
 from girginosvm.features.clone_move.commands import AdvanceClone
 from girginosvm.features.cluster.commands import RecordRecovery
+from girginosvm.features.cluster.quorum_loss import ReportQuorumLoss
 from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
 from girginosvm.features.comparison.commands import RecordNewDatabase, ReportDigests
@@ -208,6 +209,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportUnprotected": lambda: ReportUnprotected(vm="v", node=NODE, connected=False),
     "ReportDeadAfter": lambda: ReportDeadAfter(node=NODE, dead_after_ms=0),
     "ReportNetworkGap": lambda: ReportNetworkGap(node=NODE, silent_node="n2", gap_ms=500),
+    "ReportQuorumLoss": lambda: ReportQuorumLoss(node=NODE, since_ms=0, now_ms=60_000, term_began_ms=0),
     "ForgetNetworkGaps": lambda: ForgetNetworkGaps(node=NODE),
     "ReportHaSettings": lambda: ReportHaSettings(node=NODE, policy=Policy(armed=True)),
     "ReportNetworkOpen": lambda: ReportNetworkOpen(vm="v", node=NODE),

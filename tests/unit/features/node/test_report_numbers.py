@@ -56,6 +56,7 @@ UNNUMBERED = {
     "ReportNetworkOpen",  # only the first one counts
     "ReportDeadAfter",  # is repeated until the database has it
     "ReportNetworkGap",  # the longest one counts
+    "ReportQuorumLoss",  # only the first one counts
     "ReportGuestProbe",  # is repeated until the database has it
     "ReportUefiVariables",  # has a generation, and is repeated until the database has it
     "ReportTpm",  # has a generation, and is repeated until the database has it

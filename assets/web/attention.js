@@ -30,15 +30,18 @@ const openText = (name) => t("need.open", { name });
 export const needsAttention = (vm) =>
   Boolean(vm.problem) || (["fault", "attn"].includes(statusKind(vm.state)) && vm.state_reason !== "migration");
 
+const shownState = (vm) => statusText(vm.problem && vm.state !== "frozen" ? "failed" : vm.state).toLowerCase();
+
 function vmItem(vm) {
   const kind = vm.problem ? "fault" : statusKind(vm.state);
   const why =
+    (vm.state === "frozen" && t("verdict.frozen.say")) ||
     (vm.problem && errorText(vm.problem)) ||
     (vm.state_reason && t("need.reason", { reason: stateReason(vm) })) ||
     t("need.no-reason");
   return {
     kind,
-    title: t("need.vm", { name: vm.name, state: statusText(vm.problem ? "failed" : vm.state).toLowerCase() }),
+    title: t("need.vm", { name: vm.name, state: shownState(vm) }),
     why,
     text: openText(vm.name),
     address: to("machines", vm.id),
@@ -57,7 +60,7 @@ function vmItems(vms) {
       .slice(0, 3)
       .map((vm) => vm.name)
       .join(", ")}…`;
-    const state = statusText(group[0].problem ? "failed" : group[0].state).toLowerCase();
+    const state = shownState(group[0]);
     return [
       {
         ...first,

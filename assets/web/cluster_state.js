@@ -2,16 +2,20 @@
 // So the state is requested every two seconds while the page is visible, and at once when a member or a center changes.
 import { currentUser, get } from "./http.js";
 import { t } from "./i18n.js";
-import { rowsOf, stream, watchStream } from "./store.js";
+import { reloadSoon, rowsOf, stream, watchStream } from "./store.js";
 
 const POLL_INTERVAL_MS = 2000;
 // An election or a node that has just started looks like a problem for a moment. It is shown only if it lasts.
 const PROBLEM_DELAY_MS = 1900;
-const initialState = () => ({ membership: null, centers: [], healthyAt: 0, problemSince: 0 });
+// Without a quorum these lists show what the node's own host says, which changes without any row in the database.
+const LISTS_FROM_HOST = ["vms", "nodes", "replicas", "protections", "failover", "outages", "probes", "pools"];
+const RELOAD_DELAY_MS = 300; // the node's lists notice a leader a moment later than its membership
+const initialState = () => ({ membership: null, centers: [], host: null, healthyAt: 0, problemSince: 0 });
 
 /**
  * `membership`: null before the first answer. `healthyAt`: when the cluster last had a quorum and a leader;
- * `problemSince`: since when it has not, 0 if it has. Both as this page saw it, in ms.
+ * `problemSince`: since when it has not, 0 if it has. Both as this page saw it, in ms. `host`: what the connected
+ * node's host says about its VMs during such a problem; otherwise null.
  */
 export const cluster = initialState();
 const listeners = new Set();
@@ -79,6 +83,10 @@ export function readOnlyReason() {
   return kind ? quorumProblemText(kind) : "";
 }
 
+/** The frozen VMs of the connected node, the first one to freeze first. */
+export const frozenVms = () =>
+  (cluster.host?.items ?? []).filter((vm) => vm.frozen_since).sort((a, b) => a.frozen_since.localeCompare(b.frozen_since));
+
 /** How old the displayed data is: the time when the cluster was last healthy, else of the newest row. */
 export function dataTime() {
   const changeTimes = [...rowsOf("events").values(), ...rowsOf("operations").values()].map((row) =>
@@ -130,6 +138,9 @@ export async function refreshCluster(centers = false) {
     const answers = await Promise.all([get("/v1/membership"), centers ? get("/v1/centers") : null]);
     if (request !== requestCount) return;
     applyAnswers(...answers);
+    const host = cluster.problemSince ? await get("/v1/host/vms").catch(() => null) : null;
+    if (request !== requestCount) return;
+    applyHost(host);
   } catch {
     /* the status banner shows that the connection is lost */
   }
@@ -137,6 +148,13 @@ export async function refreshCluster(centers = false) {
     timer = setTimeout(() => {
       if (!document.hidden) refreshCluster();
     }, POLL_INTERVAL_MS);
+}
+
+function applyHost(host) {
+  if (JSON.stringify(host) === JSON.stringify(cluster.host)) return;
+  if (host?.outdated || cluster.host?.outdated) for (const name of LISTS_FROM_HOST) reloadSoon(name, RELOAD_DELAY_MS);
+  cluster.host = host;
+  for (const listener of [...listeners]) listener();
 }
 
 function applyAnswers(membership, centers) {

@@ -24,7 +24,7 @@ export const protectionOf = ({ id }) => rowsOf("protections").get(id);
 /** The protection of a VM in one word, as in `status.js`. */
 export function protectionState(vm) {
   const state = protectionOf(vm)?.state;
-  if (!state || isProtectionStale()) return "unknown";
+  if (!state || state === "frozen" || isProtectionStale()) return "unknown";
   return state === "paused" ? "failover-paused" : state;
 }
 

@@ -83,7 +83,7 @@ const LISTS_BY_TABLE = {
   vm_tpm: ["protections"],
   drill_result: ["protections"],
   node_capability: ["numa"],
-  node_away: ["nodes", "probes", "protections"],
+  node_away: ["nodes", "pools", "probes", "protections"],
   node_cordon: ["nodes", "protections"],
   node_domain: ["nodes", "protections", "reserves"],
   node_load: ["reserves"],

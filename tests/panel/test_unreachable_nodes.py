@@ -44,6 +44,31 @@ def test_vms_of_unreachable_node_are_not_shown_as_running(open_page: Any, daemon
     expect(vm_element).not_to_contain_text("Last known")
 
 
+@pytest.mark.parametrize(("width", "scheme", "locale"), UNPACKED_LOOK_PARAMS)
+def test_vm_that_freezes_without_a_change_of_the_database_is_shown_as_frozen(
+    open_page: Any, daemon: Any, width: int, scheme: str, locale: str
+) -> None:
+    running, frozen = ("Çalışıyor", "Donmuş") if locale.startswith("tr") else ("Running", "Frozen")
+    vms = daemon.fake.rows["vms"]
+    vm = next(vm for vm in vms.values() if (vm["node"], vm["state"]) == ("n1", "running"))
+    page = open_page(f"#/machines/{vm['id']}", width=width, scheme=scheme, locale=locale)
+    expect(page.locator("#detail h1 .badge")).to_have_text(running)
+    problem = {"code": "vm-frozen", "detail": "the VM is frozen"}
+    vms[vm["id"]] = vm | {"state": "frozen", "frozen_since": "2026-05-18T11:27:30.000Z", "problem": problem}
+    daemon.fake.unreachable = {"n2", "n3"}
+    try:
+        expect(page.locator("#detail h1 .badge.fault")).to_have_text(frozen)
+        expect(page.locator("#detail .status-note.fault")).to_contain_text(":27:30")
+        expect(page.locator("#no-quorum .frozen")).to_contain_text(vm["name"])
+        page.locator(".no-quorum summary").click()
+        violations = check(page, f"frozen-{width}-{scheme}")
+    finally:
+        vms[vm["id"]] = vm
+    daemon.fake.unreachable = set()
+    expect(page.locator("#detail h1 .badge")).to_have_text(running)
+    assert violations == []
+
+
 def test_vms_of_unreachable_node_are_not_counted_as_running(open_page: Any, daemon: Any) -> None:
     """Checks the view of the list, the overview and its legend."""
     vms = daemon.fake.rows["vms"].values()

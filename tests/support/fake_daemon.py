@@ -240,6 +240,7 @@ def fake_application(fake: FakeDaemon) -> web.Application:
     application.router.add_get("/v1/events/stream", fake.stream)
     application.router.add_get("/v1/vms/{id}/serial", fake.serial)
     application.router.add_get("/v1/membership", fake.show_membership)
+    application.router.add_get("/v1/host/vms", fake.list_local_vms)
     application.router.add_get("/v1/doctor", fake.show_doctor)
     application.router.add_get("/v1/centers", fake.show_centers)
     application.router.add_get("/v1/center/certificate", fake.show_certificate)

@@ -130,6 +130,15 @@ class FakeCluster(ABC):
     async def show_membership(self, _: web.Request) -> web.Response:
         return web.json_response(self.membership())
 
+    async def list_local_vms(self, _: web.Request) -> web.Response:
+        items = [
+            {"id": vm["id"], "name": vm["name"], "state": vm["state"], "frozen_since": vm.get("frozen_since")}
+            for vm in self.rows["vms"].values()
+            if vm["node"] == "n1"
+        ]
+        outdated = not self.membership()["quorum"]
+        return web.json_response({"node": "n1", "outdated": outdated, "problem": "", "says": [], "items": items})
+
     async def show_doctor(self, _: web.Request) -> web.Response:
         """Two successful checks, and those in ``problems``."""
         if self.leaderless:

@@ -41,6 +41,7 @@ const STATUS_KINDS = {
   unsigned: "attn",
   attention: "attn",
   crashed: "fault",
+  frozen: "fault",
   failed: "fault",
   faulty: "fault",
   "in-sync": "ok",

@@ -3,18 +3,20 @@
 import {
   cluster,
   dataTime,
+  frozenVms,
   isSingleNode,
   memberOf,
   members,
   quorumProblem,
   quorumProblemText,
 } from "../../cluster_state.js";
-import { duration, t, timeOfDay } from "../../i18n.js";
+import { duration, number, t, timeOfDay } from "../../i18n.js";
 import { isUpgraded } from "../../lazy_modules.js";
 import { stream } from "../../store.js";
 import { h, icon, shape } from "../dom.js";
 
 const MAX_LINKS = 5;
+const MAX_NAMES = 5;
 
 /** Update the banner in `container`. */
 export function updateStatusBanner(container) {
@@ -74,17 +76,26 @@ function quorumBanner(kind) {
       "summary",
       {},
       shape("fault"),
-      h("p", { id: "no-quorum" }, h("b"), " ", h("span")),
+      h("p", { id: "no-quorum" }, h("b"), " ", h("span"), " ", h("b", { class: "frozen" })),
       h("span", { class: "end" }, t("byhand"), icon("down")),
     ),
     h("ul", {}, hints),
   );
 }
 
+function frozenText() {
+  const vms = frozenVms();
+  if (!vms.length) return "";
+  const more = vms.length > MAX_NAMES ? ` (+${number(vms.length - MAX_NAMES)})` : "";
+  const names = vms.slice(0, MAX_NAMES).map((vm) => vm.name);
+  const time = timeOfDay(Date.parse(vms[0].frozen_since));
+  return t("quorum.frozen", { node: cluster.host.node, time, names: names.join(", ") + more });
+}
+
 function updateQuorumBanner(container, kind) {
   const unreachable = members().filter((member) => member.reached === false);
   const texts = {
-    "byhand.run": t("byhand.run"),
+    "byhand.run": t("byhand.run", { node: stream.node }),
     "byhand.start": unreachable.length
       ? t("byhand.start", { names: unreachable.map((member) => `${member.name} (${member.address})`).join(", ") })
       : t("byhand.wait"),
@@ -97,5 +108,6 @@ function updateQuorumBanner(container, kind) {
   };
   setText(container.querySelector("#no-quorum b"), quorumProblemText(kind));
   setText(container.querySelector("#no-quorum span"), t("quorum.known", { time: timeOfDay(dataTime()) }));
+  setText(container.querySelector("#no-quorum .frozen"), frozenText());
   for (const line of container.querySelectorAll("[data-hint]")) setText(line, texts[line.dataset.hint]);
 }

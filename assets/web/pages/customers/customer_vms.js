@@ -2,7 +2,7 @@
 import { h } from "../../components/dom.js";
 import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
-import { statusText } from "../../components/status.js";
+import { vmState } from "../../components/status.js";
 import { t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { sizeText } from "../vm/plans.js";
@@ -13,7 +13,7 @@ const vmLine = (vm) =>
   line(
     h("a", { href: to("machines", vm.id) }, vm.name),
     suspensionMarks(vm.suspended),
-    [detail(statusText(vm.state), vm.project, sizeText(vm), vm.addresses.join(", "))],
+    [detail(vmState(vm)[1], vm.project, sizeText(vm), vm.addresses.join(", "))],
     moreMenu(vm.name, [vmSuspensionItem(vm)]),
   );
 

@@ -71,12 +71,14 @@ function nodeShare(pool, share) {
   if (share.problem_code === "pool-unavailable")
     return h("li", {}, node, h("span", { class: "muted grow" }, t("pool.away")), acceptButton(pool, share.node));
   if (share.problem) return h("li", {}, node, h("span", { class: "muted grow" }, causeText(share.problem)));
+  const space = t("pool.part", { free: bytes(share.free_bytes), all: bytes(share.capacity_bytes) });
+  if (share.heard === false) return h("li", {}, node, h("span", { class: "muted grow" }, t("state.was", { state: space })));
   const size = bytes(pool.available_bytes[share.node] ?? 0);
   return h(
     "li",
     {},
     node,
-    h("span", { class: "muted" }, t("pool.part", { free: bytes(share.free_bytes), all: bytes(share.capacity_bytes) })),
+    h("span", { class: "muted" }, space),
     h("span", { class: "end" }, t("pool.part.fits", { size })),
   );
 }

@@ -92,7 +92,7 @@ function actionButtons(vm) {
     return [
       actionButton(t("adopt"), t("adopt.say", { name: vm.name }), () => power.adopt(vm), { permission: "vm.create" }),
     ];
-  const isOn = ["running", "paused", "stopping"].includes(vm.state);
+  const isOn = ["running", "paused", "stopping", "frozen"].includes(vm.state);
   const menuButton = writeButton(
     h(
       "button",

@@ -29,7 +29,7 @@ export async function rowMenuItems(row) {
 function groupsOf(vm, item) {
   if (vm.ours === false) return [[item("adopt", "plus", "vm.create", actions.adopt)]];
   const tab = (name) => () => go(to("machines", vm.id, name));
-  const isOn = ["running", "paused", "stopping"].includes(vm.state);
+  const isOn = ["running", "paused", "stopping", "frozen"].includes(vm.state);
   const openConsole = isOn && item("tab.console", "console", "vm.console", tab("console"));
   const powerOff = (isOn || vm.desired === "on") && item("off", "power", "vm.power", actions.powerOff);
   if (actions.migrationOf(vm))

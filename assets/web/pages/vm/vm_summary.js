@@ -44,6 +44,8 @@ function stateTexts(vm) {
   }
   if (isOnUnreachableNode(vm)) return [t("verdict.unheard", { node: vm.node }), lastKnown];
   if (isStale(vm)) return [t("cluster.before", { node: stream.node }), lastKnown];
+  if (vm.frozen_since)
+    return [t("verdict.frozen", { time: timeOfDay(Date.parse(vm.frozen_since)) }), t("verdict.frozen.say")];
   if (vm.problem) return [errorText(vm.problem), t("problem.code", { code: vm.problem.code })];
   const reason = vm.state_reason && t("need.reason", { reason: stateReason(vm) });
   const values = { node: vm.node, state: statusText(vm.state) };

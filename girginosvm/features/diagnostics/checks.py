@@ -13,7 +13,6 @@ from girginosvm.features.diagnostics.center_backup_checks import check_center_ba
 from girginosvm.features.diagnostics.comparison_checks import check_comparison
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.file_checks import check_files
-from girginosvm.features.diagnostics.messages import check_result
 from girginosvm.features.diagnostics.physical_disk_checks import check_physical_disks
 from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.rack_checks import check_racks
@@ -92,8 +91,7 @@ def run_checks(facts: Facts) -> list[Check]:
             else:
                 results.append(result)
     if unknown:
-        names = ", ".join(dict.fromkeys(unknown))
-        results.append(check_result("stored data", "warn", "stored.outdated", "raft.stands", names=names))
+        results.append(cluster.unknown_results(unknown))
     return sorted(results, key=lambda result: _SEVERITY[result.state])
 
 

@@ -47,6 +47,11 @@ def check_raft(facts: Facts) -> list[Check]:
     return [check_result("raft", "ok", quorum.code, **quorum.values)]
 
 
+def unknown_results(checks: list[str]) -> Check:
+    """Return the warning that stands for the results of these checks while no report can be stored."""
+    return check_result("stored data", "warn", "stored.outdated", "raft.stands", names=", ".join(dict.fromkeys(checks)))
+
+
 def check_lag(facts: Facts) -> list[Check]:
     """No member lacks many entries, and this node has applied its own."""
     if facts.quorum is None:

@@ -43,6 +43,7 @@ CREATE TABLE announcement (
   vm TEXT PRIMARY KEY, requested INTEGER NOT NULL, done INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE api_access (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE backfill (step TEXT PRIMARY KEY, last_key TEXT NOT NULL, is_done INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE backup_attempt (
   policy TEXT NOT NULL, vm TEXT NOT NULL, node TEXT NOT NULL, at_ms INTEGER NOT NULL, count INTEGER NOT NULL,
   operation TEXT NOT NULL, PRIMARY KEY (policy, vm)
@@ -152,6 +153,14 @@ CREATE TABLE cluster_restore (
   backup_at_ms INTEGER NOT NULL, restored_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL,
   first_minor INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE comparison (
+  one INTEGER PRIMARY KEY CHECK (one = 1), log_index INTEGER NOT NULL, at_ms INTEGER NOT NULL
+) STRICT;
+CREATE TABLE comparison_content (digest TEXT PRIMARY KEY, tables TEXT NOT NULL) STRICT;
+CREATE TABLE comparison_report (
+  log_index INTEGER NOT NULL, member TEXT NOT NULL, at_ms INTEGER NOT NULL, digest TEXT NOT NULL,
+  PRIMARY KEY (log_index, member)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER list_customer_added AFTER INSERT ON customer BEGIN
   INSERT INTO vm_list_change VALUES ('customer', new.id, '') ON CONFLICT DO NOTHING;

@@ -171,6 +171,24 @@ def test_vm_that_is_off_moves_to_its_standby_node_and_back_with_its_last_variabl
     simulate(scenario)
 
 
+def test_stopped_vm_that_is_taken_over_gets_its_variables_although_the_agent_ends_after_its_definition():
+    async def scenario(cluster):
+        vm = await create_vm(cluster)
+        await write(cluster, cluster.first, vm, "entry")
+        await run(cluster, StopVm(vm=vm, force=True))
+        cluster.first.lose_power()
+        await cluster.run_for(30)
+        cluster.on_step = lambda: cluster.steps[-1].endswith("domains.define") and cluster.second.kill("agent")
+        cluster.run(PromoteReplica(vm=vm))
+        await cluster.wait_until(lambda: cluster.second.agent is None)
+        cluster.on_step = lambda: None
+        cluster.second.start()
+        await cluster.run_for(10)
+        assert files(cluster.second) == {vm: "entry"}
+
+    simulate(scenario)
+
+
 def test_change_of_secure_boot_resets_the_variables_in_the_log():
     async def scenario(cluster):
         vm = await create_vm(cluster)

@@ -42,6 +42,7 @@ class SimulatedCluster:
     """``cuts`` has the links that lose everything: drbd, lease, migration, and a node's id for its link to Raft."""
 
     def __init__(self, directory, seed):
+        self.directory = directory
         self.random = random.Random(seed)
         self.engine = Engine()
         self.links = defaultdict(MemoryLink)

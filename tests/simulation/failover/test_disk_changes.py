@@ -17,6 +17,7 @@ from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
 from girginosvm.features.image.commands import ReportImage
 from tests.simulation.failover import simulated_node
 from tests.simulation.failover.faults import FAULTS, check_recovery
+from tests.simulation.failover.interruption import Interruption
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import SECOND
 
@@ -92,20 +93,19 @@ async def check_end(cluster, vm):
         print([pair for pair in find_differences(cluster, vm) if pair[0] != pair[1]])
 
 
-async def interrupt(change, fault, step, cluster):
+async def interrupt(change, interruption, cluster):
     """Cause the fault after a step, and repair it later. Returns the steps without a fault."""
-    vm = await create_vm(cluster, change)
+    vm, fault = await create_vm(cluster, change), interruption.fault
 
     def on_step():
         watch_guest(cluster, vm)
-        if len(cluster.steps) == step:
-            FAULTS[fault](cluster)
+        interruption.after_step(cluster)
 
     cluster.steps.clear()
     cluster.on_step = on_step
     operation = cluster.run(CHANGES[change](vm))["operation"]
     cluster.run(ReportImage(image=cluster.value("SELECT id FROM image"), node=SECOND, state="ready"), SECOND)
-    await cluster.run_for(30 if step else 12)
+    await cluster.run_for(30 if fault else 12)
     steps = list(cluster.steps)
     if fault == "first-power" and not cluster.answering(vm):  # it was not protected at that moment
         assert change != "grow", cluster.describe()
@@ -115,23 +115,21 @@ async def interrupt(change, fault, step, cluster):
         is_filling = partial(cluster.value, "SELECT 1 FROM disk_change WHERE step = 'creating'")
         await cluster.wait_until(lambda: cluster.is_idle() or (is_filling() and fault in _SEEMS_TO_WORK), 150)
     await check_end(cluster, vm)
-    assert step or cluster.value("SELECT state FROM operation WHERE id = ?", operation) == "done"
+    assert fault or cluster.value("SELECT state FROM operation WHERE id = ?", operation) == "done"
     return steps
+
+
+def run_change(change, interruption):
+    return run(partial(interrupt, change, interruption))
 
 
 @cache
 def steps_of(change):
-    return run(partial(interrupt, change, "", 0))
-
-
-def check_interruption(change, fault, step):
-    print(f"{fault} after {steps_of(change)[step - 1]}")
-    run(partial(interrupt, change, fault, step))
+    return run_change(change, Interruption())
 
 
 def check_each_step(change, fault):
-    for step in range(1, len(steps_of(change)) + 1):
-        check_interruption(change, fault, step)
+    Interruption(fault, len(steps_of(change))).check_with_earlier_steps(partial(run_change, change))
 
 
 def order_of(change, *names):
@@ -158,7 +156,7 @@ def test_one_fault_after_every_eighth_step_loses_nothing(change):
     It also fails if the VM does not recover after the repair, or the log then differs from DRBD, volumes, guest or
     bookings."""
     for count, step in enumerate(range(1, len(steps_of(change)) + 1, 8)):
-        check_interruption(change, _COMMON_FAULTS[count % len(_COMMON_FAULTS)], step)
+        Interruption(_COMMON_FAULTS[count % len(_COMMON_FAULTS)], step).check(partial(run_change, change))
 
 
 @pytest.mark.parametrize(("fault", "code"), [("drbd-link", "replica-not-ready"), ("second-power", "node-unheard")])

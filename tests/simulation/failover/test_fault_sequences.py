@@ -18,6 +18,7 @@ from girginosvm.features.ipam.announcements import AnnounceVm
 from girginosvm.features.migration.commands import MigrateVm
 from tests.simulation.failover import planned_moves
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair, repair_node
+from tests.simulation.failover.interruption import Interruption
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import SECOND
 from tests.support.node_records import add_node
@@ -36,51 +37,49 @@ async def create_vm_with_two_interfaces(cluster, *, replicated=True):
     return vm, network
 
 
-async def interrupt(procedure, fault, step, cluster):
-    """Cause the fault after a step. Returns the number of steps."""
+async def interrupt(procedure, interruption, cluster):
+    """Returns the number of steps."""
     replicated = procedure != "migration"
     vm, _ = await create_vm_with_two_interfaces(cluster, replicated=replicated)
     await cluster.run_for(1)
     cluster.steps.clear()
-    cluster.on_step = lambda: len(cluster.steps) == step and FAULTS[fault](cluster)
+    cluster.on_step = partial(interruption.after_step, cluster)
     if procedure.endswith("failover"):
         isolate(cluster.first)
         if procedure == "fast-failover":
             cluster.notice_losses_late(1.5, 1.5)
             asyncio.get_running_loop().call_later(0.8, cluster.second.accuse, cluster.first)
         await cluster.run_for(25 if procedure == "failover" else 2)  # the old guest still has its lease then
-        if not 0 < step <= len(cluster.steps):  # the fault is for the return of the first node
+        if not interruption.has_happened:  # the fault is for the return of the first node
             cluster.set_cuts(())
     else:
         cluster.run(MigrateVm(vm=vm, target=SECOND))
     await cluster.run_for(35)
     count = len(cluster.steps)
     await check_recovery(cluster, vm, replicated=replicated)
-    assert step or cluster.answering(vm) == [cluster.second], cluster.describe()
+    assert interruption.step or cluster.answering(vm) == [cluster.second], cluster.describe()
     return count
 
 
+def run_procedure(procedure, interruption):
+    return simulate(partial(interrupt, procedure, interruption))
+
+
 @cache
-def steps_of(procedure):
-    return range(1, simulate(partial(interrupt, procedure, "", 0)) + 1)
-
-
-def check_interruption(procedure, fault, step):
-    print(f"{fault} after step {step}")
-    assert simulate(partial(interrupt, procedure, fault, step)) >= step
+def count_steps(procedure):
+    return run_procedure(procedure, Interruption())
 
 
 def check_each_step(procedure, fault):
-    for step in steps_of(procedure):
-        check_interruption(procedure, fault, step)
+    Interruption(fault, count_steps(procedure)).check_with_earlier_steps(partial(run_procedure, procedure))
 
 
 @pytest.mark.parametrize("procedure", PROCEDURES)
 def test_one_fault_after_each_step_keeps_promises(procedure):
     """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM does not write again
     within 300 s of the repair. A replicated VM must be protected again by then, too."""
-    for step in steps_of(procedure):
-        check_interruption(procedure, list(FAULTS)[step % len(FAULTS)], step)
+    for step in range(1, count_steps(procedure) + 1):
+        Interruption(list(FAULTS)[step % len(FAULTS)], step).check(partial(run_procedure, procedure))
 
 
 async def cause_random_faults(cluster):

@@ -14,6 +14,7 @@ from girginosvm.features.migration.commands import CancelMigration, MigrateVm
 from girginosvm.features.node.commands import ReportNode
 from girginosvm.features.vm.power import StartVm, StopVm
 from tests.simulation.failover.faults import FAULTS, check_recovery
+from tests.simulation.failover.interruption import Interruption
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.feature_engine import FACTS
 from tests.support.member_records import FIRST, SECOND
@@ -223,7 +224,7 @@ def test_start_that_races_with_a_handover_and_a_cut_link_runs_one_guest(delay_ms
     simulate(scenario)
 
 
-async def interrupt_handover(fault, step, cluster):
+async def interrupt_handover(interruption, cluster):
     """Cause the fault after a step, while the VM could start on either node. Returns the number of steps."""
     vm = await create_written_vm(cluster)
     crash_for_good(cluster.first, vm)
@@ -231,23 +232,22 @@ async def interrupt_handover(fault, step, cluster):
     cluster.run(MigrateVm(vm=vm))
     cluster.first.state.broken = ()
     cluster.steps.clear()
-    cluster.on_step = lambda: len(cluster.steps) == step and FAULTS[fault](cluster)
+    cluster.on_step = partial(interruption.after_step, cluster)
     await cluster.run_for(35)
     count = len(cluster.steps)
     await check_recovery(cluster, vm)
     return count
 
 
-def check_each_step(fault_of_step):
-    for step in range(1, simulate(partial(interrupt_handover, "", 0)) + 1):
-        print(f"{fault_of_step(step)} after step {step}")
-        assert simulate(partial(interrupt_handover, fault_of_step(step), step)) >= step
+def run_handover(interruption):
+    return simulate(partial(interrupt_handover, interruption))
 
 
 def test_one_fault_after_each_step_of_a_handover_keeps_promises():
     """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM is not protected and
     writing again within 300 s of the repair."""
-    check_each_step(lambda step: list(FAULTS)[step % len(FAULTS)])
+    for step in range(1, run_handover(Interruption()) + 1):
+        Interruption(list(FAULTS)[step % len(FAULTS)], step).check(run_handover)
 
 
 @pytest.mark.soak
@@ -255,4 +255,4 @@ def test_one_fault_after_each_step_of_a_handover_keeps_promises():
 def test_each_fault_after_each_step_of_a_handover_keeps_promises(fault):
     """Fails if two hosts ever answer for the VM, if an acknowledged write is lost, or if the VM is not protected and
     writing again within 300 s of the repair."""
-    check_each_step(lambda step: fault)
+    Interruption(fault, run_handover(Interruption())).check_with_earlier_steps(run_handover)

@@ -22,7 +22,7 @@ from tests.support.node_processes import REPO, Node, create_qcow2
 
 REPLACE = "/v1/cluster/replace-database"
 PROMOTE = "UPDATE token SET role = 'admin' WHERE name = 'reader'"
-FAILPOINTS = (
+REPLACEMENT_FAILPOINTS = (
     "agent/database.archive:before",
     "agent/database.archive:after",
     "raft/snapshot.seal:before",
@@ -113,7 +113,7 @@ def test_replacement_survives_a_kill_at_every_step(start_node: StartNode) -> Non
     nodes = start_voters(start_node, 3)
     first, odd = nodes["n1"], nodes["n3"]
     write_token(odd, "reader")
-    for number, point in enumerate(FAILPOINTS):
+    for number, point in enumerate(REPLACEMENT_FAILPOINTS):
         change_by_hand(odd, PROMOTE)
         kills = len(odd.killed)
         (odd.root / "fuse").write_text(point)

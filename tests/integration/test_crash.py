@@ -26,6 +26,7 @@ from tests.integration.test_acme import ACME_FAILPOINTS
 from tests.integration.test_alert_channels import CHANNEL_FAILPOINTS
 from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
+from tests.integration.test_cluster_comparison import REPLACEMENT_FAILPOINTS
 from tests.integration.test_frozen_vms import LEADERLESS_FAILPOINTS
 from tests.integration.test_guest_probe import PROBE_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
@@ -35,7 +36,12 @@ from tests.integration.test_migration import MIGRATION_FAILPOINTS, STOPPED_FAILP
 from tests.integration.test_networks import NETWORK_FAILPOINTS
 from tests.integration.test_portal_process import PORTAL_FAILPOINTS
 from tests.integration.test_recover import RECOVERY_FAILPOINTS
-from tests.integration.test_replica_crashes import DISK_CHANGE_FAILPOINTS, DRILL_FAILPOINTS, UPLINK_FAILPOINTS
+from tests.integration.test_replica_crashes import (
+    DISK_CHANGE_FAILPOINTS,
+    DRILL_FAILPOINTS,
+    OFFER_FAILPOINTS,
+    UPLINK_FAILPOINTS,
+)
 from tests.integration.test_replicas import REPLICA_FAILPOINTS
 from tests.integration.test_two_nodes import COPY_FAILPOINTS
 from tests.integration.test_uefi_variables import FIRMWARE_FAILPOINTS
@@ -97,6 +103,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *DISK_CHANGE_FAILPOINTS,
         *DRILL_FAILPOINTS,
         *UPLINK_FAILPOINTS,
+        *OFFER_FAILPOINTS,
         *FIRMWARE_FAILPOINTS,
         *WARM_STANDBY_FAILPOINTS,
         *PROBE_FAILPOINTS,
@@ -119,6 +126,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *RESTORE_FAILPOINTS,
         *RECOVERY_FAILPOINTS,
         *DATABASE_LOSS_FAILPOINTS,
+        *REPLACEMENT_FAILPOINTS,
     )
     covered = {point.partition("/")[2] for point in (*case_failpoints, *other_failpoints)}
     assert len(named_failpoints()) >= 30

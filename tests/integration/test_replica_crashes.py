@@ -1,16 +1,22 @@
-"""Agents are killed while replicated disks change and while uplinks are watched. All tests share two fake hosts."""
+"""Agents are killed while replicated disks change and while uplinks are watched. The hosts are fake."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from pathlib import Path
 
 import pytest
 
+from girginosvm.core.clock import SystemClock
+from girginosvm.core.host.leases import OFFER_MS
 from girginosvm.core.host.selftest_names import DRILL_VM
+from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY
+from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.state import sqlite
 from tests.integration.test_replicas import failpoints, prepare, resource_of, wait_until_in_sync
-from tests.support.node_processes import Node
+from tests.support.node_cluster import StartNode, start_voters
+from tests.support.node_processes import Node, create_qcow2
 from tests.support.vm_pair import (
     Pair,
     disks_of,
@@ -26,6 +32,7 @@ GROW_FAILPOINTS = failpoints("replicas.make_room", "replicas.grow")
 ADD_FAILPOINTS = failpoints("replicas.activate_disk")
 DISK_CHANGE_FAILPOINTS = (*GROW_FAILPOINTS, *ADD_FAILPOINTS)
 UPLINK_FAILPOINTS = failpoints("bridges.lost_uplinks")
+OFFER_FAILPOINTS = failpoints("leases.offer")
 DRILL_FAILPOINTS = failpoints("replicas.compare", "replicas.erase_signature")
 GIB = 1 << 30
 
@@ -94,6 +101,33 @@ def test_loss_and_return_of_an_uplink_are_reported_after_a_kill(pair: Pair, poin
         lost.clear()
     first.wait_until(lambda: not reported_losses(second), "the report that the uplink is back")
     assert power_of(first, vm) == "running"
+
+
+@pytest.mark.parametrize("point", OFFER_FAILPOINTS)
+def test_offer_is_made_and_withdrawn_after_a_kill(start_node: StartNode, point: str) -> None:
+    nodes = start_voters(start_node, 3)
+    first, *others = nodes.values()
+    first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))
+    first.call("POST", "/v1/networks", {"name": "lan", "bridge": "br-lan", "kind": "bridge"})
+    vm = run_vm(nodes, network="lan")
+    wait_for_end(first, request_until_accepted(first, f"/v1/vms/{vm}/replicas", target="n2"))
+    first.call("POST", "/v1/ha/arm", {})
+    first.wait_for(f"/v1/vms/{vm}/ha/explanation", lambda reply: reply["facts"]["protected"])
+    files = LeaseFiles(Path(host_of(first).path).with_name(LEASE_DIRECTORY))
+    for node in others:
+        node.pause()
+    with killed_at(first, point), host_of(first).edit("lost_uplinks") as lost:
+        lost["br-lan"] = True
+    killed_ms = SystemClock().monotonic_ms()
+    first.wait_until(lambda: files.offers().get(vm, 0) > killed_ms + OFFER_MS, "the offer of the new agent")
+    with host_of(first).edit("lost_uplinks") as lost:
+        lost.clear()
+    first.wait_until(lambda: not files.offers(), "the end of the offer")
+    for node in others:
+        node.resume()
+    for node in nodes.values():
+        node.stop()
+    resource_of(vm).path.unlink()
 
 
 def reported_losses(node: Node) -> list[str]:

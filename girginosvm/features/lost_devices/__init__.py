@@ -19,6 +19,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(Holding("lost_uplink", node=Delete()),),
     reconcilers=_reconcilers,
+    starts_without_quorum=True,  # a node offers its VMs only while it has no leader
     event_messages={
         "node.uplink-lost": "the network card below bridge {bridge} of node {name} has no link",
         "node.uplink-back": "bridge {bridge} of node {name} no longer lacks its link",

@@ -6,6 +6,7 @@ import asyncio
 import inspect
 import io
 import shutil
+import sys
 from functools import partial
 from types import SimpleNamespace
 
@@ -67,6 +68,11 @@ READS = ("observe", "read_variables", "read_tpm", "problem", "progress", "facts"
 COMMIT_TIMEOUT_S = 3
 WRITEBACK_S = 30  # after which the kernel has written a commit of the database to the disk
 CLOCK_ERROR = 0.083  # the most by which chrony slews a clock
+
+
+def _starts_without_quorum(reconciler):
+    package = ".".join(type(reconciler).__module__.split(".")[:3])
+    return sys.modules[package].MANIFEST.starts_without_quorum
 
 
 class _SlowDriver:
@@ -269,9 +275,16 @@ class SimulatedNode:
             hurry=controllers.hurry,
         )
         async with asyncio.TaskGroup() as group:
-            controllers.start(group, [create(context) for create in RECONCILERS])
+            reconcilers = [create(context) for create in RECONCILERS]
+            controllers.start(group, [each for each in reconcilers if _starts_without_quorum(each)])
+            group.create_task(self._start_with_quorum(group, [r for r in reconcilers if not _starts_without_quorum(r)]))
             async for event in self.domains.events():
                 controllers.notify_domain(event.id)
+
+    async def _start_with_quorum(self, group, reconcilers):
+        while not self.cluster.reaches_leader(self):  # noqa: ASYNC110 - the time is virtual
+            await asyncio.sleep(0.5)
+        self._controllers.start(group, reconcilers)
 
     async def _read(self, fetch):
         result = fetch(Reader(self._reader))

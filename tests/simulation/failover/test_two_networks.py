@@ -41,6 +41,19 @@ def test_vm_leaves_a_host_whose_main_card_has_lost_its_link(create_vm):
     simulate(scenario)
 
 
+def test_agent_that_starts_without_its_main_card_offers_the_vm_too():
+    async def scenario(cluster):
+        vm = await create_bridged_vm(cluster)
+        lose_main_card(cluster.first)
+        cluster.first.kill("agent")
+        await cluster.run_for(1)
+        cluster.first.start()
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)
+        assert cluster.reasons(vm)[-1] == "offered"
+
+    simulate(scenario)
+
+
 def test_vm_leaves_a_host_that_has_lost_the_cards_of_both_networks():
     async def scenario(cluster):
         vm = await create_bridged_vm(cluster)

@@ -55,6 +55,7 @@ REASONS = {
     "has_quorum": "asks the raft process for the newest index, and changes nothing",
     "context.has_leader": "asks the raft process for its status, and changes nothing",
     "context.propose": PROPOSES,
+    "seen.is_database_behind": READS_DATABASE,
     "self._run_checks": "the checks of doctor read the database and the host, and change nothing",
     "hand_over_before_stop": "a leader that is killed during it is replaced by an election, as at any other time",
     "self._changes.get": IN_PROCESS,

@@ -111,6 +111,7 @@ def test_failed_checks_have_advice() -> None:
 
 MESSAGE_SOURCES = (
     "features/disk_change/handlers.py",
+    "features/ha/failover.py",
     "features/liveness/service.py",
     "features/backup_check/reports.py",
     "features/restore_test/handlers.py",

@@ -105,6 +105,7 @@ def test_loss_and_return_of_an_uplink_are_reported_after_a_kill(pair: Pair, poin
 
 @pytest.mark.parametrize("point", OFFER_FAILPOINTS)
 def test_offer_is_made_and_withdrawn_after_a_kill(start_node: StartNode, point: str) -> None:
+    """Fails if an agent that starts without a leader makes no offer, or keeps it when the link is back."""
     nodes = start_voters(start_node, 3)
     first, *others = nodes.values()
     first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))

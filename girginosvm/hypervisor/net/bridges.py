@@ -19,8 +19,8 @@ from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetw
 from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.hypervisor.conntrack import masquerading
 from girginosvm.hypervisor.net import marks
+from girginosvm.hypervisor.net.host_devices import Uplinks
 from girginosvm.hypervisor.net.nftables import chain, delete_table, hook
-from girginosvm.hypervisor.net.uplinks import Uplinks
 from girginosvm.hypervisor.process import run, run_checked
 
 _MANAGED_ALIAS: Final = "girginosvm"  # the alias of a bridge that we created and may delete

@@ -195,6 +195,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
         [
             *("network", "dhcp"),
             *("vm", "metrics", "firewall", "ipam", "arpguard", "replica", "abandoned-copies", "selftest"),
+            "lost_devices",
             *("vm_backup", "backup-destinations", "center_backup", "daily-center-backup"),
             *("update-coordinator", "update", "update-catch-up"),
         ],
@@ -218,7 +219,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "warm_standby",
             "failback",
             "host_shutdown",
-            "lost_devices",
             "liveness",
             "guest_probe",
             "reprotection",

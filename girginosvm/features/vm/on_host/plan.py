@@ -417,15 +417,8 @@ def _counts_former_reboots(desired: DesiredVm, domain: ObservedDomain) -> bool:
 def _plan_stopped(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     steps = _plan_definition(desired, observed.domain)
     if not has_guest(observed.domain):
-        return (*(steps or _plan_firmware(desired)), Done())
+        return (*steps, Done())
     return (*steps, *_plan_shutdown(desired, observed))
-
-
-def _plan_firmware(desired: DesiredVm) -> tuple[Step, ...]:
-    """Repeat a definition that may have ended before the VM got its UEFI variables and its TPM from the log."""
-    is_logged = (desired.firmware == "uefi" or desired.options.tpm) and any(d.is_replicated for d in desired.disks)
-    is_unreported = desired.reported_generation < desired.generation
-    return (Define("its firmware may be incomplete"),) if is_logged and is_unreported else ()
 
 
 def _plan_shutdown(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:

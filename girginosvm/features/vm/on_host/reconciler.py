@@ -19,12 +19,11 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem, Unavailable
-from girginosvm.core.host.host_types import Firmware, ObservedDomain, PowerState
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
-from girginosvm.features.uefi.transfer import report_last_variables
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import task_plan, unmanaged
@@ -399,8 +398,8 @@ class VmReconciler:
         stopped = state.unreported_stop
         if stopped is not None and stopped.power != report.state:
             await self._context.propose(build_report(vm, stopped, node=self._context.node))
-        if vm.firmware == Firmware.UEFI and report.state == PowerState.STOPPED:
-            await report_last_variables(self._context, vm.id)
+        if report.state == PowerState.STOPPED:
+            await self._step_executor.settle_firmware(vm)
         await self._context.propose(report)
         state.step = report.step
         if state.unreported_stop is stopped:

@@ -178,6 +178,17 @@ class StepExecutor:
             await self._context.host.domains.define(self.domain_spec(vm))
         await self._restore_firmware(vm)
 
+    async def settle_firmware(self, vm: DesiredVm) -> None:
+        """Give host and log the same firmware state before a VM is reported as stopped.
+
+        An agent that has ended right after a definition has not restored the log's state yet.
+        """
+        if vm.reported_generation < vm.generation and vm.task is None and not vm.deletion:
+            with suppress(HostError):  # the next start tries again, and reports the error
+                await self._restore_firmware(vm)
+        if vm.firmware == Firmware.UEFI:
+            await uefi.report_last_variables(self._context, vm.id)
+
     async def _restore_firmware(self, vm: DesiredVm) -> None:
         if vm.firmware == Firmware.UEFI:
             await uefi.restore_variables(self._context, vm.id)

@@ -257,7 +257,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"oversized_firewalls": (("db", 21_000), ("web", 36_009))}, "network", "warn", "db, web; the largest has 36,009"),
     (replication(problem="the DRBD module is missing"), "replication", "fail", "the DRBD module is missing"),
     (replication(next_boot_problem="no module"), "replication", "warn", "after the next reboot"),
-    (replication(separated=("web01",)), "replication", "warn", "not equal: web01"),
+    (replication(separated=("web01",)), "replication", "warn", "not known to be equal: web01"),
     (pool(problem="/srv/vm is not mounted"), "pool", "fail", "pool default: /srv/vm is not mounted"),
     (pool(free_bytes=GIB - 1), "pool", "fail", "pool default is full"),
     (pool(free_bytes=5 * GIB - 1), "pool", "warn", "less than the reserve of 5 %"),

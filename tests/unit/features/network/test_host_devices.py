@@ -2,7 +2,7 @@
 
 import pytest
 
-from girginosvm.core.host.network_types import BridgeSpec, NetworkDevice
+from girginosvm.core.host.network_types import BridgeSpec, NetworkDevice, RoutingSpec
 from girginosvm.features.host_network.service import own_devices
 from girginosvm.features.network.commands import AddNetwork
 from girginosvm.hypervisor.net.host_devices import describe_devices
@@ -60,4 +60,4 @@ async def test_only_a_bridge_to_a_physical_network_needs_a_card(engine, tmp_path
             bridges["vmbr0"]["ports"] = ports
     found = (await own_devices(harness.context)).without_card
     assert [(each.network, each.bridge) for each in found] == [("public", "vmbr0")] * is_reported
-    assert not await harness.host.bridges.has_lost_uplink("vmbr0")
+    assert not await harness.host.bridges.lost_uplinks({"vmbr0": "bridge"}, RoutingSpec())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ctypes
 import os
 import signal
@@ -21,6 +22,7 @@ from girginosvm.hypervisor import sandbox
 NOT_SANDBOXED: Final = 125  # exit code: the program was not started, since it would have run as root
 _MAX_OUTPUT_BYTES: Final = 1 << 20
 _READ_BYTES: Final = 1 << 16
+_KILL_WAIT_S: Final = 30
 # Drivers parse the output, so it must not depend on the operator's language.
 _ENVIRONMENT: Final = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
 
@@ -147,7 +149,8 @@ async def run(
             watchdog.cancel()
         if process.returncode is None:
             process.kill()
-            await process.wait()
+            with contextlib.suppress(TimeoutError):  # a program that waits for a dead disk or share does not end
+                await asyncio.wait_for(process.wait(), _KILL_WAIT_S)
     failpoint("program.run:after")
     return ProcessResult(code, out, err, int((time.monotonic() - started) * 1000), truncated)
 

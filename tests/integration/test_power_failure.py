@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import time
 from tempfile import TemporaryDirectory
 
+from girginosvm.daemon import seen_entry
 from girginosvm.hypervisor.fake.domains import FakeDomains
-from tests.support.node_cluster import join, run_nodes, wait_for_voters
+from tests.support.node_cluster import join, run_nodes, start_voters, wait_for_voters
 from tests.support.node_processes import create_qcow2
 from tests.support.vm_pair import host_of, migrate, power_of, run_vm, wait_for_end
 
@@ -47,3 +49,26 @@ def test_host_that_boots_before_the_others_starts_its_vms_but_not_the_one_that_i
         target.resume()
         source.wait_until(lambda: not power_of(source, moved), "the removal of the old domain")
         assert power_of(target, moved) == "running"
+
+
+def test_host_whose_journal_lacks_what_it_has_acted_on_starts_its_vms_only_with_a_leader(start_node):
+    nodes = start_voters(start_node, 2)
+    first, second = nodes.values()
+    first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))
+    vm = run_vm(nodes)
+    member = next(node["id"] for node in first.call("GET", "/v1/nodes")["items"] if node["name"] == "n1")
+    second.pause()
+    first.stop()
+    FakeDomains(host_of(first)).kill(vm, reason="")
+    (path,) = first.root.rglob(seen_entry.FILE_NAME)
+    seen = seen_entry.read_position(path, member)
+    path.write_bytes(seen_entry._with_checksum(seen_entry._POSITION.pack(seen.log_index + 1, seen.at_ms), member))
+
+    first = start_node("n1", again=True)
+    first.wait_until(lambda: "agent.waiting" in (first.root / "log").read_text(), "the wait for a leader")
+    due_s = time.monotonic() + 10  # by then a host with a whole database has started its VMs
+    first.wait_until(lambda: power_of(first, vm) == "running" or time.monotonic() > due_s, "a start that is too early")
+    assert "agent.database-behind" in (first.root / "log").read_text()
+    assert power_of(first, vm) == "stopped"
+    second.resume()
+    first.wait_until(lambda: power_of(first, vm) == "running", "the start of the VM")

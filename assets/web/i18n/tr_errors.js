@@ -1761,6 +1761,8 @@ export default {
   "the worker has failed": "worker süreci başarısız oldu",
   "cannot start a worker: {reason}": "worker süreci başlatılamıyor: {reason}",
   "the worker was killed by signal {number}": "worker süreci {number} numaralı sinyalle sonlandırıldı",
+  "the worker has read and written nothing for {seconds} s": "worker süreci {seconds} sn boyunca hiçbir şey okumadı ve yazmadı",
+  "check that the shares and disks that it uses respond, and try again": "kullandığı paylaşımların ve disklerin yanıt verdiğini kontrol edip yeniden deneyin",
   "the worker was stopped before it had finished": "worker süreci işini bitirmeden durduruldu",
   "look for the cause in the journal of the node, such as a lack of memory, and try again": "nedeni (örneğin bellek yetersizliği) düğümün sistem günlüğünde arayın ve yeniden deneyin",
   "the backup is damaged: {reason}": "yedek hasarlı: {reason}",

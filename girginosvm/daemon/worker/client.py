@@ -33,15 +33,20 @@ _decoder: Final[msgspec.msgpack.Decoder[protocol.Answer]] = msgspec.msgpack.Deco
 class ProcessWorkers(Workers):
     """Runs each job in a process: a service of systemd if its socket exists, otherwise a child of the agent."""
 
-    def __init__(self, clock: Clock, service_socket: Path, *, lowers_priority: bool = True) -> None:
+    def __init__(
+        self, clock: Clock, service_socket: Path, *, lowers_priority: bool = True, stall_s: float = protocol.STALL_S
+    ) -> None:
         super().__init__(clock)
         self._service_socket = service_socket
         self._lowers_priority = lowers_priority
+        self._stall_s = stall_s
 
     @contextlib.asynccontextmanager
     async def _start(self, job: Job[R], meter: TransferMeter) -> AsyncIterator[Served[R]]:
         kind, low_priority = type(job), job.has_low_priority and self._lowers_priority
-        order = protocol.frame(protocol.Order(kind.__module__, kind.__name__, protocol.encode(job), low_priority))
+        order = protocol.frame(
+            protocol.Order(kind.__module__, kind.__name__, protocol.encode(job), low_priority, self._stall_s)
+        )
         try:
             worker = await self._connect()
         except OSError as error:
@@ -134,6 +139,7 @@ class _Worker:
                 self._has_answered.set()
             case protocol.Failed():
                 self._failed = answer
+                self._has_answered.set()  # a job that hangs does not end by itself
             case protocol.Ended():
                 self._status = answer.status
 

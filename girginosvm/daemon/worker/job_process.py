@@ -17,14 +17,16 @@ import msgspec
 
 from girginosvm.core.backup import retries
 from girginosvm.core.backup.jobs import Job, JobCancelled
-from girginosvm.core.errors import InternalError, Problem, disk_error, find_problem
+from girginosvm.core.errors import HostError, InternalError, Problem, disk_error, find_problem
 from girginosvm.core.failpoints import enable_failpoints
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.child_process import lower_priority
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.worker import protocol
+from girginosvm.daemon.worker.activity import read_activity
 
 _PROGRESS_INTERVAL_S: Final = 0.25
+_STALL_CHECKS: Final = 10
 
 
 class _Reporter:
@@ -34,11 +36,16 @@ class _Reporter:
         self._connection = connection
         self._lock = threading.Lock()
         self._progress: tuple[int, int] | None = None
+        self._has_result = threading.Event()
         self.is_cancelled = False
 
     def send(self, message: protocol.Answer) -> None:
         with self._lock, contextlib.suppress(OSError):  # without an agent, the job is about to be cancelled
             self._connection.sendall(protocol.frame(message))
+
+    def send_result(self, result: object) -> None:
+        self._has_result.set()
+        self.send(protocol.Result(protocol.encode(result)))
 
     def progress(self, done_bytes: int, total_bytes: int) -> None:
         if self.is_cancelled:
@@ -57,6 +64,19 @@ class _Reporter:
                 self.send(protocol.Retrying(error))
                 sent_error = error
 
+    def fail_when_stalled(self, stall_s: float) -> None:
+        """Report a failure if the job neither reads, writes nor makes progress. A share that hangs raises no error."""
+        signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+        before, idle_checks = None, 0
+        while not self._has_result.wait(stall_s / _STALL_CHECKS):
+            now = (read_activity(), self._progress)
+            before, idle_checks = now, idle_checks + 1 if now == before and now[0] else 0
+            if idle_checks == _STALL_CHECKS:
+                detail = phrase("the worker has read and written nothing for {seconds} s", seconds=f"{stall_s:g}")
+                hint = phrase("check that the shares and disks that it uses respond, and try again")
+                self.send(protocol.Failed(HostError("worker-failed", detail, hint=hint).body()))
+                return
+
     def cancel(self, number: int, frame: object) -> None:
         """Handle SIGTERM. Only the first one raises, so that a second one does not interrupt the cleanup."""
         if not self.is_cancelled:
@@ -70,7 +90,7 @@ def run_job(connection: socket.socket) -> int:
     try:
         signal.signal(signal.SIGTERM, reporter.cancel)
         enable_failpoints("worker")
-        _call(_receive_job(connection), reporter)
+        _call(_receive_order(connection), reporter)
     except JobCancelled:
         return 1
     except Exception as error:
@@ -79,26 +99,26 @@ def run_job(connection: socket.socket) -> int:
     return 0
 
 
-def _receive_job(connection: socket.socket) -> Job[Any]:
+def _receive_order(connection: socket.socket) -> protocol.Order:
     with connection.makefile("rb") as stream:
         header = stream.read(protocol.LENGTH.size)
         if len(header) < protocol.LENGTH.size:
             raise JobCancelled
-        order = msgspec.msgpack.decode(stream.read(*protocol.LENGTH.unpack(header)), type=protocol.Order)
+        return msgspec.msgpack.decode(stream.read(*protocol.LENGTH.unpack(header)), type=protocol.Order)
+
+
+def _call(order: protocol.Order, reporter: _Reporter) -> None:
     if order.low_priority:
         lower_priority()  # before any thread exists, because each thread has its own
     job: Job[Any] = msgspec.msgpack.decode(order.job, type=getattr(import_module(order.module), order.name))
-    return job
-
-
-def _call(job: Job[Any], reporter: _Reporter) -> None:
     threading.Thread(target=reporter.send_progress_forever, daemon=True).start()
+    threading.Thread(target=reporter.fail_when_stalled, args=(order.stall_s,), daemon=True).start()
     result = protocol.find_function(job)(job, reporter.progress)
     if not isinstance(result, Generator):
-        reporter.send(protocol.Result(protocol.encode(result)))
+        reporter.send_result(result)
         return
     with contextlib.closing(result):
-        reporter.send(protocol.Result(protocol.encode(next(result))))
+        reporter.send_result(next(result))
         next(result, None)
 
 

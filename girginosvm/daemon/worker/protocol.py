@@ -19,6 +19,8 @@ from girginosvm.core.errors import ErrorInfo, ProblemBody
 LENGTH: Final = struct.Struct(">I")
 # A cancelled job has this long to clean up, before it is killed.
 CLEANUP_S: Final = 5
+# A job fails if it has done nothing for this long before its result. The last flush of a slow disk shows no activity.
+STALL_S: Final = 1800
 
 
 class Order(msgspec.Struct, frozen=True):
@@ -28,6 +30,7 @@ class Order(msgspec.Struct, frozen=True):
     name: str
     job: msgspec.Raw
     low_priority: bool
+    stall_s: float = STALL_S
 
 
 class Progress(msgspec.Struct, frozen=True, tag=True):

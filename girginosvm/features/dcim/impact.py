@@ -15,7 +15,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.dcim.layout import Layout
 from girginosvm.features.dcim.names import device_named, member_names, named, site_named
 from girginosvm.features.dcim.topology import Loss, Topology
-from girginosvm.features.drill.prediction import Predictor, require_present_state
+from girginosvm.features.drill.prediction import Predictor
 from girginosvm.features.drill.responses import Outcome, VmOutcome
 from girginosvm.state.reader import Reader
 
@@ -131,7 +131,6 @@ class ShowImpact(Query, frozen=True, kw_only=True):
         ]
         lost_nodes = {device.node for device in lost}
         failed = frozenset(member for member, name in members.items() if name in lost_nodes)
-        require_present_state(reader)
         predictor = Predictor(reader)
         outcomes, votes = predictor.outcomes(failed), predictor.votes_without(failed)
         counts = Counter(vm.outcome for vm in outcomes)

@@ -64,8 +64,9 @@ class Predictor:
         self._times = cache(partial(expected_times, reader))
 
     def votes_without(self, failed: frozenset[str]) -> Votes:
-        """Return the votes of the cluster after the failure of these nodes."""
-        return Votes(self._votes.count, tuple(sorted({*self._votes.absent, *(failed & self._voters)})))
+        """Return the votes of the cluster after the failure of these nodes. A node that is cut off counts on none."""
+        gone = self._voters if self._reader.viewpoint.cut_off else failed & self._voters
+        return Votes(self._votes.count, tuple(sorted({*self._votes.absent, *gone})))
 
     def outcomes(self, failed: frozenset[str]) -> list[VmOutcome]:
         """Return the outcome for each VM that runs on one of these nodes, or has its other copy there."""

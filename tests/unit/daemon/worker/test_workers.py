@@ -20,7 +20,7 @@ from girginosvm.core.errors import Conflict, HostError, InternalError
 from girginosvm.core.system.child_process import own_command
 from girginosvm.daemon.worker.client import ProcessWorkers
 from tests.support.stand_in_workers import StandInWorkers
-from tests.support.worker_jobs import Echo, Fail, Processes, Serve, Work
+from tests.support.worker_jobs import Echo, Fail, Processes, RunScript, Serve, Work
 
 SECRET = "planted-secret-4711"
 
@@ -68,6 +68,23 @@ async def test_a_worker_has_low_priority_and_shows_its_job_to_no_other_process(t
     assert result.niceness == min(19, os.nice(0) + 10)
     assert result.io_priority == "best-effort: prio 7"
     assert SECRET.encode() not in result.visible_to_others
+
+
+async def test_a_job_that_hangs_fails_and_is_ended(tmp_path: Path):
+    workers = ProcessWorkers(SystemClock(), tmp_path / "none", stall_s=0.3)
+    with pytest.raises(HostError, match=r"has read and written nothing for 0\.3 s"):
+        await asyncio.wait_for(workers.run(Work(str(tmp_path / "cleaned"))), 60)
+    assert (tmp_path / "cleaned").exists()
+
+
+async def test_a_job_does_not_hang_while_its_program_works_or_while_it_serves(tmp_path: Path):
+    workers = ProcessWorkers(SystemClock(), tmp_path / "none", lowers_priority=False, stall_s=1.5)
+    script = "for _ in $(seq 25); do echo >/dev/null; sleep 0.1; done; echo done"
+    async with workers.serve(Serve(str(tmp_path / "cleaned"))) as served:
+        assert (await workers.run(RunScript(script))).strip() == "done"
+        os.kill(served.ready.job, signal.SIGKILL)
+        with pytest.raises(HostError, match="killed by signal 9"):
+            await served.wait()
 
 
 async def test_a_full_disk_is_named(workers: Workers):

@@ -12,6 +12,7 @@ from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.rack_checks import check_racks
 from girginosvm.features.membership.votes import ReportVoters
 from girginosvm.features.node.commands import BeginMaintenance
+from girginosvm.state.reader import Viewpoint
 from tests.support.alert_watch import AlertWatch
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.replica_records import protect, run_vm
@@ -57,6 +58,16 @@ def test_without_a_quorum_no_vm_restarts(engine, racks):
     result = impact(engine, "pdu-a")
     assert (result.nodes, result.quorum, result.vms_down, result.vms_restarting) == (["first", "third"], False, 1, 0)
     assert impact(engine, "dc1").nodes == ["first", "second", "third"]
+
+
+def test_node_that_is_cut_off_follows_the_cables_and_promises_no_restart(engine, racks):
+    protect(engine, run_vm(engine, "shop"), SECOND)
+    racks.connect("first pdu-a")
+    reader = engine.reader
+    reader.viewpoint = Viewpoint(SECOND, cut_off=True)
+    result = ShowImpact(target="pdu-a").fetch(reader)
+    assert [device.name for device in result.lost_devices] == ["pdu-a", "first"]
+    assert (result.quorum, result.spare_vote, result.vms_down, result.vms_restarting) == (False, False, 1, 0)
 
 
 def test_device_loses_power_with_its_last_supply(engine, racks):

@@ -341,7 +341,7 @@ def test_vm_that_is_missing_after_a_restore_of_the_center_gets_what_is_reserved_
 
 
 def test_invariants_hold_in_walk_with_restores():
-    assert {*RESTORE_COMMANDS, "ReportRestoredDisks"} <= walk(3, steps=25, extra=ACTIONS).world.succeeded
+    assert {*RESTORE_COMMANDS, "ReportRestoredDisks"} <= walk(4, steps=25, extra=ACTIONS).world.succeeded
 
 
 @pytest.mark.soak

@@ -107,6 +107,7 @@ def test_trial_guest_gives_way_to_a_cancellation_and_to_a_failover():
         await step(run, "cause_failover", vm="web")
         assert (run.find_vm("web").node, standby(run).domains.definition(DRILL_VM)) == ("h2", None)
         assert (results(run), len(events(run, "vm.drill-skipped"))) == ({}, 2)
+        await step(run, "wait", seconds=2)  # until the leader has noticed that h1 is back
         await step(run, "StartDrill", vm="web", depth="switch")
         assert (results(run), run.cluster.list("ListProtections")[0].former_node) == ({"switch": "passed"}, "h1")
 

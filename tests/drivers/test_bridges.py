@@ -15,6 +15,7 @@ from girginosvm.features.network.plan import EnsureBridge, RemoveBridge, plan
 from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.net import bridges as net
+from girginosvm.hypervisor.net import host_devices
 from girginosvm.hypervisor.net.bridges import NetlinkBridges, nat_table
 from girginosvm.hypervisor.network_drivers import Bridges
 from girginosvm.hypervisor.process import run_checked
@@ -262,6 +263,26 @@ async def test_uplink_is_lost_when_no_card_of_the_bridge_has_a_carrier(namespace
     assert not await is_lost_after(*add_card("two"), "link set two-switch up")
     assert await is_lost_after("link set two-switch down")
     assert not await is_lost_after("link set one-switch up")
+
+
+@pytest.mark.host
+async def test_links_are_listed_again_only_after_a_change(namespace: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    listings, show = [], host_devices.show
+
+    async def counting_show(*arguments):
+        listings.append(arguments)
+        return await show(*arguments)
+
+    async def lost():
+        return await bridges.lost_uplinks({"br-lan": "bridge"}, RoutingSpec())
+
+    monkeypatch.setattr(host_devices, "show", counting_show)
+    monkeypatch.setattr(host_devices, "_SETTLE_S", 0)
+    bridges = NetlinkBridges()
+    assert (await lost(), await lost(), len(listings)) == ((), (), 1)
+    run_program("ip", "link", "add", "br-lan", "up", "type", "bridge")
+    run_program("ip", "link", "add", "one", "up", "master", "br-lan", "type", "veth", "peer", "name", "one-switch")
+    assert await lost() == ("br-lan",)
 
 
 @pytest.mark.host

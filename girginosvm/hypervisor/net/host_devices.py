@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import time
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from girginosvm.core.host.network_types import DeviceKind, NetworkDevice, RoutingSpec
 from girginosvm.hypervisor.net import marks
-from girginosvm.hypervisor.net.iproute import Listing, find_uplink, show
+from girginosvm.hypervisor.net.iproute import ChangeReports, Listing, find_uplink, show
 
 _KINDS: Final[dict[str, DeviceKind]] = {"": "card", "bond": "bond", "team": "bond", "bridge": "bridge", "vlan": "vlan"}
+_SETTLE_S: Final = 1.5  # the kernel reports the change of a carrier up to a second late
+_MAX_AGE_S: Final = 30.0
 
 
 def describe_devices(links: Iterable[Mapping[str, Any]]) -> tuple[NetworkDevice, ...]:
@@ -43,9 +46,24 @@ class Uplinks:
 
     def __init__(self) -> None:
         self._uplink = self._cluster_card = ""
+        self._reports, self._changed_s = ChangeReports(), 0.0
+        self._last: tuple[dict[str, str], RoutingSpec, float, tuple[str, ...]] | None = None
 
     async def find_lost(self, kinds: Mapping[str, str], routing: RoutingSpec) -> tuple[str, ...]:
-        """See ``Bridges.lost_uplinks``. Uses ip(8), which is far faster than pyroute2 on a host with many taps."""
+        """See ``Bridges.lost_uplinks``. The last answer holds for a while, unless the kernel reports a change."""
+        now_s = time.monotonic()
+        if self._reports.take():
+            self._changed_s = now_s
+        if self._last is not None:
+            *asked, at_s, lost = self._last
+            if asked == [kinds, routing] and at_s >= max(self._changed_s + _SETTLE_S, now_s - _MAX_AGE_S):
+                return lost
+        lost = await self._list_lost(kinds, routing)
+        self._last = (dict(kinds), routing, now_s, lost)
+        return lost
+
+    async def _list_lost(self, kinds: Mapping[str, str], routing: RoutingSpec) -> tuple[str, ...]:
+        """Ask ip(8), which is far faster than pyroute2 on a host with many taps."""
         if not {"nat", "routed"}.isdisjoint(kinds.values()):
             self._uplink = await find_uplink(routing.uplink) or self._uplink
         if "vpc" in kinds.values() and routing.address:

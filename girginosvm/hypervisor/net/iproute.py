@@ -18,6 +18,7 @@ from girginosvm.hypervisor.process import run, run_checked
 
 _LISTING_BYTES: Final = 64 << 20
 _LINK_AND_ADDRESS_GROUPS: Final = 0x11  # linux/rtnetlink.h: RTMGRP_LINK, RTMGRP_IPV4_IFADDR
+_OTHER_GROUPS: Final = 0x540  # RTMGRP_IPV4_ROUTE, RTMGRP_IPV6_IFADDR, RTMGRP_IPV6_ROUTE
 _SETTLE_S: Final = 1.0
 Listing = list[dict[str, Any]]
 
@@ -49,10 +50,49 @@ async def find_uplink(setting: str) -> str:
     return setting
 
 
+class ChangeReports:
+    """The kernel's reports of changed devices, addresses and routes. Asking for them starts no program."""
+
+    def __init__(self) -> None:
+        self._socket: socket.socket | None = None
+
+    def __del__(self) -> None:
+        self._close()
+
+    def _close(self) -> None:
+        if self._socket is not None:
+            self._socket.close()
+            self._socket = None
+
+    def take(self) -> bool:
+        """Return whether something may have changed since the last call. At the first call it may have."""
+        has_changed = True
+        with contextlib.suppress(OSError):  # reports were lost, or there is no socket
+            if self._socket is not None:
+                try:
+                    self._socket.recv(1)
+                except BlockingIOError:
+                    has_changed = False
+        if has_changed:  # a new socket has no waiting reports, however many there were
+            self._close()
+            with contextlib.suppress(OSError):
+                self._socket = _listen(_LINK_AND_ADDRESS_GROUPS | _OTHER_GROUPS)
+        return has_changed
+
+
+def _listen(groups: int) -> socket.socket:
+    monitor = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE)
+    try:
+        monitor.bind((0, groups))
+    except OSError:
+        monitor.close()
+        raise
+    return monitor
+
+
 async def link_changes() -> AsyncIterator[None]:
     """Yield a second after a device or an address has changed, when the program that did it is likely to be done."""
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.NETLINK_ROUTE) as monitor:
-        monitor.bind((0, _LINK_AND_ADDRESS_GROUPS))
+    with _listen(_LINK_AND_ADDRESS_GROUPS) as monitor:
         yield  # for the changes before it listened
         while True:
             with contextlib.suppress(OSError):  # reports were lost

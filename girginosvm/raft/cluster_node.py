@@ -333,6 +333,7 @@ def build_status(node: RawNode, journal: Journal, now_ms: int, *, last_timestamp
         commit_index=core.commit_index,
         lag=compute_lag(core.match_indexes(), node.connected_peers, log.last_index) if is_leader else {},
         silent_ms=activity.silent_ms(other_members, now_ms) if is_leader or misses_leader else {},
+        unheard=activity.unheard(other_members) if is_leader else (),
         leader_silent_ms=leader_silent_ms,
         election_rank=node.election.rank,
         transferred_from=node.transferred_from if is_leader else "",

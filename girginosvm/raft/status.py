@@ -55,6 +55,7 @@ class Status(msgspec.Struct, frozen=True):
     # Time without a message from each other member, at most since this node became the leader. Known to the leader, and
     # to voters without a leader, because they ask each other for pre-votes. Other members get messages from none.
     silent_ms: dict[str, int] = {}
+    unheard: tuple[str, ...] = ()  # leader only: members that have sent no message since this node became the leader
     leader_silent_ms: int | None = 0  # time without a message from a leader; 0 on the leader, None if there was none
     transferred_from: str = ""  # leader only: the member that transferred leadership to it, until that disconnects
     election_rank: int = 0  # how suitable this node is as leader: 0 is best, 2 is last
@@ -137,6 +138,10 @@ class PeerActivity:
         return {
             member: max(0, now_ms - self._last_message_ms.get(member, self._started_ms)) for member in sorted(members)
         }
+
+    def unheard(self, members: Iterable[str]) -> tuple[str, ...]:
+        """Those of these members from which no message has come. Their silence may be longer than `silent_ms` says."""
+        return tuple(member for member in sorted(members) if member not in self._last_message_ms)
 
     def known_silence_ms(self, member: str, now_ms: int, heartbeat_delay_ms: int) -> int:
         """As leader: the time since a member's last message. That of the leader before began before the election.

@@ -109,7 +109,7 @@ class MembershipReconciler:
             lambda reader: (nodes.failure_domains(reader), nodes.unreachable_nodes(reader))
         )
         silent_ms = {**status.silent_ms, status.member: 0}
-        for node in plan.reachability_changes(domains.keys(), unreachable, silent_ms):
+        for node in plan.reachability_changes(domains.keys(), unreachable, silent_ms, status.unheard):
             await self._propose(ReportReachability(node=node, away=node not in unreachable))
 
     async def _report_voters(self, status: Status) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Set
+from collections.abc import Iterable, Mapping, Set
 from typing import Literal
 
 import msgspec
@@ -128,15 +128,18 @@ def _voter_candidates(view: ClusterView, removed: Set[str], domains: Mapping[str
     )
 
 
-def reachability_changes(nodes: Set[str], unreachable: Set[str], silent_ms: Mapping[str, int]) -> tuple[str, ...]:
+def reachability_changes(
+    nodes: Set[str], unreachable: Set[str], silent_ms: Mapping[str, int], unheard: Iterable[str]
+) -> tuple[str, ...]:
     """Return the nodes whose recorded reachability differs from what the leader observes.
 
-    ``unreachable`` has the nodes that are recorded as unreachable.
+    ``unreachable`` has the nodes that are recorded as unreachable. A new leader counts silence from its election,
+    so these stay unreachable while they are ``unheard``.
     """
     return tuple(
         sorted(
             node
-            for node in nodes
+            for node in nodes - (unreachable & set(unheard))
             if node in silent_ms and (silent_ms[node] >= UNREACHABLE_AFTER_MS) != (node in unreachable)
         )
     )

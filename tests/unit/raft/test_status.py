@@ -47,6 +47,7 @@ def test_silent_ms_includes_members_that_never_sent_a_message(harness: NodeHarne
     harness.receive("n2", term, AppendResponse(harness.node.log.last_entry_id.index + 1, True, False))
     harness.clock.mono += 30
     assert status_of(harness).silent_ms == {"n2": 30, "n3": 180}
+    assert status_of(harness).unheard == ("n3",)
 
 
 def test_only_observers_do_not_monitor_other_observers(harness: NodeHarness) -> None:

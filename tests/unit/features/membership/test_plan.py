@@ -104,8 +104,13 @@ def test_plan_step_replaces_voter_that_is_unreachable_for_long() -> None:
 def test_reachability_changes_follow_the_leader() -> None:
     nodes = {"m1", "m2", "m3", "m4"}
     silent_ms = {"m1": 0, "m2": 4_999, "m3": 5_000, "w1": 60_000}
-    assert plan.reachability_changes(nodes, set(), silent_ms) == ("m3",)
-    assert plan.reachability_changes(nodes, {"m1", "m3", "m4"}, silent_ms) == ("m1",)
+    assert plan.reachability_changes(nodes, set(), silent_ms, ()) == ("m3",)
+    assert plan.reachability_changes(nodes, {"m1", "m3", "m4"}, silent_ms, ()) == ("m1",)
+
+
+def test_new_leader_calls_no_node_reachable_before_it_has_heard_it() -> None:
+    nodes, silent_ms = {"m1", "m2", "m3"}, {"m1": 20, "m2": 900, "m3": 5_000}
+    assert plan.reachability_changes(nodes, {"m1", "m2"}, silent_ms, ("m2", "m3")) == ("m1", "m3")
 
 
 def ca(generation: int, phase: str) -> Ca:

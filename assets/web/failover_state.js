@@ -6,7 +6,7 @@ import { reloadSoon, rowsOf, stream, watch, watchStream } from "./store.js";
 const MIN_NODES = 3;
 const RELOAD_MS = 30_000;
 // Those that need a person come first.
-const ORDER = ["degraded", "held", "unprotected", "failover-paused", "unknown", "protected", "stopped"];
+const ORDER = ["frozen", "degraded", "held", "unprotected", "failover-paused", "unknown", "protected", "stopped"];
 
 /** The cluster's settings, such as `armed`; undefined until they are loaded. */
 export const failoverPolicy = () => rowsOf("failover").get("cluster");
@@ -24,7 +24,8 @@ export const protectionOf = ({ id }) => rowsOf("protections").get(id);
 /** The protection of a VM in one word, as in `status.js`. */
 export function protectionState(vm) {
   const state = protectionOf(vm)?.state;
-  if (!state || state === "frozen" || isProtectionStale()) return "unknown";
+  if (state === "frozen" && !stream.disconnectedAt) return state; // the host says so, also without a quorum
+  if (!state || isProtectionStale()) return "unknown";
   return state === "paused" ? "failover-paused" : state;
 }
 
@@ -55,6 +56,7 @@ export const restartText = (row, { isShort = false } = {}) =>
 
 /** Where and when a VM would restart, or all reasons why it would not. `isShort`: for a table. */
 export function protectionText(vm, { isShort = false } = {}) {
+  if (protectionState(vm) === "frozen") return t("verdict.frozen.say");
   if (protectionState(vm) === "unknown" || !failoverPolicy()) return t("protection.unknown");
   const { messages, detail } = protectionOf(vm);
   if (wouldRestart(vm)) return restartText(protectionOf(vm), { isShort });

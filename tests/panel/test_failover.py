@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from typing import Any
 
@@ -52,6 +53,21 @@ def test_banner_is_shown_while_failover_is_off_and_disks_are_replicated(open_pag
     for node in ("n1", "n3"):
         daemon.drop("replicas", "replica", f"{ON_N3} {node}")
     expect(banner).to_be_empty()
+
+
+def test_without_a_quorum_a_frozen_vm_is_shown_and_no_count_is_zero(open_page: Any, daemon: Any) -> None:
+    page = open_page("#/replicas")
+    counts = page.locator(".list > .views .tab")
+    expect(counts).to_have_text([re.compile(f"{count}$") for count in ("1", "0", "0")])
+    daemon.fake.unreachable = {"n2", "n3"}
+    try:
+        expect(counts).to_have_text([re.compile(f"{count}$") for count in ("1", "–", "–")])
+        protect(daemon, ON_N3, "frozen")
+        expect(page.locator(f"tr[data-id='{ON_N3}']")).to_contain_text("Frozen")
+        expect(counts.nth(1)).to_contain_text("1+")
+        expect(page.locator('.sidebar [data-place="overview"] .end.fault')).to_be_visible()
+    finally:
+        daemon.fake.unreachable = set()
 
 
 def test_viewer_sees_which_vms_would_restart_until_connection_is_lost(open_page: Any, daemon: Any) -> None:

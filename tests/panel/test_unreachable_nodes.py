@@ -99,6 +99,23 @@ def test_capacity_of_unreachable_node_is_not_counted(open_page: Any, daemon: Any
     expect(page.locator("#detail .facts")).to_contain_text("Guest agentunknown")
 
 
+def test_pool_counts_only_the_space_of_reachable_nodes(open_page: Any, daemon: Any) -> None:
+    pool = daemon.fake.rows["pools"]["pool-1"]
+    first, second = pool["nodes"]
+    page = open_page("#/storage/pool-1")
+    row = page.locator("tr[data-id='pool-1']")
+    expect(row).to_contain_text(re.compile("Ready.*1 TiB4 TiB"))
+    try:
+        daemon.put("pools", "pool_found", pool | {"nodes": [first, second | {"heard": False}]})
+        expect(row).to_contain_text(re.compile("Warning.*512 GiB2 TiB"))
+        expect(page.locator("#detail .capacity-note").last).to_have_text("Without unreachable nodes: n2")
+        daemon.put("pools", "pool_found", pool | {"nodes": [share | {"heard": False} for share in pool["nodes"]]})
+        expect(row).to_contain_text("Unknown")
+        expect(row).not_to_contain_text("iB")
+    finally:
+        daemon.put("pools", "pool_found", pool)
+
+
 @pytest.mark.parametrize("locale", [pytest.param("en-US", marks=pytest.mark.soak), "tr-TR"])
 def test_last_known_state_fits(open_page: Any, daemon: Any, locale: str) -> None:
     daemon.fake.unreachable = {"n3"}

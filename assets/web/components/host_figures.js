@@ -39,7 +39,7 @@ export function storageMeter(node, pools) {
     .flatMap((pool) => pool.nodes.map((part) => ({ ...part, pool: pool.name })))
     .filter((part) => [node.id, node.name].includes(part.node) && part.capacity_bytes > 0)
     .sort((a, b) => a.free_bytes / a.capacity_bytes - b.free_bytes / b.capacity_bytes);
-  if (!fullest) return meter(t("place.storage"), UNKNOWN);
+  if (!fullest || fullest.heard === false) return meter(t("place.storage"), UNKNOWN);
   const [used, total] = [fullest.capacity_bytes - fullest.free_bytes, fullest.capacity_bytes];
   return meter(t("over.pool.name", { name: fullest.pool }), t("of", { used: bytes(used), all: bytes(total) }), used, total);
 }

@@ -81,8 +81,11 @@ function firstSteps() {
 }
 
 /** A pool without its part on other nodes than these. */
-function poolOn(pool, nodes) {
-  const parts = pool.nodes.filter((part) => nodes.some(({ id, name }) => [id, name].includes(part.node)));
+const poolOn = (pool, nodes) =>
+  withParts(pool, pool.nodes.filter((part) => nodes.some(({ id, name }) => [id, name].includes(part.node))));
+
+/** A pool with the sums of only these parts. */
+export function withParts(pool, parts) {
   if (parts.length === pool.nodes.length) return pool;
   const sum = (field) => parts.reduce((total, part) => total + part[field], 0);
   const capacityBytes = sum("capacity_bytes");
@@ -161,7 +164,7 @@ function eventsSection() {
               ),
             ),
         )
-      : !mayLackSome && h("p", { class: "muted pad" }, t("ops.quiet")),
+      : loadState("events").loaded && !mayLackSome && h("p", { class: "muted pad" }, t("ops.quiet")),
   );
 }
 

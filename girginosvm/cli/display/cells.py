@@ -117,6 +117,8 @@ def format_cell(name: str, value: Any) -> str:
         value = _drop_message_parts(value)
         if {"code", "detail"} <= value.keys() <= {"family", "code", "detail", "hint"}:  # an error
             return escape_control_characters("; ".join(filter(None, (value["detail"], value.get("hint")))))
+        if name.endswith("_bytes"):  # sizes by the name of a node
+            return escape_control_characters(", ".join(f"{key}={format_cell(name, n)}" for key, n in value.items()))
         return escape_control_characters(
             ", ".join(
                 format_cell(key, item) if key == "layout" else f"{key}={format_cell(key, item)}"

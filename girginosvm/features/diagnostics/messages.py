@@ -63,7 +63,7 @@ MESSAGES: Final = {
     "database.wal": "the write-ahead log has grown to {size}: something blocks its checkpoint",
     "database.unfinished": "{size}, no errors found; {why}",
     "database.ok": "{size}, no errors found",
-    "comparison.none": "the database has not been compared with those of the other nodes yet",
+    "comparison.none": "the database has not been compared with those of the other nodes yet; that happens hourly",
     "comparison.missed": "the database has never been compared with another one: this node or all others have missed "
     "the last comparison",
     "comparison.old": "the database was last compared with those of other nodes {minutes} min ago",
@@ -189,7 +189,7 @@ MESSAGES: Final = {
     "operations.ok": "{count} running, none for long",
     "nodes.silent": "unreachable, or no report for more than three minutes: {names}",
     "nodes.silent-vms": "unreachable, or no report for more than three minutes: {names}; VMs there: {vms}. Their state "
-    "is unknown, and they are not started on another node",
+    "is unknown. Only protected VMs are started on another node",
     "nodes.ok": "all nodes are reporting",
     "releases.differ": "the nodes run different releases ({runs}); {why}",
     "releases.ok": "all nodes run the same release; feature level {level}",

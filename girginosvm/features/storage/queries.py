@@ -77,10 +77,13 @@ def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
 
 
 def available_bytes_by_node(reader: Reader, pool: str) -> dict[str, int]:
-    """Return the space that new disks can still have in a pool, by the node's name."""
-    names = node_names(reader)
-    spaces = {names.get(node, node): space for node, space in pool_capacity(reader, pool).nodes.items()}
-    return {name: 0 if space.problem else max(0, space.available_bytes) for name, space in sorted(spaces.items())}
+    """Return the space that new disks can still have in a pool, by the node's name. An unreachable node has none."""
+    names, stale = node_names(reader), stale_nodes(reader)
+    available = {
+        names.get(node, node): 0 if space.problem or node in stale else max(0, space.available_bytes)
+        for node, space in pool_capacity(reader, pool).nodes.items()
+    }
+    return dict(sorted(available.items()))
 
 
 def to_response(row: _ListedPool, nodes: list[PoolOnNode], available: dict[str, int]) -> Pool:

@@ -22,7 +22,7 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
 
     ``booked_bytes``: provisioned to disks. ``available_bytes``: what new disks can still get on each node, by name of
     the node. That is less than the free space, because the reserve and the full size of existing disks are subtracted.
-    ``largest_disk_bytes``: the largest of these values, since a disk is on one node.
+    It is 0 on an unreachable node. ``largest_disk_bytes``: the largest of these values, since a disk is on one node.
     """
 
     id: str

@@ -58,16 +58,19 @@ export function sidebar() {
 
 /** Update the counts, and which panel this is: of which node and cluster, and whether it is a center. */
 export function updateSidebar(element) {
+  const needs = attentionItems(stream.halted).filter((item) => item.kind !== "unknown");
   const counts = {
     machines: rowsOf("vms").size,
     operations: [...rowsOf("operations").values()].filter((operation) => operation.state === "running").length,
-    overview: attentionItems(stream.halted).filter((item) => item.kind !== "unknown").length,
+    overview: needs.length,
     cluster: members().filter((member) => member.reached === false).length,
   };
   for (const [id, count] of Object.entries(counts)) {
     for (const end of element.querySelectorAll(`[data-place="${id}"] .end`))
       end.textContent = count ? number(count) : "";
   }
+  for (const end of element.querySelectorAll('[data-place="overview"] .end'))
+    end.classList.toggle("fault", needs.some((item) => item.kind === "fault"));
   const alerts = alertSummary();
   for (const end of element.querySelectorAll('[data-place="alerts"] .end')) {
     end.textContent = alerts.count;

@@ -13,7 +13,8 @@ import { table } from "./table.js";
 
 /**
  * `kind`: the list in the store. `columns`, `open`, `address`, `empty`, `fingerprint`, `wraps`: as in `table`.
- * `text(row)`: what the filter searches. `views`: [{id, label, matches(row)}]. `chips`: as in `filterChips`.
+ * `text(row)`: what the filter searches. `views`: [{id, label, matches(row), isUnknown()}], the last for a view whose
+ * rows cannot be counted now. `chips`: as in `filterChips`.
  * `footer(rows)`: texts. `create`, `secondary`: buttons {text, short, address}. `links`: [{text,
  * address, count, isCurrent}] to related lists. `subscribeTo`: [(listener) => stop], what else changes the rows.
  * `layouts`: [{id, label, icon, make}], if rows can be shown in other ways than as a table; the table is the first.
@@ -159,7 +160,7 @@ export function listPage({
       log?.tools,
       choice?.elements,
       switcher,
-      secondary && h("a", { class: "btn compact only-narrow", href: secondary.address }, secondary.short),
+      create && secondary && h("a", { class: "btn compact only-narrow", href: secondary.address }, secondary.short),
       create && h("a", { class: "btn compact primary only-narrow", href: create.address }, create.short),
     ),
     viewContainer,
@@ -303,9 +304,11 @@ export function listPage({
   }
 
   function drawTabs(rows) {
-    const counts = views.map(
-      (candidate) => number(rows.filter(candidate.matches).length) + (log?.hasMore(candidate) ? "+" : ""),
-    );
+    const counts = views.map((candidate) => {
+      const count = rows.filter(candidate.matches).length;
+      if (candidate.isUnknown?.()) return count ? `${number(count)}+` : "–";
+      return number(count) + (log?.hasMore(candidate) ? "+" : "");
+    });
     const fingerprint = JSON.stringify([counts, view]);
     if (tabs.dataset.fingerprint === fingerprint) return;
     tabs.dataset.fingerprint = fingerprint;

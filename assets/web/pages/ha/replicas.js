@@ -5,6 +5,7 @@ import { emptyState } from "../../components/empty_state.js";
 import { nameColumn, resourcePage } from "../../components/lists/resource_page.js";
 import { stateMark } from "../../components/status.js";
 import {
+  isProtectionStale,
   isUnprotected,
   protectionOf,
   protectionRank,
@@ -65,8 +66,8 @@ const vmsTab = (rest) =>
       footer: (rows) => [t(rows.length === 1 ? "vms.one" : "vms.n", { n: number(rows.length) })],
       views: [
         { id: "all", label: t("view.all"), matches: () => true },
-        { id: "unprotected", label: t("view.unprotected"), matches: isUnprotected },
-        { id: "attention", label: t("view.copies"), matches: replicaNeedsAttention },
+        { id: "unprotected", label: t("view.unprotected"), matches: isUnprotected, isUnknown: isProtectionStale },
+        { id: "attention", label: t("view.copies"), matches: replicaNeedsAttention, isUnknown: isProtectionStale },
       ],
       chips: [{ id: "node", label: t("col.node"), value: nodeOf, valueText: (value) => value }],
       empty: () => emptyState(t("empty.replicas"), withDocumentation(t("empty.replicas.say"), "high-availability")),

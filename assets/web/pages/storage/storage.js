@@ -14,11 +14,29 @@ import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { acceptPool, deleteDisk, forgetDisk, removePool } from "../delete_dialogs.js";
 import { overcommitPool, overcommitText } from "../node/overcommit.js";
-import { poolCapacity } from "../overview.js";
+import { poolCapacity, withParts } from "../overview.js";
 import { diskUsagePage } from "./disk_usage.js";
 import { storageLinks } from "./storage_links.js";
 
-const poolState = (pool) => (isUsedInPart(pool) ? "attention" : pool.problem ? "failed" : "ready");
+const unheardNodes = (pool) => pool.nodes.filter((share) => share.heard === false).map((share) => share.node);
+const isUnknown = (pool) => pool.nodes.length > 0 && unheardNodes(pool).length === pool.nodes.length;
+
+function poolState(pool) {
+  if (pool.problem) return isUsedInPart(pool) ? "attention" : "failed";
+  return isUnknown(pool) ? "unknown" : unheardNodes(pool).length ? "attention" : "ready";
+}
+
+/** The pool with the sums of the nodes whose figures are current. */
+const present = (pool) => withParts(pool, pool.nodes.filter((share) => share.heard !== false));
+const sizeOf = (field) => (pool) => (isUnknown(pool) ? "–" : bytes(present(pool)[field]));
+const [freeOf, capacityOf] = [sizeOf("free_bytes"), sizeOf("capacity_bytes")];
+const useOf = (pool) => 1 - pool.free_bytes / (pool.capacity_bytes || 1);
+
+function useBar(pool) {
+  const line = 1 - pool.reserved_bytes / (pool.capacity_bytes || 1);
+  return capacityBar(pool.capacity_bytes - pool.free_bytes, pool.capacity_bytes, line, t("col.use"));
+}
+
 const disksOf = (pool) => `${to("storage", "disks")}?pool=${encodeURIComponent(pool.name)}`;
 const kindOf = (pool) => t(`kind.${pool.kind}`);
 const diskButton = (disk, key, run) =>
@@ -91,9 +109,11 @@ const nodeShares = (pool) =>
 
 function poolDetails(pool) {
   const retained = [...rowsOf("disks").values()].filter((disk) => disk.pool === pool.name);
+  const unheard = unheardNodes(pool).join(", ");
   return [
     pool.problem && h("div", { class: "status-note fault" }, h("p", {}, h("b", {}, causeText(pool.problem)))),
-    poolCapacity(pool, t("col.use")),
+    !isUnknown(pool) && poolCapacity(present(pool), t("col.use")),
+    !isUnknown(pool) && unheard !== "" && h("p", { class: "capacity-note" }, t("over.capacity.without", { names: unheard })),
     h("p", { class: "small" }, h("a", { class: "link", href: disksOf(pool) }, t("across.disks.of-pool"))),
     h(
       "dl",
@@ -147,27 +167,21 @@ function poolsPage(rest) {
         nameColumn(),
         column("kind", "col.kind", kindOf, { class: "p2" }),
         column("path", "col.path", (pool) => h("span", { class: "mono" }, pool.path), { class: "k-a" }),
-        column("free_bytes", "col.free", (pool) => bytes(pool.free_bytes), { class: "num k-b labelled" }),
-        column("capacity_bytes", "col.capacity", (pool) => bytes(pool.capacity_bytes), { class: "num" }),
+        column("free_bytes", "col.free", freeOf, { class: "num k-b labelled" }),
+        column("capacity_bytes", "col.capacity", capacityOf, { class: "num" }),
         {
           key: "use",
           label: t("col.use"),
           class: "p2 meter-cell",
-          value: (pool) => 1 - pool.free_bytes / (pool.capacity_bytes || 1),
-          cell: (pool) =>
-            capacityBar(
-              pool.capacity_bytes - pool.free_bytes,
-              pool.capacity_bytes,
-              1 - pool.reserved_bytes / (pool.capacity_bytes || 1),
-              t("col.use"),
-            ),
+          value: (pool) => useOf(present(pool)),
+          cell: (pool) => (isUnknown(pool) ? "–" : useBar(present(pool))),
         },
       ],
     },
     detail: {
       alsoWatch: ["disks"],
       state: poolState,
-      subtitle: (pool) => t("pool.say", { free: bytes(pool.free_bytes), all: bytes(pool.capacity_bytes) }),
+      subtitle: (pool) => (isUnknown(pool) ? "" : t("pool.say", { free: freeOf(pool), all: capacityOf(pool) })),
       actions: (pool, visit) => [
         ...(pool.kind === "lvm" ? [] : [overcommitButton(pool)]),
         writeButton(

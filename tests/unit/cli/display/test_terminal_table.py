@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from girginosvm.cli.display import output, terminal_table
+from girginosvm.cli.display.cells import format_cell
 
 ID = "0190f3c2-0000-7000-8000-{:012}"
 TIME = "2026-12-23T01:14:2{}.123Z"
@@ -161,3 +162,7 @@ def test_every_column_to_drop_exists() -> None:
     shown = {name for columns in output.COLUMNS.values() for name in columns}
     members = {*MEMBER, "order", "level", "heard"}
     assert set(terminal_table._DROP_ORDER) <= shown | members
+
+
+def test_sizes_by_node_have_units() -> None:
+    assert format_cell("available_bytes", {"h1": 3 * 2**30, "h2": 2**40}) == "h1=3 GiB, h2=1 TiB"

@@ -201,6 +201,9 @@ async def test_figures_of_a_pool_on_an_unreachable_node_are_marked(node: CutOffN
     node.is_cut_off = False
     node.engine.run(ReportReachability(node=THIRD, away=True))
     assert await unheard() == {"third"}
+    pools = (await node.ask(ListPools())).items
+    assert {name for pool in pools for name, size in pool.available_bytes.items() if size} >= {"first", "second"}
+    assert {pool.available_bytes.get("third", 0) for pool in pools} == {0}
 
 
 async def test_doctor_names_frozen_vms_and_calls_no_stored_report_ok(node: CutOffNode) -> None:

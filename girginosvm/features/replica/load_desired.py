@@ -80,7 +80,7 @@ def load_replicas(reader: Reader, context: NodeContext, vm: str = "") -> Replica
         "old.vm IS NOT NULL AS is_replaced, ifnull(old.waits, 0) AS is_restorable, "
         "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves, "
         "ifnull((SELECT promoted_at_ms = 0 AND facts ->> 'rule' IS NOT NULL "
-        "AND d.standby = (SELECT name FROM node WHERE id = r.node) FROM ha_decision d "
+        "AND d.standby = (SELECT name FROM node WHERE id = vm.node) FROM ha_decision d "
         "WHERE d.vm = r.vm AND action = 'failover' ORDER BY d.number DESC LIMIT 1), 0) AS awaits_promotion "
         "FROM replica r JOIN replica_set s ON s.vm = r.vm "
         "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
@@ -185,6 +185,7 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         other_is_behind=other is None or other.detached or (row.wrote_alone and not is_taken_over),
         closes_interfaces=_closes_interfaces(reader),
         is_taken_over=is_taken_over,
+        other_takes_over=row.awaits_promotion and not is_taken_over,
         stale_after_ms=policy.stale_after_s * 1000,
         can_end_discarding=_can_end_discarding(reader),
         is_held=row.is_held and not row.forced,

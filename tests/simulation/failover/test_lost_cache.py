@@ -6,6 +6,7 @@ import pytest
 
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.ha.commands import PromoteReplica
+from girginosvm.features.ha.failover import DecideFailover
 from girginosvm.features.ha.queries import ExplainFailover
 from tests.simulation.failover.disk_faults import lose_all_power
 from tests.simulation.failover.faults import check_recovery
@@ -61,6 +62,22 @@ def test_standby_node_takes_over_after_a_restart_of_its_agent_or_after_a_boot_an
         await cluster.run_for(1)
         cluster.second.start()
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)
+
+    simulate(scenario)
+
+
+def test_old_node_keeps_the_last_write_for_a_standby_node_that_loses_power_at_the_decision():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        await cluster.run_for(2)
+        cluster.commit_delay_s = lambda command: 2 if isinstance(command, DecideFailover) else 1.5
+        cluster.second.accuse(cluster.first)
+        await cluster.run_for(1)
+        cluster.second.lose_power()
+        await cluster.run_for(40)
+        assert cluster.reasons(vm)[0] == "failover"
+        assert len({copy.content for copy in cluster.links[vm].read().copies.values()}) == 2
+        await check_recovery(cluster, vm)
 
     simulate(scenario)
 

@@ -318,7 +318,9 @@ def _plan_resource(desired: DesiredReplica, observed: ObservedReplica, state: Lo
         return ()
     if observed.disk != "missing":
         return (Ensure(),) if state.applied != desired.spec else ()
-    if desired.is_forced and not observed.is_usable:
+    # A primary without a disk refuses the other copy if that has been the primary alone, as a migration's target can.
+    refuses_other = observed.primary and desired.was_detached and any(p.connection == "off" for p in observed.peers)
+    if (desired.is_forced and not observed.is_usable) or (refuses_other and desired.is_stopping):
         return (TakeDown(), Ensure())
     is_requested = desired.attempt != state.applied_attempt and desired.attach_requested is not False
     return (Ensure(),) if is_requested or not observed.has_failed or state.failure is Failure.WAS_FULL else ()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from girginosvm.features.ha.commands import RecoverReplicas
 from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.vm.power import StartVm, StopVm
 from tests.simulation.failover.disk_faults import break_disk, fill_pool, lose_all_power, repair_disk
 from tests.support.member_records import FIRST, SECOND
 
@@ -95,11 +96,26 @@ def _turned_away_copy(cluster, vm):
     return next((node for node, copy in cluster.links[vm].read().copies.items() if copy.was_turned_away), None)
 
 
+def refuses_migration_target(cluster, vm):
+    """Return whether a primary without a disk has refused the other copy, because that has been the primary alone."""
+    copies = list(cluster.links[vm].read().copies.values())
+    return any(
+        own.primary and own.disk == "missing" and not own.connects and own.exposed in other.history[:-1]
+        for own, other in zip(copies, reversed(copies), strict=True)
+    )
+
+
+async def restart(cluster, vm):
+    cluster.run(StopVm(vm=vm, force=True))
+    await cluster.wait_until(lambda: cluster.is_idle() and not refuses_migration_target(cluster, vm))
+    cluster.run(StartVm(vm=vm))
+
+
 async def check_recovery(cluster, vm, *, replicated=True):
     """After the repair the VM runs where the log has it, writes, and is protected again, with two equal copies.
 
     It needs no user, except for a copy that is reported with an error of its disk, and for the split brain that
-    such an error can cause (see the limits in docs/development/failover.md).
+    such an error can cause, or the refusal of the other copy (see the limits in docs/development/failover.md).
     """
 
     def has_recovered():
@@ -123,4 +139,11 @@ async def check_recovery(cluster, vm, *, replicated=True):
     repair(cluster)
     await cluster.run_for(1)
     before, repaired_s, discarded = cluster.acknowledged[vm], cluster.now_s, {None}
-    await cluster.wait_until(has_recovered, 300)
+
+    def needs_restart():
+        return cluster.now_s - repaired_s > 60 and refuses_migration_target(cluster, vm)
+
+    await cluster.wait_until(lambda: has_recovered() or needs_restart(), 300)
+    if needs_restart():
+        await restart(cluster, vm)
+        await cluster.wait_until(has_recovered, 300)

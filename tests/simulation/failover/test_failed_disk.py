@@ -17,7 +17,7 @@ from girginosvm.features.node.commands import BeginMaintenance
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.power import StartVm, StopVm
 from tests.simulation.failover.disk_faults import break_disk, fill_pool, repair_disk
-from tests.simulation.failover.faults import FAULTS, check_recovery
+from tests.simulation.failover.faults import FAULTS, check_recovery, refuses_migration_target, restart
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import FIRST, SECOND
 
@@ -215,6 +215,26 @@ def test_vm_does_not_start_from_its_old_copy_after_a_boot_unless_that_is_forced(
         cluster.acknowledged[vm] = 0
         cluster.run(RecoverReplicas(vm=vm, force=True))
         await check_writes(cluster, vm)
+
+    simulate(scenario)
+
+
+def test_vm_without_a_disk_whose_migration_is_cut_off_runs_with_every_write_after_a_restart():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        last_step = "n2 replicas.allow_two_primaries"  # before the target's promotion
+        cluster.on_step = lambda: cluster.steps[-1].endswith(last_step) and FAULTS["pair-link"](cluster)
+        await lose_own_disk(cluster, vm)
+        cluster.run(MigrateVm(vm=vm, target=SECOND))
+        await cluster.run_for(40)
+        cluster.on_step = lambda: None
+        cluster.set_cuts(())
+        repair_disk(cluster.first)
+        await cluster.run_for(30)
+        assert refuses_migration_target(cluster, vm)
+        await restart(cluster, vm)
+        await check_writes(cluster, vm)
+        await check_recovery(cluster, vm)
 
     simulate(scenario)
 

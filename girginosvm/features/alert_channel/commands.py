@@ -25,7 +25,7 @@ MAX_CHANNELS: Final = 32
     summary="Store a channel",
     audit="store channel {name}",
     response=dict[str, str | int],
-    levels=(3,),
+    levels=(3, 4),
 )
 class StoreAlertChannel(Command, frozen=True, kw_only=True):
     """Sent by the node that has checked the settings."""
@@ -35,6 +35,9 @@ class StoreAlertChannel(Command, frozen=True, kw_only=True):
     name: Name
     settings: Annotated[ChannelSettings, field("What is no secret.")]
     secrets: Annotated[dict[str, str], field("URLs, passwords and keys.", secret="seal")] = {}
+
+    def needs_version(self) -> int:
+        return 2 if self.settings.format in ("telegram", "google-chat") else 1
 
     def apply(self, tx: Tx) -> dict[str, str | int]:
         if tx.one("SELECT 1 FROM alert_channel WHERE name = ? AND id != ?", (self.name, self.id)):

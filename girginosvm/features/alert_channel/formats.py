@@ -30,12 +30,14 @@ def _document(text_format: WebhookFormat, message_id: str, message: Notification
         case "slack":
             text = _chat_text(message, _MAX_CHAT_BYTES).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
             return {"text": text, "mrkdwn": False, "unfurl_links": False}
-        case "mattermost":
+        case "mattermost" | "google-chat":
             return {"text": _code_block(_chat_text(message, _MAX_CHAT_BYTES))}
         case "discord":
             return {"content": _code_block(_chat_text(message, _MAX_DISCORD_BYTES)), "allowed_mentions": {"parse": []}}
         case "teams":
             return _adaptive_card(message)
+        case "telegram":
+            return _telegram_message(_chat_text(message, _MAX_CHAT_BYTES))
     data = msgspec.structs.asdict(message)
     return {"type": data.pop("type"), "timestamp": data.pop("timestamp"), "data": {"id": message_id, **data}}
 
@@ -45,9 +47,18 @@ def _chat_text(message: Notification, max_bytes: int) -> str:
 
 
 def _code_block(text: str) -> str:
-    """Mattermost turns <!channel> and <URL|text> into mentions and links even before it looks at the Markdown."""
+    """Mattermost turns <!channel> and <URL|text> into mentions and links even before it looks at the Markdown.
+
+    Google Chat has the same links, and the mention <users/all>.
+    """
     inert = text.replace("`", "'").replace("<", "\N{SINGLE LEFT-POINTING ANGLE QUOTATION MARK}")
     return f"```\n{inert}\n```"
+
+
+def _telegram_message(text: str) -> dict[str, Any]:
+    """Outside a block of code, Telegram finds mentions, commands and links even in plain text. It counts in UTF-16."""
+    block = {"type": "pre", "offset": 0, "length": len(text.encode("utf-16-le")) // 2}
+    return {"text": text, "entities": [block], "link_preview_options": {"is_disabled": True}}
 
 
 def _adaptive_card(message: Notification) -> dict[str, Any]:

@@ -35,6 +35,8 @@ _CATCH_UP_S: Final = 4
 _POLL_S: Final = 0.05
 _NODE_TIMEOUT_S: Final = TIMEOUT_S + _CATCH_UP_S + 2
 _SIGNING_KEY_BYTES: Final = 32
+# These services allow one message a second in each chat, so the nodes of a test take turns.
+_PAUSE_S: Final = {"google-chat": 1.5, "telegram": 1.5}
 
 
 async def add_channel(context: NodeContext, request: requests.AddAlertChannel, actor: Actor) -> SavedAlertChannel:
@@ -88,6 +90,7 @@ async def check_channel(context: NodeContext, request: requests.CheckAlertChanne
     voters, question = voters or {context.node: context.node_name}, requests.SendTestMessage(id=channel.id, index=index)
 
     async def ask(node: str) -> ChannelAccess | None:
+        await asyncio.sleep(list(voters).index(node) * _PAUSE_S.get(channel.settings.format, 0))
         if node == context.node:
             return await send_test_message(context, question, actor)
         with contextlib.suppress(Unavailable):

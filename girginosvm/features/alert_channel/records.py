@@ -15,7 +15,7 @@ from girginosvm.state.records import Database, Record
 
 ChannelKind = Literal["email", "webhook", "heartbeat"]
 MailTls = Literal["starttls", "implicit", "none"]
-WebhookFormat = Literal["json", "slack", "mattermost", "discord", "teams", "text"]
+WebhookFormat = Literal["json", "slack", "mattermost", "discord", "teams", "text", "telegram", "google-chat"]
 Topic = Literal["alerts", "events"]
 DeliveryState = Literal["pending", "sent", "failed"]
 ChannelRef = Annotated[str, field("Channel, by name or ID.", resource="channel", min_length=1, max_length=63)]

@@ -38,7 +38,7 @@ class ChannelFields(AgentRequest, frozen=True, kw_only=True):
     url: Annotated[_Secret | None, field("webhook, heartbeat: URL to call.", flag="endpoint", secret="seal")] = None
     format: Annotated[
         WebhookFormat | None,
-        field("webhook: default: json, unless the URL is one of Slack, Discord or Teams.", flag="payload"),
+        field("webhook: default: json, unless the URL is one of a known chat service.", flag="payload"),
     ] = None
     events: Annotated[bool | None, field("webhook in the format json: send the event log, too.")] = None
     signing_secret: Annotated[

@@ -7,7 +7,7 @@ import ipaddress
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
-from urllib.parse import quote, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 import msgspec
 
@@ -37,7 +37,12 @@ _FORMATS_BY_DOMAIN: Final = {
     "logic.azure.com": "teams",
     "powerplatform.com": "teams",
     "webhook.office.com": "teams",
+    "api.telegram.org": "telegram",
+    "chat.googleapis.com": "google-chat",
+    "ntfy.sh": "text",
 }
+# Telegram prefers a parameter of the URL to one of the body, so another one could turn the text into markup.
+_TELEGRAM_PARAMETERS: Final = frozenset(("chat_id", "message_thread_id", "disable_notification"))
 SIGNING_PREFIX: Final = "whsec_"
 _SIGNING_KEY_BYTES: Final = range(24, 65)  # as Standard Webhooks asks
 _HOST_NAME: Final = re.compile(r"[a-z0-9_]([a-z0-9_.-]{0,251}[a-z0-9])?")
@@ -89,11 +94,29 @@ def _complete_http(old: ChannelSettings, values: Mapping[str, Any], changes: Map
     if url.username and values["bearer_token"]:
         raise _invalid("bearer_token", phrase("the URL has a user and a password already"))
     if old.kind == "webhook" and "format" not in changes and origin != old.origin:
-        known = (name for domain, name in _FORMATS_BY_DOMAIN.items() if f".{url.hostname}".endswith(f".{domain}"))
-        text_format = next(known, text_format)
+        known = format_of(origin)
+        if not (known == "text" and values["events"]):  # ntfy also passes JSON on to a program
+            text_format = known or text_format
+    if text_format == "telegram":
+        _check_telegram_url(values["url"])
     if values["events"] and text_format != "json":
         raise _invalid("events", phrase("events are sent only in the format json"))
     return {"origin": origin, "proxy_origin": _origin(values["proxy"]), "format": text_format}
+
+
+def format_of(url: str) -> str:
+    """Return the format that the service at a URL takes, or an empty text if the service is unknown."""
+    host = f".{urlsplit(url).hostname}"
+    return next((name for domain, name in _FORMATS_BY_DOMAIN.items() if host.endswith(f".{domain}")), "")
+
+
+def _check_telegram_url(url: str) -> None:
+    parts = urlsplit(url)
+    names = parse_qs(parts.query).keys()
+    is_method = re.search(r"/bot[^/]+/sendMessage$", parts.path, re.IGNORECASE)
+    if not is_method or "chat_id" not in names or names - _TELEGRAM_PARAMETERS:
+        example = "https://api.telegram.org/botTOKEN/sendMessage?chat_id=ID"
+        raise _invalid("url", phrase("expected a URL such as {example}", example=example))
 
 
 def _origin(url: str) -> str:

@@ -22,7 +22,15 @@ const SECRET_FLAGS = {
 };
 // An empty field keeps these, so each has a checkbox that removes it.
 const REMOVABLE = ["bearer_token", "ca_cert"];
-const FORMATS = { json: "JSON", slack: "Slack", mattermost: "Mattermost", discord: "Discord", teams: "Teams" };
+const FORMATS = {
+  json: "JSON",
+  slack: "Slack",
+  mattermost: "Mattermost",
+  discord: "Discord",
+  teams: "Teams",
+  telegram: "Telegram",
+  "google-chat": "Google Chat",
+};
 // A form gives longer texts several lines.
 const ONE_LINE = { maxLength: 999 };
 

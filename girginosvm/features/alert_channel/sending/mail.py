@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import hmac
+import re
 import smtplib
 import socket
 from collections.abc import Collection
@@ -20,13 +22,17 @@ from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.alert_channel.deliveries import Attempt
 from girginosvm.features.alert_channel.notification import Notification
 from girginosvm.features.alert_channel.records import ChannelSettings, OpenChannel
+from girginosvm.features.alert_channel.sending import causes
 from girginosvm.features.alert_channel.wording import one_line, text_of
 
 _MAX_TEXT_BYTES: Final = 32 * 1024
 _MAX_REPLY_LENGTH: Final = 200
 _MAX_NAMED_RECIPIENTS: Final = 3
 _POLICY: Final = policy.SMTP.clone(cte_type="7bit", refold_source="none")
+_SIGNED_IN: Final = 235
+_CONTINUE: Final = 334
 _PERMANENT: Final = 500
+_ENHANCED_STATUS: Final = re.compile(rb"[45]\.[0-9]{1,3}\.[0-9]{1,3}(?!\S)")  # RFC 3463
 _Reply = tuple[int, bytes | str]
 
 
@@ -108,11 +114,23 @@ def _secure(client: _Client, channel: OpenChannel, server: str) -> None:
         return
     if (settings.user + password).isascii():
         client.login(settings.user, password)
-        return
-    # ``login`` takes ASCII only, although PLAIN has UTF-8 (RFC 4616).
-    credentials = base64.b64encode(f"\0{settings.user}\0{password}".encode()).decode()
-    code, reply = client.docmd("AUTH", f"PLAIN {credentials}")
-    if code != 235:
+    else:
+        _sign_in_with_utf8(client, settings.user.encode(), password.encode())
+
+
+def _sign_in_with_utf8(client: _Client, user: bytes, password: bytes) -> None:
+    """Sign in by a mechanism that the server offers. The library's ``login`` takes ASCII only."""
+    offered = client.esmtp_features.get("auth", "").upper().split()
+    mechanism = next((name for name in ("PLAIN", "LOGIN", "CRAM-MD5") if name in offered), None)
+    if mechanism is None:
+        raise smtplib.SMTPNotSupportedError
+    code, reply = client.docmd("AUTH", mechanism)
+    answers = [user, password] if mechanism == "LOGIN" else [b"\0".join((b"", user, password))]
+    if mechanism == "CRAM-MD5" and code == _CONTINUE:
+        answers = [user + b" " + hmac.digest(password, base64.b64decode(reply), "md5").hex().encode()]
+    while answers and code == _CONTINUE:
+        code, reply = client.docmd(base64.b64encode(answers.pop(0)).decode())
+    if code != _SIGNED_IN:
         raise smtplib.SMTPAuthenticationError(code, reply)
 
 
@@ -122,12 +140,7 @@ def _to_send_error(error: smtplib.SMTPException, server: str, settings: ChannelS
         case smtplib.SMTPRecipientsRefused():
             reason = _refusals(error.recipients)
         case smtplib.SMTPAuthenticationError():
-            reason = phrase(
-                "{server} has refused the sign-in of {user} ({code})",
-                server=server,
-                user=settings.user,
-                code=error.smtp_code,
-            )
+            reason = _refused_sign_in(error, server, settings.user)
         case smtplib.SMTPResponseException() if error.smtp_code in range(400, 600):
             reason = phrase(
                 "{server} has answered {reply}", server=server, reply=_reply((error.smtp_code, error.smtp_error))
@@ -139,6 +152,14 @@ def _to_send_error(error: smtplib.SMTPException, server: str, settings: ChannelS
         case _:
             reason = phrase("{server} offers no sign-in with a password", server=server)
     return SendError(reason, is_refused=isinstance(error, smtplib.SMTPDataError) and error.smtp_code >= _PERMANENT)
+
+
+def _refused_sign_in(error: smtplib.SMTPAuthenticationError, server: str, user: str) -> Message:
+    reply = error.smtp_error if isinstance(error.smtp_error, bytes) else error.smtp_error.encode()
+    status = _ENHANCED_STATUS.match(reply)
+    code = f"{error.smtp_code} {status[0].decode()}" if status else error.smtp_code
+    reason = phrase("{server} has refused the sign-in of {user} ({code})", server=server, user=user, code=code)
+    return clauses((reason, cause)) if (cause := causes.of_sign_in(reply)) else reason
 
 
 def _refusals(refused: dict[str, tuple[int, bytes]]) -> Message:

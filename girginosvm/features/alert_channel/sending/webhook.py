@@ -1,6 +1,6 @@
 """Calls the URL of a webhook or a heartbeat. It blocks, so it runs in a thread.
 
-Of the answer only the status is used, and no redirect is followed. So a channel cannot be used to read from a server.
+Of the answer only the status is shown, and no redirect is followed. So a channel cannot be used to read from a server.
 """
 
 from __future__ import annotations
@@ -16,15 +16,19 @@ from urllib.parse import SplitResult, unquote_to_bytes, urlsplit
 
 from girginosvm import __version__
 from girginosvm.core.system.server_connection import Connection, SendError, tls_context
-from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.alert_channel.formats import webhook_body
 from girginosvm.features.alert_channel.notification import Notification
 from girginosvm.features.alert_channel.records import OpenChannel
+from girginosvm.features.alert_channel.sending import causes
 from girginosvm.features.alert_channel.validation import SIGNING_PREFIX
 
 _PORTS: Final = {"http": 80, "https": 443}
 # With these a server, or a firewall in front of it, can object to one body and accept the next.
 _REFUSALS: Final = (400, 403, 406, 409, 413, 415, 422)
+_MAX_BODY_BYTES: Final = 4096
+_BODY_TIMEOUT_S: Final = 2
 
 
 def signature(secret: str, message_id: str, timestamp_s: int, body: bytes) -> str:
@@ -77,14 +81,26 @@ def _request(
                     client.sock, server_hostname=url.hostname
                 )
             client.request(method, target, body, headers)
+            stream = client.sock  # the client gives it up with the answer
             with client.getresponse() as response:
-                _require_success(response.status, connection.server)
+                is_explained = response.status >= 400 and causes.needs_body(channel.settings)
+                said = _read_body(response, stream) if is_explained else b""
+                cause = causes.of_request(channel.settings, response.status, said)
+                _require_success(response.status, connection.server, cause)
     except http.client.RemoteDisconnected:
         raise SendError(phrase("{server} has closed the connection", server=connection.server)) from None
     except http.client.HTTPException:
         raise SendError(
             phrase("{server} does not speak {protocol}", server=connection.server, protocol="HTTP")
         ) from None
+
+
+def _read_body(response: http.client.HTTPResponse, stream: socket.socket) -> bytes:
+    """Return the beginning of the body, or nothing if it does not come: the status is known already."""
+    with contextlib.suppress(OSError, http.client.HTTPException):
+        stream.settimeout(_BODY_TIMEOUT_S)
+        return response.read(_MAX_BODY_BYTES)
+    return b""
 
 
 def _open_tunnel(stream: socket.socket, proxy: SplitResult, url: SplitResult, connection: Connection) -> None:
@@ -100,13 +116,13 @@ def _open_tunnel(stream: socket.socket, proxy: SplitResult, url: SplitResult, co
     connection.server = server
 
 
-def _require_success(status: int, server: str) -> None:
+def _require_success(status: int, server: str, cause: Message | None = None) -> None:
     reply = f"{status} {http.client.responses.get(status, '')}".strip()
     if status in range(300, 400):
         raise SendError(phrase("{server} has answered {reply}; redirects are not followed", server=server, reply=reply))
     if status not in range(200, 300):
         reason = phrase("{server} has answered {reply}", server=server, reply=reply)
-        raise SendError(reason, is_refused=status in _REFUSALS)
+        raise SendError(clauses((reason, cause)) if cause else reason, is_refused=status in _REFUSALS)
 
 
 def _host_and_port(url: SplitResult) -> tuple[str, int]:

@@ -27,6 +27,7 @@ _NOT_REPEATED: Final = frozenset(
     acknowledged_at acknowledged_by advice cleared_at ended_at object repeats resource rule severity silenced_until
     since started_at object_name reason silence format target channel not_asked pin provider label server map users
     has_secret has_ca_cert client_id scopes groups_claim base_dn bind_dn user_filter group_base_dn group_filter
+    domains primary_group
     destination location own_disk key_confirmed policy all_vms projects tags vms center cron window bandwidth_mib_s
     keep_last keep_daily keep_weekly keep_monthly keep_deleted keep_inherited restore_test enabled ends_at last_at
     last_result removed bind level best_common external_id self_service require_second_factor suspended_at

@@ -240,7 +240,8 @@ _ACCESS: Final[dict[str, str | dict[str, str]]] = {
     "auth provider add": "The identity provider {name} was created.",
     "auth provider rm": "The identity provider {provider} was deleted with its users.",
     "auth provider set": "The identity provider {name} was changed.",
-    "auth provider test": "The identity provider {name} answers.[ The user is {dn}.][ The role is {role}.]",
+    "auth provider test": "The identity provider {name} answers.[ The user is {dn}.][ The role is {role}.]"
+    "[ The primary group {uncounted_group} counts only with --primary-group.]",
     "auth set": "A session lasts {session_length}.[ A second factor is required of: {require_totp}.]",
     "token create": "The API token {name} has the role {role}[ until {expires_at}]. Copy it now: it is shown once.",
     "token revoke": "The API token {token} was revoked.",

@@ -29,7 +29,7 @@ Subject = Annotated[str, field("What identifies the user at the provider.", min_
     summary="Store an identity provider",
     audit="store identity provider {name}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class StoreIdentityProvider(Command, frozen=True, kw_only=True):
     """Sent by the node that has checked the settings. Without ``id``, the provider is new."""
@@ -39,6 +39,9 @@ class StoreIdentityProvider(Command, frozen=True, kw_only=True):
     name: Name
     settings: Annotated[ProviderSettings, field("What is no secret.")]
     secret: Annotated[str, field("Client secret or bind password.", secret="seal", max_length=8192)] = ""
+
+    def needs_version(self) -> int:
+        return 2 if self.settings.domains or self.settings.primary_group else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         old = records.get_provider(tx, self.id or self._insert(tx))

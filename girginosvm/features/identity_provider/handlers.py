@@ -13,7 +13,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.identity_provider import queries, records, redirects, requests
 from girginosvm.features.identity_provider.commands import StoreIdentityProvider
-from girginosvm.features.identity_provider.protocols import ldap, ldapsearch, oidc
+from girginosvm.features.identity_provider.protocols import ldap, ldapsearch, oidc_check
 from girginosvm.features.identity_provider.records import ProviderSettings
 from girginosvm.features.identity_provider.responses import CheckedProvider, IdentityProvider
 from girginosvm.features.identity_provider.roles import role_of
@@ -60,7 +60,7 @@ async def check_provider(
         if provider.kind == "ldap":
             return await _check_directory(settings, secret, request.user.strip(), result)
         uris = await context.read(lambda reader: redirects.all_uris(reader, provider.name))
-        await oidc.check(settings, secret, next(iter(uris), settings.server))
+        await oidc_check.check(settings, secret, uris)
         if not uris:
             raise redirects.no_center()
         return msgspec.structs.replace(result, redirect_uris=uris)
@@ -75,11 +75,20 @@ async def _check_directory(
     await ldap.check(settings, secret)
     if not user:
         return result
-    if (found := await ldap.look_up(settings, secret, user)) is None:
-        raise SendError(phrase("the search finds no user {name}, or more than one", name=repr(user)))
-    dn, identity = found
-    role = role_of(settings, identity.groups)
-    return msgspec.structs.replace(result, dn=dn, groups=list(identity.groups), role=role.value if role else "none")
+    name = records.without_domain(settings, records.normalize_login(user))
+    try:
+        found = await ldap.find_user(settings, secret, name)
+    except ldap.UnknownUserError as error:
+        raise SendError(phrase("{subject}: {reason}", subject=user, reason=error.reason)) from None
+    groups = (await ldap.with_groups(settings, secret, found)).groups
+    role = role_of(settings, groups)
+    return msgspec.structs.replace(
+        result,
+        dn=found.entry.dn,
+        groups=list(groups),
+        role=role.value if role else "none",
+        uncounted_group=await ldap.uncounted_group(settings, secret, found, groups),
+    )
 
 
 HANDLERS: Final[dict[type, object]] = {

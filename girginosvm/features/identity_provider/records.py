@@ -45,6 +45,8 @@ class ProviderSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     user_filter: str = ""
     group_base_dn: str = ""
     group_filter: str = ""
+    domains: tuple[str, ...] = ()
+    primary_group: bool = False
 
 
 class Provider(Record, frozen=True, kw_only=True, rename={"settings_json": "settings"}):
@@ -72,13 +74,15 @@ class Provider(Record, frozen=True, kw_only=True, rename={"settings_json": "sett
 class Identity(NamedTuple):
     """Who somebody is, according to a provider. Only ``subject`` identifies the user, and it never changes.
 
-    ``name`` is for display. ``login`` finds the user in an LDAP directory again.
+    ``name`` is for display. ``login`` finds the user in an LDAP directory again. ``note`` tells the log why groups may
+    be missing.
     """
 
     subject: str
     name: str
     groups: tuple[str, ...]
     login: str = ""
+    note: str = ""
 
 
 def display_name(text: str) -> str:
@@ -109,27 +113,45 @@ def user_name(db: Database, provider: Provider, identity: Identity) -> str:
     return account.email if account else external_users.free_name(db, identity.name, provider.name, identity.subject)
 
 
+def normalize_login(typed: str) -> str:
+    """Return a name without the differences that directories ignore."""
+    return " ".join(unicodedata.normalize("NFKC", typed).replace("İ", "i").lower().split())
+
+
+def without_domain(settings: ProviderSettings, name: str) -> str:
+    """Return ``ada`` for ``example\\ada`` if that is a domain of the directory, and any other name as it is."""
+    domain, backslash, user = name.partition("\\")
+    return user.strip() if backslash and domain in settings.domains else name
+
+
 def route_sign_in(db: Database, typed: str, wanted: str) -> tuple[Provider | None, str]:
     """Return the LDAP provider that checks a password and the name there, or None and the name of a local user.
 
     Unless a provider is ``wanted``, a local user comes first. Then ``ada@corp`` means ada at the provider corp, and so
-    does ``ada`` if there is no other LDAP provider.
+    does ``ada`` if there is no other LDAP provider. A name with a domain goes to the one provider that has this domain.
     """
     directories = {provider.name: provider for provider in all_providers(db) if provider.kind == "ldap"}
-    # Directories ignore these differences, so they must not count as attempts for different names.
-    name = " ".join(unicodedata.normalize("NFKC", typed).replace("İ", "i").lower().split())
+    name = normalize_login(typed)
     login, at_sign, suffix = name.rpartition("@")
     if wanted := fold_case(wanted):
         if wanted not in directories:
             raise NotFound("provider-missing", phrase("identity provider {name} does not exist", name=repr(wanted)))
-        return directories[wanted], login if at_sign and suffix == wanted else name
+        return _route_to(directories[wanted], login if at_sign and suffix == wanted else name)
     email = service.normalize_email(db, typed)
     account = find_account(db, email)
     external = external_users.find_external_user(db, account.id) if account else None
     if external is not None and external.provider in directories:
         return directories[external.provider], external.login
     if account is None and at_sign and suffix in directories:
-        return directories[suffix], login
+        return _route_to(directories[suffix], login)
+    domain = suffix if at_sign else name.partition("\\")[0] if "\\" in name else ""
+    owners = [provider for provider in directories.values() if domain in provider.settings.domains]
+    if account is None and len(owners) == 1:
+        return _route_to(owners[0], name)
     if account is None and name and not at_sign and len(directories) == 1:
         return next(iter(directories.values())), name
     return None, email
+
+
+def _route_to(provider: Provider, name: str) -> tuple[Provider, str]:
+    return provider, without_domain(provider.settings, name)

@@ -37,7 +37,7 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
     client_secret: Annotated[_Line | None, field("oidc: its secret; a public client has none.", secret="seal")] = None
     scopes: Annotated[
         _Lines | None,
-        field("oidc: default: openid, profile, email, and groups if the provider offers it.", separated=True),
+        field("oidc: default: openid, profile, email, and groups if the client may have it.", separated=True),
     ] = None
     groups_claim: Annotated[
         _Line | None, field("oidc: the claim with the groups, such as realm_access.roles; default: groups.")
@@ -52,6 +52,13 @@ class ProviderFields(AgentRequest, frozen=True, kw_only=True):
     group_filter: Annotated[
         _Line | None,
         field("ldap: finds the groups of {dn} or {uid}; default: by memberOf, member, uniqueMember or memberUid."),
+    ] = None
+    domains: Annotated[
+        _Lines | None,
+        field("ldap: users may also sign in as DOMAIN\\NAME, or by a mail address, in these domains.", separated=True),
+    ] = None
+    primary_group: Annotated[
+        bool | None, field("ldap: the group in a user's primaryGroupID or gidNumber counts, too.")
     ] = None
 
 

@@ -30,6 +30,8 @@ class IdentityProvider(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     user_filter: str | None = None
     group_base_dn: str | None = None
     group_filter: str | None = None
+    domains: list[str] | None = None
+    primary_group: bool | None = None
 
 
 class IdentityProviders(msgspec.Struct, frozen=True):
@@ -41,7 +43,10 @@ class IdentityProviders(msgspec.Struct, frozen=True):
 
 
 class CheckedProvider(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A provider that works from ``node``. If a user was looked up: the entry, its groups, and the role or `none`."""
+    """A provider that works from ``node``. If a user was looked up: the entry, its groups, and the role or `none`.
+
+    ``uncounted_group`` is the user's primary group, if it would give a higher role with the setting `primary_group`.
+    """
 
     name: str
     server: str
@@ -50,6 +55,7 @@ class CheckedProvider(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=T
     dn: str | None = None
     groups: list[str] | None = None
     role: str | None = None
+    uncounted_group: str | None = None
 
 
 class SignInOption(msgspec.Struct, frozen=True, kw_only=True):

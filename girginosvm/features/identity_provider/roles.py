@@ -27,6 +27,11 @@ def role_of(settings: ProviderSettings, groups: Iterable[str]) -> Role | None:
     return next((role for role in USER_ROLES if role in roles), None)
 
 
+def own_name(dn: str) -> str:
+    """Return the value of the first part of a DN, in lower case."""
+    return _split_dn(dn)[0][1]
+
+
 def _is_among(group: str, dns: set[tuple[tuple[str, str], ...]], names: set[str]) -> bool:
     return _split_dn(group) in dns if "=" in group else _fold(group) in names
 

@@ -18,11 +18,11 @@ from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.auth.records import USER_ROLES
 from girginosvm.features.backup_destination.validation import parse_ca_cert
 from girginosvm.features.center.service import host_of
-from girginosvm.features.identity_provider.records import GroupRole, ProviderSettings
+from girginosvm.features.identity_provider.records import GroupRole, ProviderSettings, normalize_login
 
 OWN_SETTINGS: Final = {
     "oidc": ("client_id", "scopes", "groups_claim"),
-    "ldap": ("base_dn", "bind_dn", "user_filter", "group_base_dn", "group_filter"),
+    "ldap": ("base_dn", "bind_dn", "user_filter", "group_base_dn", "group_filter", "domains", "primary_group"),
 }
 DISCOVERY_PATH: Final = "/.well-known/openid-configuration"
 _SHARED: Final = ("map", "server", "label", "ca_cert")
@@ -117,6 +117,15 @@ def _scopes(entries: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(("openid", *scopes))) if scopes else ()
 
 
+def _domains(entries: tuple[str, ...]) -> tuple[str, ...]:
+    words = (word for entry in entries for word in normalize_login(_line(entry)).replace(",", " ").split())
+    domains = tuple(dict.fromkeys(word.removeprefix("@").removesuffix("\\") for word in words))
+    for domain in domains:
+        if not re.fullmatch(r"\w[\w.-]*", domain):
+            raise ValueError(phrase("{text} is not a domain such as EXAMPLE or example.com", text=repr(domain)))
+    return domains
+
+
 def _dn(text: str) -> str:
     if not re.match(r"[A-Za-z][\w-]* *=", dn := _line(text)):
         raise ValueError(phrase("expected a DN such as dc=example,dc=com"))
@@ -149,4 +158,6 @@ _PARSERS: Final[dict[str, Callable[[Any], Any]]] = {
     "user_filter": _filter("{name}"),
     "group_base_dn": _dn,
     "group_filter": _filter("{dn}", "{uid}"),
+    "domains": _domains,
+    "primary_group": bool,
 }

@@ -2,13 +2,14 @@
 import { named, secret } from "../../components/forms/keyed_dialog.js";
 import { t } from "../../i18n.js";
 
+const SEARCH_FIELDS = ["domains", "user_filter", "group_base_dn", "group_filter", "primary_group"];
 /** In the order of the form. */
 export const FIELDS_BY_KIND = {
   oidc: ["server", "client_id", "client_secret", "map", "label", "groups_claim", "scopes", "ca_cert"],
-  ldap: ["server", "base_dn", "bind_dn", "bind_password", "map", "user_filter", "group_base_dn", "group_filter", "ca_cert"],
+  ldap: ["server", "base_dn", "bind_dn", "bind_password", "map", ...SEARCH_FIELDS, "ca_cert"],
 };
 // They stand under "More options".
-const RARE_FIELDS = ["groups_claim", "scopes", "user_filter", "group_base_dn", "group_filter", "ca_cert"];
+const RARE_FIELDS = ["groups_claim", "scopes", ...SEARCH_FIELDS, "ca_cert"];
 // The flag that takes each secret on the command line.
 const SECRET_FLAGS = { client_secret: "client-secret-file", bind_password: "bind-password-file" };
 // An empty field keeps these, so each has a checkbox that removes it. A bind password goes with its DN.
@@ -23,7 +24,7 @@ function overrideOf(kind, name, provider) {
   const key = name === "server" ? `provider-server-${kind}` : `provider-${name}`;
   const override = name in SECRET_FLAGS ? { ...secret(key, SECRET_FLAGS[name]), writeOnly: true } : named(key);
   override["x-form"].group = RARE_FIELDS.includes(name) ? "use" : "what";
-  const length = ["map", "scopes", "label", "ca_cert"].includes(name) ? {} : ONE_LINE;
+  const length = ["map", "scopes", "domains", "primary_group", "label", "ca_cert"].includes(name) ? {} : ONE_LINE;
   return { ...override, ...length, default: provider[name], isCurrent: true, isStored: isStored(provider, name) };
 }
 

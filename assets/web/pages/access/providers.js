@@ -45,6 +45,7 @@ function showTest(result) {
     fact("DN", mono(result.dn)),
     fact(t("provider.groups"), result.groups?.length ? result.groups.map((group) => h("p", {}, mono(group))) : "–"),
     fact(t("field.role"), result.role === "none" ? t("provider.no-role") : t(`role.${result.role}`)),
+    result.uncounted_group && fact(t("provider.uncounted"), mono(result.uncounted_group)),
   );
   const close = h("button", { type: "button", class: "btn primary", onclick: () => box.close() }, t("close"));
   const box = dialog(t("provider-test.title", result), [h("p", {}, works), facts], [close]);

@@ -19,6 +19,7 @@ from girginosvm.features.auth.records import Account, find_account, find_account
 from girginosvm.features.auth.second_factor import service as second_factors
 from girginosvm.features.auth.tokens import digest
 from girginosvm.features.identity_provider import records as providers
+from girginosvm.features.identity_provider.protocols import ldap
 from girginosvm.features.identity_provider.records import Provider
 from girginosvm.features.identity_provider.roles import role_of
 from girginosvm.features.timestamps import rfc3339
@@ -79,7 +80,8 @@ class PasswordSignIn:
             is_correct = await self._verifier.verify(account, password, address)
         else:
             provider = await self._context.read(lambda reader: providers.get_provider(reader, external.provider))
-            identity = await self._providers.check_password(provider, external.login, password, address)
+            user = await self._providers.find_user(provider, external.login, address)
+            identity = await self._providers.check_password(provider, user, password, address)
             is_correct = identity is not None and identity.subject == external.subject
         if not is_correct:
             raise Forbidden("password-wrong", phrase("the current password is wrong"))
@@ -97,9 +99,15 @@ class PasswordSignIn:
     async def _log_in_by_directory(
         self, provider: Provider, name: str, request: sessions.Login, address: str
     ) -> Result:
-        attempted = f"{name}@{provider.name}"
+        # A name that the directory does not know is locked like a user, so that a lock does not reveal who exists.
+        attempted = f"{name.partition('@')[0]}@{provider.name}"
+        await self._check_attempt(attempted, address)
+        user = await self._providers.find_user(provider, name, address)
+        if isinstance(user, ldap.User):  # all names of one entry have one count
+            known = user.identity
+            attempted = await self._context.read(lambda reader: providers.user_name(reader, provider, known))
         no_quorum = await self._record_attempt(attempted, address)
-        identity = await self._providers.check_password(provider, name, request.password, address)
+        identity = await self._providers.check_password(provider, user, request.password, address)
         if identity is None:
             raise self._failed(None, address)
         account: Account | None = await self._context.read(
@@ -116,13 +124,17 @@ class PasswordSignIn:
         factor = await self._use_code(account, request.code, attempted, address) if account else ""
         return await self._providers.open_session(provider, identity, address, attempted=attempted, factor=factor)
 
+    async def _check_attempt(self, name: str, address: str) -> None:
+        """Reject a locked caller, and a name that no account can have, without a log entry."""
+        context = self._context
+        if not name or len(name) > _MAX_NAME_LENGTH:
+            raise sign_in_failed()
+        await context.read(lambda reader: service.check_sign_in(reader, name, address, context.now_ms(reader)))
+
     async def _record_attempt(self, name: str, address: str) -> NoQuorum | None:
         """Count an attempt in the log. Without a leader, count it on this node and return that problem."""
         context = self._context
-        if not name or len(name) > _MAX_NAME_LENGTH:  # no account can have it: reject without a log entry
-            raise sign_in_failed()
-        # A locked caller is rejected without a log entry. For the others, the entry decides.
-        await context.read(lambda reader: service.check_sign_in(reader, name, address, context.now_ms(reader)))
+        await self._check_attempt(name, address)  # for those who pass, the log entry decides
         try:
             if self._is_isolated is not None and await self._is_isolated():  # do not wait for a leader
                 raise NoQuorum("no-leader", phrase("sign-in is not possible: the cluster has no leader"))

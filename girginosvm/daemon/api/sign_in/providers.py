@@ -38,10 +38,24 @@ class ProviderSignIn:
         options = [responses.SignInOption(name=row.name, kind=row.kind, label=row.label) for row in providers]
         return Result(value=responses.SignInOptions(options))
 
-    async def check_password(self, provider: Provider, name: str, password: str, address: str) -> Identity | None:
-        """Return the user of an LDAP directory who has this name and password, or None."""
+    async def find_user(self, provider: Provider, name: str, address: str) -> ldap.User | ldap.UnknownUserError:
+        """Return the user of an LDAP directory who has this name, or the reason why there is none."""
         with self._asking(provider, address):
-            return await ldap.authenticate(provider.settings, self._secret(provider), name, password)
+            try:
+                return await ldap.find_user(provider.settings, self._secret(provider), name)
+            except ldap.UnknownUserError as error:
+                return error
+
+    async def check_password(
+        self, provider: Provider, user: ldap.User | ldap.UnknownUserError, password: str, address: str
+    ) -> Identity | None:
+        """Return the identity of a user who has this password. Otherwise log the cause, and return None."""
+        with self._asking(provider, address):
+            result = await ldap.authenticate(provider.settings, self._secret(provider), user, password)
+        if isinstance(result, Identity):
+            return result
+        self._context.log.warning("sign-in.refused", provider=provider.name, address=address, why=result.text)
+        return None
 
     async def start(self, request: requests.StartProviderSignIn, address: str) -> Result:
         """Return where the browser signs in, and what it has to bring back."""
@@ -70,8 +84,8 @@ class ProviderSignIn:
         """Raise Forbidden ``role-missing`` unless a group of the user has a role. That also ends earlier sessions."""
         if role_of(provider.settings, identity.groups) is not None:
             return
-        groups = ", ".join(identity.groups)[:2000]
-        self._context.log.warning("sign-in.no-role", provider=provider.name, account=identity.name, groups=groups)
+        facts = {"groups": ", ".join(identity.groups)[:2000], "why": identity.note or "none of these groups is mapped"}
+        self._context.log.warning("sign-in.no-role", provider=provider.name, account=identity.name, **facts)
         command = EndExternalSessions(provider=provider.id, subject=identity.subject)
         await self._context.propose(command, node_actor(address))
         raise Forbidden(

@@ -14,10 +14,13 @@ _MAX_SUBJECT_LENGTH: Final = 255
 
 
 class RejectedError(Exception):
-    """The provider works, but this sign-in is not accepted. The reason may be shown to whoever has tried it."""
+    """The provider works, but this sign-in is not accepted. The reason may be shown to whoever has tried it.
 
-    def __init__(self, reason: Message) -> None:
-        super().__init__(reason.text)
+    What the provider has ``said`` is only in the text of the exception, which is for the log.
+    """
+
+    def __init__(self, reason: Message, said: str = "") -> None:
+        super().__init__(f"{reason.text} ({said})" if said else reason.text)
         self.reason = reason
 
 

@@ -21,10 +21,14 @@ _MAX_BYTES: Final = 1 << 20
 
 
 class JsonAnswer(NamedTuple):
-    """The status and the body of an answer. The body is empty unless it is a JSON object."""
+    """The status and the body of an answer. The body is empty unless it is a JSON object.
+
+    ``location`` is the target of a redirect.
+    """
 
     status: int
     body: dict[str, Any]
+    location: str = ""
 
 
 async def send(url: str, ca_cert: str, *, form: Mapping[str, str] | None = None, authorization: str = "") -> JsonAnswer:
@@ -77,8 +81,8 @@ def _send(
         client.sock = tls_context(ca_cert).wrap_socket(client.sock, server_hostname=host)
         client.request("GET" if form is None else "POST", target, None if form is None else urlencode(form), headers)
         with client.getresponse() as response:
-            status, content = response.status, response.read(_MAX_BYTES)
+            status, content, location = response.status, response.read(_MAX_BYTES), response.getheader("Location", "")
     try:
-        return JsonAnswer(status, msgspec.json.decode(content, type=dict[str, Any]))
+        return JsonAnswer(status, msgspec.json.decode(content, type=dict[str, Any]), location)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-        return JsonAnswer(status, {})
+        return JsonAnswer(status, {}, location)

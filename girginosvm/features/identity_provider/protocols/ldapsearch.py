@@ -17,8 +17,9 @@ from urllib.parse import urlsplit
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.system.host_ca import host_ca_bundle
-from girginosvm.core.system.server_connection import Connection, SendError, in_own_thread, resolve
-from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.system.server_connection import Connection, SendError, in_own_thread, resolve, tls_context
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.identity_provider.records import ProviderSettings
 from girginosvm.hypervisor import process
 
@@ -28,7 +29,16 @@ SIZE_LIMIT_EXCEEDED: Final = 4
 _PORTS: Final = {"ldap": 389, "ldaps": 636}
 # The result codes with which servers refuse a bind: wrong credentials, and accounts that are locked or expired.
 _REFUSED_BINDS: Final = (19, 48, 49, 53)
-_NO_SUCH_OBJECT: Final = 32
+_MISSING_BASE: Final = (10, 32)  # a referral, as Active Directory sends for another domain, and "no such object"
+_DIAGNOSIS_TIMEOUT_S: Final = 3
+_START_TLS: Final = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x161.3.6.1.4.1.1466.20037"  # the request of RFC 4511, 4.14.1
+# Why an account cannot bind, by the words of Active Directory and of 389 Directory Server, which FreeIPA uses.
+_ACCOUNT_STATES: Final = (
+    ("data 53[01],", phrase("the account may not sign in at this time or from this host")),
+    ("data (532|773),|password (is |has )?expired", phrase("the password has expired, or has to be changed first")),
+    ("data (533|701),|inactivated|is expired", phrase("the account is disabled or has expired")),
+    ("data 775,|retry limit|too many failed", phrase("the account is locked after wrong passwords")),
+)
 
 
 class BindRefusedError(SendError):
@@ -96,7 +106,7 @@ async def search(settings: ProviderSettings, bind_dn: str, password: str, wanted
             late = SendError(phrase("{server} does not answer in time", server=settings.server))
             raise (_missing() if problem.code == "program-missing" else late) from None
     if result.truncated or result.code not in (0, SIZE_LIMIT_EXCEEDED if wanted.limit else 0):
-        raise _failure(settings.server, bind_dn, wanted.base, result)
+        raise await _failure(settings, bind_dn, wanted.base, result)
     return parse_ldif(result.out)
 
 
@@ -137,13 +147,17 @@ def _memory_file(text: str) -> Iterator[int]:
         yield file.fileno()
 
 
-def _failure(server: str, bind_dn: str, base: str, result: process.ProcessResult) -> SendError:
-    said = " ".join(result.err.split())[:300]
+async def _failure(settings: ProviderSettings, bind_dn: str, base: str, result: process.ProcessResult) -> SendError:
+    server, said = settings.server, " ".join(result.err.split())[:300]
     if result.code in _REFUSED_BINDS and "ldap_bind" in said:
-        return _refused(bind_dn)
-    if result.code == _NO_SUCH_OBJECT:
+        return _refused(bind_dn, said)
+    if result.code in _MISSING_BASE:
         return SendError(phrase("the entry {dn} does not exist, or the search may not see it", dn=base))
+    if not bind_dn and "successful bind must be completed" in said:
+        return SendError(phrase("the directory allows no anonymous search; give --bind-dn and its password"))
     if "ldap_start_tls" in said or "Can't contact" in said:
+        if cause := await _connection_fault(settings):
+            return SendError(phrase("no verified TLS connection to {server}: {reason}", server=server, reason=cause))
         reason = phrase(
             "no verified TLS connection to {server}; check the port, the name in the certificate and --ca-cert: {said}",
             server=server,
@@ -153,8 +167,32 @@ def _failure(server: str, bind_dn: str, base: str, result: process.ProcessResult
     return SendError(phrase("{server} has answered {reply}", server=server, reply=said or result.code))
 
 
-def _refused(bind_dn: str) -> BindRefusedError:
-    return BindRefusedError(phrase("the directory does not accept the password of {dn}", dn=bind_dn or "anonymous"))
+async def _connection_fault(settings: ProviderSettings) -> Message | None:
+    """Connect once more, and return why that fails. ldapsearch says the same of a closed port and a wrong CA."""
+    parts, connection = urlsplit(settings.server), Connection()
+
+    def connect() -> Message | None:
+        with connection.open(parts.hostname or "", parts.port or _PORTS[parts.scheme]) as stream:
+            if parts.scheme == "ldap":
+                stream.sendall(_START_TLS)
+                if b"\x0a\x01\x00" not in stream.recv(4096):  # the result code of a success
+                    return phrase("the server does not offer StartTLS on this port")
+            tls_context(settings.ca_cert).wrap_socket(stream, server_hostname=parts.hostname).close()
+        return None
+
+    try:
+        async with asyncio.timeout(_DIAGNOSIS_TIMEOUT_S):
+            return await in_own_thread(connect, "ldap")
+    except OSError as error:
+        return connection.describe(error)
+    finally:
+        connection.close()
+
+
+def _refused(bind_dn: str, said: str = "") -> BindRefusedError:
+    reason = phrase("the directory does not accept the password of {dn}", dn=bind_dn or "anonymous")
+    state = next((state for words, state in _ACCOUNT_STATES if re.search(words, said, re.IGNORECASE)), None)
+    return BindRefusedError(clauses((reason, state)) if state else reason)
 
 
 def _missing() -> SendError:

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from tests.support.alert_receivers import MailServer, WebhookReceiver
+from tests.support.imitated_chats import Telegram
 from tests.support.node_cluster import StartNode, join, membership, wait_for_voters
 from tests.support.node_processes import REPO, Node
 
@@ -97,6 +98,13 @@ def test_channels_are_added_tested_changed_and_removed_and_keep_their_secrets(
     assert receiver.calls[0].is_verified
     assert receiver.calls[0].json["data"]["events"][0]["text"] == "alert channel hook was added"
 
+    with Telegram(tmp_path) as telegram:  # its refusal repeats the token
+        ca.write_text(telegram.ca_cert)
+        url = f"https://127.0.0.1:{telegram.port}/bot1:planted-but-revoked/sendMessage?chat_id=-100"
+        options = ("--kind", "webhook", "--payload", "telegram", "--ca-cert", ca, "--endpoint-file", "-")
+        outputs += [cli(node, "add", "bot", *options, stdin=url), failed := cli(node, "test", "bot")]
+    assert "the token of the bot is wrong" in " ".join(failed.stderr.split())
+
     paths = (CHANNELS, f"{CHANNELS}/hook/deliveries", "/v1/events?limit=1000", "/v1/doctor")
     shown = json.dumps([node.call("GET", path) for path in paths]) + "".join(
         each.stdout + each.stderr for each in outputs
@@ -104,7 +112,7 @@ def test_channels_are_added_tested_changed_and_removed_and_keep_their_secrets(
     stored = shown.encode() + b"".join(file.read_bytes() for file in node.root.rglob("*") if file.is_file())
     assert (b"planted" in stored, receiver.secret[6:].encode() in stored) == (False, False)
     assert cli(node, "rm", "hook", "--yes").returncode == 0
-    assert [channel["name"] for channel in node.call("GET", CHANNELS)["items"]] == ["mail"]
+    assert [channel["name"] for channel in node.call("GET", CHANNELS)["items"]] == ["bot", "mail"]
 
 
 @pytest.mark.parametrize("failpoint", OUTAGE_FAILPOINTS)

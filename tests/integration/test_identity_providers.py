@@ -128,6 +128,8 @@ def test_users_of_a_directory_get_the_highest_role_of_their_groups(node: Node) -
     assert (len(admin_sees["items"]) > 0, viewer_sees["items"]) == (True, [])
     assert log_in(node, "guest")["code"] == "role-missing"
     assert check(node, "corp", user="ada")["role"] == "admin"
+    cli(node, "auth", "provider", "set", "corp", "--domains", "EXAMPLE,example.com", "--primary-group")
+    assert log_in(node, "Example\\Ada")["email"] == "ada@corp"
 
 
 @pytest.mark.usefixtures("corp")

@@ -164,12 +164,16 @@ def test_required_second_factor_is_set_up_at_the_sign_in_and_reset_by_an_adminis
     node.call("POST", "/v1/auth/settings", {"require_totp": ["none"]})
 
 
-def test_administrator_adds_tests_changes_and_removes_a_directory(visit, tmp_path):
+def test_administrator_adds_tests_changes_and_removes_a_directory(visit, node, tmp_path):
     admin = sign_in(visit("#/settings/sign-in"))
     with run_directory(tmp_path) as directory:
         line = add_provider(admin, "LDAP", directory.provider("corp"))
         choose(line, "Edit")
-        submit(admin, map="vm-admins=operator")  # the stored password and certificate stay
+        admin.get_by_text("More options").click()
+        admin.get_by_label("Count the primary group").check()
+        submit(admin, map="vm-admins=operator", domains="EXAMPLE")  # the stored password and certificate stay
+        stored = node.call("GET", "/v1/identity-providers/corp")
+        assert (stored["domains"], stored["primary_group"]) == (["example"], True)
         press(line, "Test corp")
         send_dialog(admin, user="ada")
         expect(admin.locator("dialog .facts")).to_contain_text("Operator")
@@ -177,7 +181,7 @@ def test_administrator_adds_tests_changes_and_removes_a_directory(visit, tmp_pat
         press(admin.locator("dialog"), "Close")
         page = visit()
         expect(page.get_by_label("E-mail or user name")).to_be_visible()
-        expect(sign_in(page, "Ada", USER_PASSWORD).locator(".facts").first).to_contain_text("ada@corp")
+        expect(sign_in(page, "EXAMPLE\\Ada", USER_PASSWORD).locator(".facts").first).to_contain_text("ada@corp")
     expect(page.get_by_role("button", name="Set up second factor")).to_be_visible()
     expect(page.get_by_role("button", name="Change password")).to_have_count(0)
     press(line, "Test corp")

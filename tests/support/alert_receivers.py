@@ -33,10 +33,10 @@ from tests.support.ports import free_port
 SIGNING_SECRET = f"whsec_{base64.b64encode(b'the signing key of the tests....').decode()}"
 
 
-def server_tls(directory: Path) -> tuple[ssl.SSLContext, str]:
-    """Return a context with a certificate for 127.0.0.1, and the certificate of its new CA."""
+def server_tls(directory: Path, host: str = "host") -> tuple[ssl.SSLContext, str]:
+    """Return a context with a certificate for 127.0.0.1 and ``host``, and the certificate of its new CA."""
     authority = Authority(Path(mkdtemp(dir=directory)), "receivers")
-    authority.credentials("server")
+    authority.credentials("server", host=host)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(authority.ca.with_name("server.pem"))
     return context, authority.ca.read_text()
@@ -60,17 +60,26 @@ class Mail:
 
 
 class MailServer:
-    """aiosmtpd. With TLS it accepts mail only after a sign-in."""
+    """aiosmtpd. With TLS it accepts mail only after a sign-in, by a mechanism that is not ``excluded``."""
 
     user = "cluster"
 
-    def __init__(self, directory: Path, *, tls: str = "starttls", password: str = "planted-mail-password") -> None:
+    def __init__(
+        self,
+        directory: Path,
+        *,
+        tls: str = "starttls",
+        password: str = "planted-mail-password",
+        host: str = "host",
+        excluded: tuple[str, ...] = (),
+    ) -> None:
         self.tls, self.password, self.port = tls, password, free_port()
         self.mails: list[Mail] = []
         self.sign_ins = 0
         self.refusals: dict[str, str] = {}  # the reply to a recipient, by its address
         self.data_reply = "250 OK"
-        context, self.ca_cert = server_tls(directory)
+        self.sign_in_reply = ""  # refuses every sign-in
+        context, self.ca_cert = server_tls(directory, host)
         options: dict[str, Any] = {
             "starttls": {"tls_context": context, "require_starttls": True},
             "implicit": {"ssl_context": context, "auth_require_tls": False},  # it knows only of STARTTLS
@@ -81,6 +90,7 @@ class MailServer:
             "127.0.0.1",
             self.port,
             authenticator=self._sign_in,
+            auth_exclude_mechanism=excluded,
             server_hostname="mail",
             ready_timeout=60,
             **options,
@@ -101,6 +111,8 @@ class MailServer:
 
     def _sign_in(self, server: Any, session: Any, envelope: Any, mechanism: str, given: Any) -> AuthResult:
         self.sign_ins += 1
+        if self.sign_in_reply:
+            return AuthResult(success=False, handled=False, message=self.sign_in_reply)
         is_right = (given.login, given.password) == (self.user.encode(), self.password.encode())
         return AuthResult(success=is_right, handled=False, message=None if is_right else f"535 not {given.password!r}")
 
@@ -133,13 +145,16 @@ class Call:
         return json.loads(self.body)
 
 
-class _QuietHandler(BaseHTTPRequestHandler):
+class QuietHandler(BaseHTTPRequestHandler):
+    """Prints nothing about its requests."""
+
     def log_message(self, *_: object) -> None:
         pass
 
 
 @contextlib.contextmanager
-def _serve(handler: type[BaseHTTPRequestHandler], context: ssl.SSLContext | None = None) -> Iterator[int]:
+def serve(handler: type[BaseHTTPRequestHandler], context: ssl.SSLContext | None = None) -> Iterator[int]:
+    """Answer requests on loopback in threads, and yield the port."""
     with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
         server.handle_error = lambda *_: None  # clients that leave early are part of the tests
         if context:
@@ -165,13 +180,13 @@ class WebhookReceiver(contextlib.ExitStack):
         context, self.ca_cert = server_tls(directory) if tls else (None, "")
         receiver = self
 
-        class Handler(_QuietHandler):
+        class Handler(QuietHandler):
             def do_POST(self) -> None:
                 receiver._answer(self)
 
             do_GET = do_POST
 
-        self.port = self.enter_context(_serve(Handler, context))
+        self.port = self.enter_context(serve(Handler, context))
         self.url = f"http{'s' if tls else ''}://127.0.0.1:{self.port}/hooks/planted-url-token"
 
     @property
@@ -206,7 +221,7 @@ class Proxy(contextlib.ExitStack):
         self.tunnels: list[str] = []
         tunnels, credentials = self.tunnels, f"Basic {base64.b64encode(b'cluster:planted@proxy').decode()}"
 
-        class Handler(_QuietHandler):
+        class Handler(QuietHandler):
             def do_CONNECT(self) -> None:
                 is_known = self.headers["Proxy-Authorization"] == credentials
                 self.send_response(200 if is_known else 407)
@@ -216,7 +231,7 @@ class Proxy(contextlib.ExitStack):
                     with socket.create_connection(("127.0.0.1", int(self.path.rpartition(":")[2]))) as server:
                         _relay({self.connection: server, server: self.connection})
 
-        self.url = f"http://cluster:planted%40proxy@127.0.0.1:{self.enter_context(_serve(Handler))}"
+        self.url = f"http://cluster:planted%40proxy@127.0.0.1:{self.enter_context(serve(Handler))}"
 
 
 def _relay(peers: dict[socket.socket, socket.socket]) -> None:

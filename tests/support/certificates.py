@@ -50,7 +50,7 @@ class Authority:
             .not_valid_after(now + timedelta(days=1))
         )
 
-    def credentials(self, *members: str, uri: str = member_uri("", ""), days: int = 0) -> TlsFiles:
+    def credentials(self, *members: str, uri: str = member_uri("", ""), days: int = 0, host: str = "host") -> TlsFiles:
         """Create a key and a certificate with the URIs of ``members``: one, unless the test needs another number.
 
         The certificate is valid for one day, which begins ``days`` from now."""
@@ -58,7 +58,7 @@ class Authority:
         names = [x509.UniformResourceIdentifier(uri + member) for member in members]
         certificate = (
             self._builder(_name("n2"), key, days)  # the common name has no meaning, so all certificates have the same
-            .add_extension(x509.SubjectAlternativeName([*names, x509.DNSName("host"), _LOOPBACK]), critical=False)
+            .add_extension(x509.SubjectAlternativeName([*names, x509.DNSName(host), _LOOPBACK]), critical=False)
             .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
             .add_extension(
                 x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]),

@@ -32,6 +32,8 @@ _CONFIGURATION = """
 include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
 include /etc/ldap/schema/inetorgperson.schema
+include /etc/ldap/schema/nis.schema
+{schema}
 modulepath /usr/lib/ldap
 moduleload back_mdb
 TLSCertificateFile {certificate}
@@ -44,6 +46,7 @@ directory {folder}
 dbnosync
 access to attrs=userPassword by anonymous auth
 access to * by users read
+{overlays}
 """
 
 
@@ -96,13 +99,14 @@ def _listens(port: int) -> bool:
 
 
 @contextlib.contextmanager
-def run_directory(folder: Path) -> Iterator[Directory]:
-    """Run slapd with its files in an empty folder."""
+def run_directory(folder: Path, entries: str = "", *, schema: str = "", overlays: str = "") -> Iterator[Directory]:
+    """Run slapd with its files in an empty folder. ``entries`` (LDIF) replace the usual ones."""
     authority, configuration = Authority(folder, "directory"), folder / "slapd.conf"
     certificate = folder / "directory" / "nobody.pem"
     authority.credentials()
-    configuration.write_text(_CONFIGURATION.format(certificate=certificate, base=BASE_DN, folder=folder))
-    subprocess.run(["/usr/sbin/slapadd", "-q", "-f", configuration], input=_entries().encode(), check=True)
+    values = {"certificate": certificate, "base": BASE_DN, "folder": folder, "schema": schema, "overlays": overlays}
+    configuration.write_text(_CONFIGURATION.format(**values))
+    subprocess.run(["/usr/sbin/slapadd", "-q", "-f", configuration], input=(entries or _entries()).encode(), check=True)
     ports = free_port(), free_port()
     urls = f"ldaps://127.0.0.1:{ports[0]}", f"ldap://127.0.0.1:{ports[1]}"
     with subprocess.Popen(["/usr/sbin/slapd", "-d", "0", "-f", configuration, "-h", " ".join(urls)]) as server:

@@ -35,4 +35,6 @@ def record_alert_channels(log: LogRecorder) -> None:
         queue("alerts")
     for error in (_ERROR, None):
         log.run(deliveries.ReportAlertChannel(channel=channel, error=error, is_test=True))
+    if log.engine.reader.level >= 4:
+        settings = ChannelSettings(kind="webhook", origin="https://api.telegram.org", format="telegram")
     log.run(RemoveAlertChannel(channel=log.run(StoreAlertChannel(name="gone", settings=settings))["channel"]))

@@ -81,4 +81,7 @@ def _record_provider(log: LogRecorder) -> None:
     log.run(msgspec.structs.replace(store, id=provider, revision=1))
     log.expect_refusal("provider-changed", session)
     log.run(msgspec.structs.replace(session, revision=2, role=Role.VIEWER))
+    if log.engine.reader.level >= 4:
+        settings = msgspec.structs.replace(settings, domains=("example",), primary_group=True)
+        log.run(msgspec.structs.replace(store, id=provider, revision=2, settings=settings))
     log.run(providers.RemoveIdentityProvider(provider=provider))

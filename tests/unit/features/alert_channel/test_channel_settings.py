@@ -34,6 +34,8 @@ SIGN_IN = EMAIL | {"user": "cluster", "password": "planted"}
         ),
         (WEBHOOK | {"url": "https://discord.com/api/webhooks/1/planted"}, {"format": "discord"}),
         (WEBHOOK | {"url": "https://a.b.logic.azure.com:443/w?sig=planted"}, {"format": "teams"}),
+        (WEBHOOK | {"url": "https://ntfy.sh/planted"}, {"format": "text"}),
+        (WEBHOOK | {"url": "https://ntfy.sh/planted", "events": True}, {"format": "json"}),
         (WEBHOOK | {"url": "https://notslack.com/planted"}, {"format": "json"}),
         (WEBHOOK | {"url": "https://hooks.slack.com/planted", "format": "text"}, {"format": "text"}),
         (
@@ -73,6 +75,12 @@ def test_settings_get_one_spelling_and_no_secret(fields: dict[str, Any], expecte
         (WEBHOOK | {"url": "https://METADATA.google.internal./planted"}, "link-local or metadata"),
         (WEBHOOK | {"proxy": "http://[fe80::1]:3128"}, "link-local or metadata"),
         (WEBHOOK | {"proxy": "socks5://ada:planted@proxy"}, "expected a URL such as http://proxy"),
+        (WEBHOOK | {"url": "https://api.telegram.org/bot1:planted"}, "botTOKEN/sendMessage?chat_id=ID"),
+        (WEBHOOK | {"url": "https://api.telegram.org/bot1:planted/sendMessage?chat_id="}, "chat_id=ID"),
+        (
+            WEBHOOK | {"url": "https://api.telegram.org/bot1:planted/sendMessage?chat_id=1&parse_mode=HTML"},
+            "chat_id=ID",
+        ),
         (WEBHOOK | {"signing_secret": "planted"}, "24 to 64 bytes"),
         (WEBHOOK | {"bearer_token": "planted ş"}, "one word"),
         (WEBHOOK | {"format": "slack", "events": True}, "only in the format json"),

@@ -87,6 +87,14 @@ async def test_mail_arrives_and_says_what_is_wrong(send, tmp_path: Path, tls: st
     )
 
 
+@pytest.mark.parametrize("excluded", ["PLAIN", "LOGIN"])
+async def test_password_beyond_ascii_goes_by_the_mechanism_that_is_offered(send, tmp_path: Path, excluded: str) -> None:
+    with MailServer(tmp_path, password="planted şifre", excluded=(excluded,)) as server:
+        assert await send(server.fields) == Attempt()
+        assert "has refused the sign-in" in (await send(server.fields | {"password": "planted yanlış"})).error.text
+    assert len(server.mails) == 1
+
+
 @pytest.mark.parametrize("word", ["node", "düğüm"])
 def test_subject_of_any_length_arrives_unchanged(word: str) -> None:
     settings, cluster = open_channel(**EMAIL).settings, Cluster(id="", label="", url="")

@@ -49,6 +49,7 @@ SINGLE_NODE_FILES = (
     "mirror.py",
     "monitor.py",
     "oidc.py",
+    "oidc_check.py",
     "open_backups.py",
     "periods.py",
     "quorum_watch.py",

@@ -152,7 +152,6 @@ REASONS = {
     "self.read": READS_DATABASE,
     "self._context.propose": PROPOSES,
     "self._verifier.verify": "argon2, in this process",
-    "ldap.find_user": ASKS_PROVIDER,
     "ldap.authenticate": ASKS_PROVIDER,
     "oidc.authorization_url": ASKS_PROVIDER,
     "oidc.identify": "redeems a code at an identity provider; after a crash the user signs in again",

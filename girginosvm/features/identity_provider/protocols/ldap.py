@@ -106,7 +106,10 @@ async def with_groups(settings: ProviderSettings, secret: str, user: User) -> Id
 
 async def uncounted_group(settings: ProviderSettings, secret: str, user: User, groups: Sequence[str]) -> str | None:
     """Return the primary group of a user if it would give a higher role than ``groups``, but does not count."""
-    primary = [] if settings.primary_group else await _primary_groups(settings, secret, user.entry)
+    try:
+        primary = [] if settings.primary_group else await _primary_groups(settings, secret, user.entry)
+    except SendError:  # this is only advice, and must not keep the sessions of a user without a role from ending
+        return None
     return next((dn for dn in primary if role_of(settings, (*groups, dn)) != role_of(settings, groups)), None)
 
 

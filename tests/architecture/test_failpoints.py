@@ -140,6 +140,7 @@ REASONS = {
     "self._providers.list_options": SIGNS_IN,
     "self._providers.start": SIGNS_IN,
     "self._providers.finish": SIGNS_IN,
+    "self._providers.find_user": SIGNS_IN,
     "self._providers.check_password": SIGNS_IN,
     "self._providers.require_role": SIGNS_IN,
     "self._second_factors.enable": SIGNS_IN,

@@ -78,12 +78,13 @@ class Engine:
         assert migration is not None
         self._apply(Entry(index, 1, START_MS, NODE, (migration,)))
         if level > 1:
-            self.run(ReportRelease(node=NODE, release=__version__, level=level))
-            self.run(
-                RaiseFeatureLevel(
-                    level=level, voters=(NODE,), reached=(NODE,), steps=self.machine.pending_schema_steps(level)
-                )
-            )
+            self.raise_level(level)
+
+    def raise_level(self, level: int) -> None:
+        """Let the only node report a release with this level, and change to it."""
+        self.run(ReportRelease(node=NODE, release=__version__, level=level))
+        steps = self.machine.pending_schema_steps(level)
+        self.run(RaiseFeatureLevel(level=level, voters=(NODE,), reached=(NODE,), steps=steps))
 
     def _apply(self, entry: Entry) -> ApplyResult:
         self.log.append(entry)

@@ -42,6 +42,7 @@ MANIFEST: Final = Feature(
         Holding("snapshot_part", vm=Delete(), pool=Keep(), clone=LEFT_OUT, join=Copy()),
         Holding("snapshot_volume", vm=Call(volumes.release_with_vm), clone=LEFT_OUT, join=Copy(), restore=Delete()),
         Holding("snapshot_system", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",)),
+        Holding("snapshot_instance", vm=Delete(), clone=LEFT_OUT, join=Copy()),
         Holding("snapshot_standby", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
     ),
     handlers=_handlers,

@@ -16,7 +16,7 @@ from girginosvm.features.pinning.service import find_pinning
 from girginosvm.features.processor import service as processors
 from girginosvm.features.processor.compatibility import lacks_to_continue
 from girginosvm.features.replica import service as replicas
-from girginosvm.features.snapshot import legacy, parts, service, standby, systems, volumes
+from girginosvm.features.snapshot import instances, legacy, parts, service, standby, systems, volumes
 from girginosvm.features.snapshot.changed_disks import later_disks
 from girginosvm.features.snapshot.former_disks import keep_memory
 from girginosvm.features.snapshot.queries import SnapshotRef
@@ -189,6 +189,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
             at_ms=tx.log_time_ms,
         )
         service.insert_snapshot(tx, vm.id, vm.node, snapshot)
+        instances.remember_instance(tx, vm.id, self.id)
         shares = [
             parts.SnapshotPart(vm=vm.id, snapshot=self.id, n=disk.n, pool=disk.pool, booked_bytes=int(size))
             for disk in disks_of(tx, vm.id)
@@ -287,7 +288,9 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     memory_path: str
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        instance = instances.instance_after_revert(tx, vm.id, self.id, with_memory=bool(self.memory_path))
         systems.restore_system(tx, vm, self.id)
+        instances.restore_instance(tx, vm.id, instance)
         _record(tx, "vm.snapshot-reverted", vm, self.name)
         return True
 

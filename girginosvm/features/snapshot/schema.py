@@ -99,4 +99,14 @@ CREATE TABLE clone_target (
 """,
         level=3,
     ),
+    # ``instances.py`` describes this table.
+    SchemaChange(
+        7,
+        """
+CREATE TABLE snapshot_instance (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, instance TEXT NOT NULL, PRIMARY KEY (vm, snapshot)
+) STRICT, WITHOUT ROWID;
+""",
+        level=4,
+    ),
 )

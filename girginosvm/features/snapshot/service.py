@@ -72,6 +72,7 @@ def delete_snapshot(tx: Tx, vm: str, snapshot: str, *, purge: bool = True) -> No
     """Delete the rows of a snapshot, which releases its space. Without ``purge`` its volumes are retained."""
     release_volumes(tx, vm, snapshot=snapshot, purge=purge)
     tx.execute("DELETE FROM snapshot_system WHERE vm = ? AND snapshot = ?", (vm, snapshot))
+    tx.execute("DELETE FROM snapshot_instance WHERE vm = ? AND snapshot = ?", (vm, snapshot))
     tx.execute("DELETE FROM snapshot WHERE id = ?", (snapshot,))
     tx.execute("DELETE FROM snapshot_later_disk WHERE vm = ? AND snapshot = ?", (vm, snapshot))
 

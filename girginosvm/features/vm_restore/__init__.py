@@ -41,6 +41,7 @@ MANIFEST: Final = Feature(
             join=Copy(),
             move=Keep(),
         ),
+        Holding("restore_user_data", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, sealed=("user_data",)),
         # If the former standby node is gone, another one is chosen.
         Holding("restore_replication", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
     ),

@@ -14,6 +14,7 @@ from girginosvm.features.vm import rows, tasks
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm_backup.records import find_backup
 from girginosvm.features.vm_backup.service import BackupRef
+from girginosvm.features.vm_restore.in_place import InPlaceTask, keep_user_data
 from girginosvm.features.vm_restore.new_vm import LiveTask, NewVmTask
 from girginosvm.features.vm_restore.ownership import may_inherit_login
 from girginosvm.features.vm_restore.request import RestoreRequest, RestoreStarted
@@ -136,7 +137,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
     summary="Report that the disks of a restore are complete",
     audit="report the restored disks of VM {vm}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class ReportRestoredDisks(Command, frozen=True, kw_only=True):
     """They are not written again after a crash. The user-data is a secret, so only the backup itself has it."""
@@ -144,7 +145,7 @@ class ReportRestoredDisks(Command, frozen=True, kw_only=True):
     vm: Annotated[str, field("ID of the VM.", max_length=64)]
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     task: Annotated[int, field("Log index of the request.", ge=0)]
-    user_data: Annotated[str, field("cloud-init user-data of a new VM.", secret="seal")] = ""
+    user_data: Annotated[str, field("cloud-init user-data of the backup.", secret="seal")] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         task = tasks.get_running_task(tx, self.vm, self.node, self.task)
@@ -154,6 +155,8 @@ class ReportRestoredDisks(Command, frozen=True, kw_only=True):
         backup, project = find_backup(tx, task.backup), get_vm(tx, self.vm).project
         if isinstance(task, NewVmTask) and (backup is None or may_inherit_login(tx, backup, project)):
             rows.update_vm(tx, self.vm, user_data=self.user_data)
+        if isinstance(task, InPlaceTask):
+            keep_user_data(tx, self.vm, self.user_data)
         if isinstance(task, LiveTask):
             task.start_guest(tx, get_vm(tx, self.vm))
         return {"vm": self.vm}

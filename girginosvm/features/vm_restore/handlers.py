@@ -127,8 +127,7 @@ async def _build_report(work: TaskContext, task: RestoreTask, files: dict[str, b
     backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
     content = files.get(MANIFEST_FILE, b"")
     manifest = check_manifest(content, backup=backup.id, vm=backup.vm, taken_at_ms=backup.taken_at_ms)
-    user_data = manifest.user_data if isinstance(task, NewVmTask) else ""
-    return ReportRestoredDisks(vm=work.vm.id, node=work.node.node, task=work.index, user_data=user_data)
+    return ReportRestoredDisks(vm=work.vm.id, node=work.node.node, task=work.index, user_data=manifest.user_data)
 
 
 async def _wait_for_turn(work: TaskContext, writing: contextlib.AsyncExitStack) -> None:

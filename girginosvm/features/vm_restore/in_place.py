@@ -21,9 +21,10 @@ from girginosvm.features.vm.options import VmOptions, get_options, platform_of, 
 from girginosvm.features.vm.records import Disk, Vm, disks_of, find_vm
 from girginosvm.features.vm.requirements import missing_firmware, require_uefi
 from girginosvm.features.vm_backup.manifest import SavedDisk, SavedNic
-from girginosvm.features.vm_backup.records import StoredBackup
+from girginosvm.features.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.vm_backup.service import needed_node
 from girginosvm.features.vm_backup.vm_spec import saved_nics
+from girginosvm.features.vm_restore.ownership import may_return_login
 from girginosvm.features.vm_restore.request import (
     RestoreRequest,
     bytes_by_pool,
@@ -36,6 +37,7 @@ from girginosvm.features.vm_restore.task import RestoreTask
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
@@ -69,6 +71,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
         image = vm.image if vm.image_name == self.image_name else ""
         rows.update_vm(tx, vm.id, firmware=self.firmware, image=image, image_name=self.image_name)
         store_options(tx, vm.id, self._new_options(tx, vm))
+        self._restore_login(tx, vm)
         forget_variables(tx, vm.id)
         forget_tpm(tx, vm.id)
         code = "vm.restored.purged" if self.purge else "vm.restored.in-place"
@@ -77,6 +80,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
         """Let the node delete the new disks. After a failover it has had no chance to do that."""
+        _take_user_data(tx, vm.id)
         for disk in self._take_new_disks(tx, vm):
             rows.discard_disk(tx, vm, disk)
 
@@ -92,6 +96,13 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
         tx.execute("DELETE FROM restore_disk WHERE vm = ?", (vm.id,))
         return disks
 
+    def _restore_login(self, tx: Tx, vm: Vm) -> None:
+        """Give the VM the SSH keys and user-data of the backup. Those of a rebuild would run in the old system."""
+        user_data, backup = _take_user_data(tx, vm.id), find_backup(tx, self.backup)
+        if user_data is not None and backup is not None and may_return_login(tx, backup, vm):
+            rows.update_vm(tx, vm.id, user_data=user_data, ssh_keys=msgspec.json.encode(backup.spec.ssh_keys).decode())
+            store_options(tx, vm.id, replace(get_options(tx, vm.id), is_clone=self.options.is_clone))
+
     def _new_options(self, tx: Tx, vm: Vm) -> VmOptions:
         """cloud-init must find the instance that the disks know, or it would set the guest up again."""
         present, saved = self.with_firmware(get_options(tx, vm.id)), self.options
@@ -104,6 +115,18 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
             network_only=saved.network_only,
             has_reset_hook=saved.has_reset_hook,
         )
+
+
+@since(version=2)
+def keep_user_data(tx: Tx, vm: str, user_data: str) -> None:
+    """Keep the encrypted user-data of a backup until the VM switches to its disks."""
+    tx.execute("INSERT OR REPLACE INTO restore_user_data VALUES (?, ?)", (vm, user_data))
+
+
+def _take_user_data(tx: Tx, vm: str) -> str | None:
+    user_data: str | None = tx.value("SELECT user_data FROM restore_user_data WHERE vm = ?", (vm,))
+    tx.execute("DELETE FROM restore_user_data WHERE vm = ?", (vm,))
+    return user_data
 
 
 def _release_old_disks(tx: Tx, vm: Vm, *, purge: bool) -> None:

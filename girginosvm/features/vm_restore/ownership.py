@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from girginosvm.features.firewall.records import find_firewall
 from girginosvm.features.firewall.rules import FirewallRule, named_groups
+from girginosvm.features.vm.records import Vm
 from girginosvm.features.vm_backup.records import StoredBackup
 from girginosvm.state.records import Database
 
@@ -21,6 +22,12 @@ def may_inherit_login(db: Database, backup: StoredBackup, project: str) -> bool:
         return True
     customer = db.value("SELECT customer FROM project WHERE name = ?", (project,))
     return source["customer_since_index"] <= backup.created_index and source["customer"] in (None, customer)
+
+
+def may_return_login(db: Database, backup: StoredBackup, vm: Vm) -> bool:
+    """Return whether a VM that is restored in place gets them back: not from before it came to its customer."""
+    owned_since = db.value("SELECT since_index FROM vm_owner WHERE vm = ?", (vm.id,)) or 0
+    return owned_since <= backup.created_index and may_inherit_login(db, backup, vm.project)
 
 
 def without_security_groups(db: Database, backup: StoredBackup) -> StoredBackup:

@@ -2,6 +2,7 @@
 
 ``restore_disk`` has the new disks, which are booked beside the old ones until the VM has switched to them.
 ``restore_replication`` has the VMs that were replicated before their restore, until that is requested again.
+``restore_user_data`` has the encrypted user-data of the backup, until the VM has switched to the new disks.
 """
 
 from typing import Final
@@ -26,5 +27,10 @@ END;
 CREATE TABLE restore_replication (vm TEXT PRIMARY KEY, standby TEXT NOT NULL) STRICT, WITHOUT ROWID;
 """,
         level=3,
+    ),
+    SchemaChange(
+        2,
+        "CREATE TABLE restore_user_data (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;\n",
+        level=4,
     ),
 )

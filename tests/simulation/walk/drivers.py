@@ -224,13 +224,15 @@ class Images:
 
 
 class Seeds:
-    """The section ``seeds`` has the VM of each seed, by its path."""
+    """The section ``seeds`` has the VM of each seed, by its path. ``written`` has the last one of each VM."""
 
     def __init__(self, state):
         self._state = state
+        self.written = {}
 
     async def ensure(self, spec):
         await self._state.apply_faults("seeds.ensure")
+        self.written[spec.machine] = spec
         self._state.section("seeds")[spec.path] = spec.machine
 
     async def remove(self, path):

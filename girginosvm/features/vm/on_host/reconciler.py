@@ -30,7 +30,7 @@ from girginosvm.features.vm.on_host import task_plan, unmanaged
 from girginosvm.features.vm.on_host.host_state import HostState, observe_host, pools_in_use
 from girginosvm.features.vm.on_host.load_desired import desired_generation, moving_vms, readable_vms
 from girginosvm.features.vm.on_host.report_diff import build_report, has_changed
-from girginosvm.features.vm.on_host.seed_checks import SeedChecks
+from girginosvm.features.vm.on_host.seed_checks import SeedChecks, seed_inputs
 from girginosvm.features.vm.on_host.serial_log import remove_orphaned_logs, rotate, rotation_candidates
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.on_host.task_executor import TaskExecutor
@@ -79,11 +79,6 @@ def _power_off_subject(vm: DesiredVm) -> str:
 
 def _task_subject(vm: DesiredVm) -> str:
     return f"{vm.id} task"
-
-
-def _seed_inputs(vm: DesiredVm) -> object:
-    nics = [(nic.mac, nic.bridge, nic.assigned) for nic in vm.nics]
-    return vm.options.instance, vm.options.os, vm.name, bool(vm.password_hash), nics
 
 
 def _only_lacks_seed(vm: DesiredVm, domain: ObservedDomain | None, steps: tuple[plans.Step, ...]) -> bool:
@@ -355,7 +350,7 @@ class VmReconciler:
             volumes=host.volumes,
             bridges=host.bridges,
             filtered_taps=host.filtered_taps,
-            seed_written=state.seed == _seed_inputs(vm),
+            seed_written=state.seed == seed_inputs(vm),
             files_removed=state.files_removed,
             now_ms=self._context.log_clock.now_ms(),
             shutdown_sent_ms=state.shutdown_sent_ms if state.shutdown_generation == vm.generation else None,
@@ -476,7 +471,7 @@ class VmReconciler:
             await self._step_executor.run(vm, step)
         match step:
             case plans.EnsureSeed():
-                state.seed = _seed_inputs(vm)
+                state.seed = seed_inputs(vm)
             case plans.Shutdown():
                 state.shutdown_generation = vm.generation
                 state.shutdown_sent_ms = self._context.log_clock.now_ms()

@@ -12,9 +12,20 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.work_queue import WorkQueue
 
 MAX_SUBMITTED: Final = 32
+
+
+def seed_inputs(vm: DesiredVm) -> object:
+    """Return a value that changes when the seed of a VM has to be written again.
+
+    The instance alone does not tell: after a revert or a restore, its number can return with other contents.
+    """
+    options, nics = vm.options, [(nic.mac, nic.bridge, nic.assigned) for nic in vm.nics]
+    instance = (options.instance, options.network_only, options.has_reset_hook, options.was_adopted, options.is_clone)
+    return instance, options.os, vm.name, bool(vm.password_hash), hash((vm.ssh_keys, vm.user_data)), nics
 
 
 class SeedChecks:

@@ -38,6 +38,7 @@ TABLES_LEFT_OUT = {
     "an administrator of the new cluster has to allow it": {"api_access"},
     "its standby node is in the old cluster": {"restore_replication", "vm_tpm", "drill_run", "drill_result"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
+    "it needs the list of backups, which stays in the archive": {"restore_user_data"},
     "backup policies stay in the archive": {"backup_attempt"},
     "an export is only kept for its download": {"vm_export"},
     "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},

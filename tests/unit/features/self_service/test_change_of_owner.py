@@ -20,7 +20,7 @@ from girginosvm.features.offer.commands import AddOffers
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
 from girginosvm.features.vm.commands import CreateVm
-from girginosvm.features.vm_restore.commands import ReportRestoredDisks
+from girginosvm.features.vm_restore.commands import ReportRestoredDisks, RestoreBackup
 from tests.support.feature_engine import NODE, Engine
 from tests.support.node_records import create_cluster
 from tests.support.self_service import SSH_KEY, Hosting
@@ -102,6 +102,23 @@ async def test_copy_from_a_backup_has_keys_and_user_data_only_for_the_same_custo
     (task,) = hosting.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", copy)
     hosting.run(ReportRestoredDisks(vm=copy, node=NODE, task=task["created_index"], user_data=USER_DATA))
     assert login_of(hosting, copy) == (LOGIN if moved == "nothing" else NO_LOGIN)
+
+
+@pytest.mark.parametrize("moved", ["nothing", "project", "vm"])
+async def test_restore_in_place_brings_back_no_keys_or_user_data_of_the_former_customer(
+    hosting: Hosting, moved: str
+) -> None:
+    hosting.engine.raise_level(4)
+    vm = add_gift(hosting)
+    hosting.run(RestoreBackup(backup=hosting.back_up(vm), replace=True))
+    (task,) = hosting.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)
+    hosting.run(ReportRestoredDisks(vm=vm, node=NODE, task=task["created_index"], user_data="sealed older"))
+    if moved == "project":
+        hand_over_project(hosting)
+    elif moved == "vm":
+        hosting.run(ChangeVm(vm=vm, project="acme"))
+    hosting.finish_task(vm)
+    assert login_of(hosting, vm) == (([SSH_KEY], "sealed older") if moved == "nothing" else NO_LOGIN)
 
 
 def give_with_snapshot(hosting: Hosting, vm: str) -> str:

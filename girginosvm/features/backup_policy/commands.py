@@ -13,7 +13,7 @@ from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup_destination.records import get_destination
-from girginosvm.features.backup_policy import windows
+from girginosvm.features.backup_policy import legacy, windows
 from girginosvm.features.backup_policy.queries import BackupPolicy, PolicyRef, describe
 from girginosvm.features.backup_policy.records import RESOURCE, Policy, Selection, Settings, find_policy, get_policy
 from girginosvm.features.backup_policy.retention import Retention
@@ -23,6 +23,7 @@ from girginosvm.features.vm.commands import Tag
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm_backup import runs
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_POLICIES: Final = 100
 _MIN_WINDOW_S: Final = 60
@@ -44,6 +45,12 @@ _Project = Annotated[str, msgspec.Meta(min_length=1, max_length=63)]
 _Vm = Annotated[str, msgspec.Meta(min_length=1, max_length=127)]
 
 
+@since(version=2, before=legacy.defaults)
+def _defaults(tx: Tx, settings: Settings) -> Settings:
+    """Let a new policy count only by windows: it has no backups that were kept by another rule."""
+    return msgspec.structs.replace(settings, keep_utc_days=False)
+
+
 def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
     return Invalid("body-invalid", detail, hint=hint, errors=(field_error(pointer, detail),))
 
@@ -55,7 +62,7 @@ def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
     summary="Create or change a backup policy",
     audit="set backup policy {name}",
     response=BackupPolicy,
-    levels=(3,),
+    levels=(3, 4),
     positionals=("name",),
     examples=(
         'girginosvm backup policy set nightly --destination s3-prod --all --center --cron "0 1 * * *"',
@@ -106,6 +113,10 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
     keep_inherited: Annotated[
         bool | None, field("Keep all backups from before the last restore of the center. Each restore sets this.")
     ] = None
+    keep_utc_days: Annotated[
+        bool | None,
+        field("Also keep what would stay if backups counted for their day in UTC, as before 0.4.0.", since=2),
+    ] = None
     restore_test: Annotated[
         str, field("How often a backup of each VM is booted, from 1m to 365d, or off. At first: 30d.", max_length=40)
     ] = ""
@@ -155,7 +166,7 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
             raise _invalid("/name", phrase("there are {count} backup policies, which is the limit", count=MAX_POLICIES))
 
     def _settings(self, tx: Tx, old: Policy | None) -> Settings:
-        before = old.settings if old else _DEFAULTS
+        before = old.settings if old else _defaults(tx, _DEFAULTS)
         return Settings(
             selection=self._selection(tx, before.selection),
             cron=_stored_cron(self.cron) if self.cron else before.cron,
@@ -165,6 +176,7 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
             enabled=before.enabled if self.enabled is None else self.enabled,
             restore_test_ms=_restore_test_ms(self.restore_test) if self.restore_test else before.restore_test_ms,
             keep_deleted_ms=_keep_deleted_ms(self.keep_deleted) if self.keep_deleted else before.keep_deleted_ms,
+            keep_utc_days=before.keep_utc_days if self.keep_utc_days is None else self.keep_utc_days,
         )
 
     def _selection(self, tx: Tx, selection: Selection) -> Selection:

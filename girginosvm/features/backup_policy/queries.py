@@ -54,10 +54,12 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class BackupPolicyDetails(BackupPolicy, frozen=True, kw_only=True):
-    """``selected_vms``: how many VMs it selects now. ``remaining_vms``: how many of them the open window lacks."""
+    """``selected_vms``: how many VMs it selects now. ``remaining_vms``: how many of them the open window lacks.
+    ``keep_utc_days``: it also keeps what would stay if backups counted for their own day in UTC."""
 
     selected_vms: int
     remaining_vms: int
+    keep_utc_days: bool
 
 
 class BackupPolicies(msgspec.Struct, frozen=True):
@@ -113,6 +115,7 @@ def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
         **msgspec.structs.asdict(describe(reader, policy)),
         selected_vms=selection.count_vms(reader, selection.selected(policy.settings.selection)),
         remaining_vms=selection.count_vms(reader, selection.remaining(policy)) if policy.ends_ms else 0,
+        keep_utc_days=policy.settings.keep_utc_days is not False,
     )
 
 

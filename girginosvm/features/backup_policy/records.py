@@ -38,6 +38,9 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     enabled: bool
     restore_test_ms: int = 30 * 86_400_000  # between two restore tests of a VM; 0: none
     keep_deleted_ms: int = 0  # how long backups outlive the deletion of their VM; 0: for ever
+    # Retention also counts each backup for the day on which it was made. Not stored below feature level 4, where that
+    # is the only rule; so it is true unless it is False.
+    keep_utc_days: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_json": "settings"}):

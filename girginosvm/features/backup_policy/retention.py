@@ -35,16 +35,33 @@ class Candidate(NamedTuple):
     is_protected: bool = False
 
 
-def expired(backups: Iterable[Candidate], retention: Retention, succeeded: str) -> list[str]:
-    """Return the IDs of the backups to delete, the oldest first. ``succeeded`` is the ID of the new backup."""
+# Takes the time of a backup, and returns a time of the day for which it counts.
+Dating = Callable[[int], int]
+
+
+def by_own_time(taken_at_ms: int) -> int:
+    """Let a backup count for the day on which it was made."""
+    return taken_at_ms
+
+
+def expired(
+    backups: Iterable[Candidate], retention: Retention, succeeded: str, datings: Sequence[Dating] = (by_own_time,)
+) -> list[str]:
+    """Return the IDs of the backups to delete, the oldest first. ``succeeded`` is the ID of the new backup.
+
+    A backup stays if it would stay with any one of the ``datings``.
+    """
     newest_first = sorted(backups, key=lambda backup: (backup.taken_at_ms, backup.id), reverse=True)
     new = next((backup for backup in newest_first if backup.id == succeeded), None)
     if new is None or new.is_damaged:
         return []
     # Backups from a clock that was ahead would take the places of all real ones.
     counted = [new, *(backup for backup in newest_first if backup.taken_at_ms < new.taken_at_ms)]
-    # A damaged backup never takes the place of a good one. It stays as long as a good one would.
-    kept = _kept(counted, retention) | _kept([backup for backup in counted if not backup.is_damaged], retention)
+    kept: set[str] = set()
+    for dating in datings:
+        dated = [backup._replace(taken_at_ms=dating(backup.taken_at_ms)) for backup in counted]
+        # A damaged backup never takes the place of a good one. It stays as long as a good one would.
+        kept |= _kept(dated, retention) | _kept([backup for backup in dated if not backup.is_damaged], retention)
     return [backup.id for backup in reversed(counted[1:]) if backup.id not in kept and not backup.is_protected]
 
 

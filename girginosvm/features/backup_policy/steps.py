@@ -7,6 +7,7 @@ twice, too early or from several nodes changes nothing.
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
@@ -15,17 +16,19 @@ from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.stored_messages import as_value
-from girginosvm.features.backup_policy import selection, windows
-from girginosvm.features.backup_policy.records import CENTER, Policy, find_policy
-from girginosvm.features.backup_policy.retention import Candidate, expired
+from girginosvm.features.backup_policy import legacy, selection, windows
+from girginosvm.features.backup_policy.records import CENTER, Policy, Settings, find_policy
+from girginosvm.features.backup_policy.retention import Candidate, Dating, by_own_time, expired
 from girginosvm.features.center_backup import service as center_backups
 from girginosvm.features.center_backup.records import select_backups
 from girginosvm.features.node.service import require_own_node
 from girginosvm.features.restore_pause import is_paused
+from girginosvm.features.schedule.cron import parse_cron
 from girginosvm.features.vm.service import get_vm
 from girginosvm.features.vm_backup import service as vm_backups
 from girginosvm.features.vm_backup.records import backups_of
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_DELETIONS: Final = 20  # in one entry
 
@@ -156,7 +159,7 @@ class AttemptPolicyBackup(Command, frozen=True, kw_only=True):
     summary="Delete the backups that a new one has made superfluous",
     audit="apply the retention of backup policy {policy}",
     response=Answer,
-    levels=(3,),
+    levels=(3, 4),
 )
 class ApplyRetention(Command, frozen=True, kw_only=True):
     """Sent after a backup of the policy has succeeded. It deletes at most the oldest 20. The others, and those that
@@ -183,6 +186,17 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
         return {"changed": True}
 
 
+@since(version=2, before=legacy.datings)
+def _datings(tx: Tx, settings: Settings) -> list[Dating]:
+    """Count a backup for the day on which its window opened: across midnight, two nights would share a day."""
+    by_window = partial(parse_cron(settings.cron).day_of_window, window_ms=settings.window_ms)
+    return [by_window] if settings.keep_utc_days is False else [by_window, by_own_time]
+
+
+def _superfluous(tx: Tx, policy: Policy, candidates: list[Candidate], new: str) -> list[str]:
+    return expired(candidates, policy.settings.retention, new, _datings(tx, policy.settings))[:MAX_DELETIONS]
+
+
 def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> None:
     own = [
         backup
@@ -192,7 +206,7 @@ def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> No
     ]
     new = next((backup.id for backup in own if backup.taken_at_ms >= requested_ms), "")
     candidates = [Candidate(backup.id, backup.taken_at_ms, bool(backup.damage), backup.protected) for backup in own]
-    for backup in expired(candidates, policy.settings.retention, new)[:MAX_DELETIONS]:
+    for backup in _superfluous(tx, policy, candidates, new):
         with contextlib.suppress(InUse):  # raised before any change
             vm_backups.remove_backup(tx, backup)
 
@@ -203,5 +217,5 @@ def _delete_center_backups(tx: Tx, policy: Policy, new: str) -> None:
         row.id: row for row in select_backups(tx, condition, policy.name, policy.destination, str(policy.spared_index))
     }
     candidates = [Candidate(backup.id, backup.taken_at_ms) for backup in own.values()]
-    for backup in expired(candidates, policy.settings.retention, new)[:MAX_DELETIONS]:
+    for backup in _superfluous(tx, policy, candidates, new):
         center_backups.remove_center_backup(tx, own[backup])

@@ -17,7 +17,7 @@ const FIELDS_BY_GROUP = {
   what: ["destination"],
   selection: ["all_vms", ...SELECTORS, "center"],
   window: ["cron", "window", "bandwidth_mib_s", "restore_test", "enabled"],
-  retention: [...COUNTS, "keep_deleted", "keep_inherited"],
+  retention: [...COUNTS, "keep_deleted", "keep_inherited", "keep_utc_days"],
 };
 const NEW_POLICY = {
   all_vms: true,
@@ -45,7 +45,9 @@ function formOf(policy, choices) {
       overrides[name] = { "x-form": { label: key, hint: key, group }, default: policy[name] };
     }
   overrides.destination.choices = choices;
-  return { groups: Object.keys(FIELDS_BY_GROUP), overrides, without: policy.keep_inherited ? [] : ["keep_inherited"] };
+  // A restore or an upgrade switches these on, and the form only lets the user switch them off.
+  const without = ["keep_inherited", "keep_utc_days"].filter((name) => !policy[name]);
+  return { groups: Object.keys(FIELDS_BY_GROUP), overrides, without };
 }
 
 /** The values to send. One selector replaces the whole selection, so the unchanged ones go with it. */

@@ -24,7 +24,7 @@ from girginosvm.core.backup.destination_jobs import ReadHostKey, TryDestination
 from girginosvm.core.backup.destinations import FileMissing
 from girginosvm.core.errors import HostError, Invalid
 from girginosvm.daemon.worker.jobs.destinations import read_host_key, try_destination
-from tests.support.backup_servers import KINDS, NEWEST_PROGRAMS, Moto, OpenSsh, Server, WebDav, run_server
+from tests.support.backup_servers import KINDS, NEWEST_PROGRAMS, S3, OpenSsh, Server, WebDav, run_server
 from tests.support.polling import poll_interval_s
 
 pytestmark = pytest.mark.host
@@ -33,8 +33,9 @@ NAME = hashlib.sha256(DATA).hexdigest()
 
 
 def on(*kinds: str, slow: tuple[str, ...] = ()) -> pytest.MarkDecorator:
-    """Run a test on these servers. The long variant adds the slow ones, and repeats all with the newest rclone, and
-    with SeaweedFS in place of moto."""
+    """Run a test on these servers. The long variant adds the slow ones, and repeats all with the newest rclone. A
+    test on S3 then also runs on moto and SeaweedFS."""
+    slow += ("moto", "seaweedfs") if "s3" in kinds else ()
     newest = [f"newest-{kind}" for kind in (*kinds, *slow) if kind != "local"]
     long = [pytest.param(kind, marks=pytest.mark.soak) for kind in (*slow, *newest)]
     return pytest.mark.parametrize("server", [*kinds, *long], indirect=True)
@@ -58,7 +59,7 @@ def server(request: pytest.FixtureRequest, servers: dict[str, Server], monkeypat
         return servers[kind]
     assert (NEWEST_PROGRAMS / "rclone").exists(), "`make soak` installs it"
     monkeypatch.setenv("PATH", f"{NEWEST_PROGRAMS}:{os.environ['PATH']}")
-    return servers["seaweedfs" if kind == "s3" else kind]
+    return servers[kind]
 
 
 @pytest.fixture
@@ -249,9 +250,9 @@ def test_only_old_partial_files_are_deleted(server: Server, top: str) -> None:
         destination.delete(f"{PARTIAL_DIRECTORY}/{names[1]}")
 
 
-@on("ftp", "sftp", "webdav", slow=("seaweedfs",))
+@on("ftp", "sftp", "webdav", slow=("s3", "seaweedfs"))
 def test_wrong_password_fails_at_once_and_is_not_shown(server: Server) -> None:
-    field = "secret_key" if isinstance(server, Moto) else "password"
+    field = "secret_key" if isinstance(server, S3) else "password"
     assert "planted" not in failure_of(server, **{field: "planted-secret"}).detail
 
 

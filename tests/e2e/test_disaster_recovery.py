@@ -47,6 +47,7 @@ class Operator:
         self._places = {
             "/root/": f"{self.home}/",
             "/var/backups/": f"{node.host.root}/var/backups/",
+            "AKIAEXAMPLE": server.fields()["access_key"],
             "https://s3.example.net": "http://{}:{} --insecure".format(*_S3_ADDRESS),
         }
 

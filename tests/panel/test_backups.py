@@ -219,6 +219,23 @@ def test_each_kind_has_the_fields_of_the_server_and_repeats_no_secret(open_panel
         page.keyboard.press("Escape")
 
 
+def test_limit_of_connections_is_set_and_emptied(open_panel: Any, node: BackupNode) -> None:
+    """The node stores a change only if the server answers, so the request is what is checked."""
+    (stored,) = node.call("GET", "/v1/backup-destinations")["items"]
+    bucket = stored | {"kind": "s3", "bucket": "backups", "own_disk": False, "connections": 3}
+    page = open_panel("#/backups/policies")
+    page.route("**/v1/backup-destinations?*", lambda route: route.fulfill(json={"items": [bucket], "next": ""}))
+    page.get_by_role("link", name="Destinations").click()
+    choose(page.locator(".entry-line"), "Edit…")
+    expect(page.locator("dialog [name=connections]")).to_have_value("3")
+    page.fill("dialog [name=connections]", "")
+    page.get_by_label("Bucket in the host name").check()
+    with page.expect_request("**/settings") as sent:
+        page.route("**/settings", lambda route: route.fulfill(json={"name": "nas", "nodes": []}))
+        submit(page)
+    assert sent.value.post_data_json == {"bucket_in_host": True, "connections": 0}
+
+
 def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: BackupNode) -> None:
     page = open_panel("#/backups/status?q=web")
     expect(page.locator("tr[data-id]")).to_contain_text("No policy")
@@ -236,7 +253,7 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     expect(page.locator("dialog [type=submit]")).to_be_disabled()
     page.keyboard.press("Escape")
     choose(line, "Edit…")
-    expect(page.locator("dialog [name=keep_inherited]")).to_have_count(0)
+    expect(page.locator("dialog [name=keep_inherited], dialog [name=keep_utc_days]")).to_have_count(0)
     changes = {"window": "2h", "keep_deleted": "90d"}
     submit(page, tags="gold", **changes)
     assert node.call("GET", "/v1/backup-policies/nightly") == created | changes | {"tags": ["gold"]}

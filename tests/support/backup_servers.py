@@ -5,6 +5,8 @@
         with open_destination(server.spec()) as destination: ...
 
 ``stop`` and ``start`` let a server be away. Its files stay, except those of moto, which has them in memory.
+
+The kind "s3" is our own strict server, with object lock. moto and SeaweedFS accept more, but others have written them.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ import secrets
 import shlex
 import shutil
 import socket
+import ssl
 import subprocess
 import tempfile
 import time
@@ -29,6 +32,7 @@ from girginosvm.features.backup_destination.validation import SECRETS, fingerpri
 from tests.support.certificates import Authority
 from tests.support.polling import poll_interval_s
 from tests.support.ports import free_port
+from tests.support.s3_server import Bucket, S3Server
 
 KINDS = ("local", "ftp", "sftp", "s3", "webdav")
 # The newest rclone and SeaweedFS, which `make soak` installs.
@@ -66,6 +70,11 @@ class Server:
         fields = self.fields() | changes
         hidden = {name: text for name in SECRETS if (text := fields.pop(name, ""))}
         return DestinationSpec(id="d1", name="offsite", secrets=hidden, **fields)
+
+    def behind(self, port: int) -> dict[str, Any]:
+        """Return the settings that differ if the server is reached through another port."""
+        url = self.fields().get("url")
+        return {"url": url.replace(f":{self.port}", f":{port}")} if url else {"port": port}
 
     def start(self) -> None:
         command = ["unshare", "--mount", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", self.script()]
@@ -129,6 +138,8 @@ class _TlsServer(Server):
 class Vsftpd(_TlsServer):
     """It accepts only TLS."""
 
+    more_settings = ""
+
     def fields(self) -> dict[str, Any]:
         return {"kind": "ftp", "host": "127.0.0.1", "port": self.port, **self._login()}
 
@@ -137,10 +148,29 @@ class Vsftpd(_TlsServer):
             f"listen=YES listen_address=127.0.0.1 listen_port={self.port} anonymous_enable=NO local_enable=YES "
             f"write_enable=YES ssl_enable=YES rsa_cert_file={self.tls.certificate_and_key} pam_service_name=vsftpd "
             "secure_chroot_dir=/run/empty seccomp_sandbox=NO isolate=NO isolate_network=NO delay_failed_login=0 "
-            "ssl_ciphers=HIGH"
+            f"ssl_ciphers=HIGH {self.more_settings}"
         )
-        (self.state / "vsftpd.conf").write_text(settings.replace(" ", "\n") + "\n")
+        (self.state / "vsftpd.conf").write_text("\n".join(settings.split()) + "\n")
         return self._with_account(f"vsftpd {self.state}/vsftpd.conf")
+
+
+class ImplicitVsftpd(Vsftpd):
+    more_settings = "implicit_ssl=YES"
+
+    def __init__(self, state: Path) -> None:
+        super().__init__(state)
+        self.port = 990
+
+
+class PlainVsftpd(Vsftpd):
+    more_settings = "ssl_enable=NO"
+
+    def fields(self) -> dict[str, Any]:
+        return super().fields() | {"ca_cert": "", "insecure": True}
+
+
+class SingleVsftpd(Vsftpd):
+    more_settings = "max_per_ip=1"
 
 
 class OpenSsh(Server):
@@ -183,8 +213,18 @@ class WebDav(_TlsServer):
         return f"exec rclone serve webdav {options} --user {_USER} --pass={shlex.quote(self.password)} files"
 
 
-class Moto(Server):
-    """It accepts any credentials."""
+class OpenWebDav(Server):
+    """It has neither TLS nor users."""
+
+    def fields(self) -> dict[str, Any]:
+        return {"kind": "webdav", "url": f"http://127.0.0.1:{self.port}", "insecure": True}
+
+    def script(self) -> str:
+        return f"exec rclone serve webdav --addr 127.0.0.1:{self.port} --dir-cache-time 0s --config /dev/null files"
+
+
+class S3(Server):
+    """What the servers for S3 have in common."""
 
     def __init__(self, state: Path) -> None:
         super().__init__(state)
@@ -193,6 +233,40 @@ class Moto(Server):
     def fields(self) -> dict[str, Any]:
         place = {"url": f"http://127.0.0.1:{self.port}", "insecure": True, "bucket": "backups", "region": "us-east-1"}
         return {"kind": "s3", **place, "access_key": _USER, "secret_key": self.password}
+
+
+class LockedBucket(S3):
+    """It runs in this process, so a test can look into ``bucket`` and change its rules."""
+
+    def __init__(self, state: Path) -> None:
+        super().__init__(state)
+        self.bucket = Bucket("backups", _USER, self.password)
+        self._context: ssl.SSLContext | None = None
+        self._server: S3Server | None = None
+
+    def start(self) -> None:
+        self._server = S3Server(self.port, self.bucket, self._context)
+
+    def stop(self) -> None:
+        if self._server is not None:
+            self._server.stop()
+            self._server = None
+
+
+class TlsBucket(LockedBucket):
+    def __init__(self, state: Path) -> None:
+        super().__init__(state)
+        self.tls = Authority(state).credentials("server")
+        self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self._context.load_cert_chain(self.tls.certificate_and_key)
+
+    def fields(self) -> dict[str, Any]:
+        place = {"url": f"https://127.0.0.1:{self.port}", "insecure": False, "ca_cert": self.tls.ca.read_text()}
+        return super().fields() | place
+
+
+class Moto(S3):
+    """It accepts any credentials."""
 
     def script(self) -> str:
         return f"exec /usr/bin/python3 -I -m moto.server -H 127.0.0.1 -p {self.port}"
@@ -222,12 +296,16 @@ class SeaweedFs(Moto):
         )
 
 
-_SERVERS = {"local": Directory, "ftp": Vsftpd, "sftp": OpenSsh, "s3": Moto, "webdav": WebDav, "seaweedfs": SeaweedFs}
+_SERVERS = {
+    **{"local": Directory, "ftp": Vsftpd, "sftp": OpenSsh, "s3": LockedBucket, "webdav": WebDav},
+    **{"ftp-implicit": ImplicitVsftpd, "ftp-plain": PlainVsftpd, "ftp-single": SingleVsftpd},
+    **{"webdav-open": OpenWebDav, "s3-tls": TlsBucket, "moto": Moto, "seaweedfs": SeaweedFs},
+}
 
 
 @contextlib.contextmanager
 def run_server(kind: str) -> Iterator[Server]:
-    """Run a server for one of ``KINDS``, or ``seaweedfs``."""
+    """Run a server for one of ``KINDS``, or a variant of one."""
     with contextlib.ExitStack() as stack:
         state = Path(tempfile.mkdtemp(prefix="backup-server-", dir="/var/tmp"))  # the user must be able to enter it
         stack.callback(shutil.rmtree, state)

@@ -14,6 +14,9 @@ def record_recovery_keys(log: LogRecorder) -> None:
     settings = DestinationSettings(kind="ftp", host="ftp.example.net", user="backups")
     destination = log.run(StoreDestination(name="ftp", settings=settings, secrets={"password": "one"}))["destination"]
     log.run(StoreDestination(id=destination, name="offsite", settings=settings, secrets={"password": "two"}))
+    if log.engine.reader.level >= 4:
+        limited = DestinationSettings(kind="ftp", host="ftp.example.net", user="backups", connections=2)
+        log.run(StoreDestination(id=destination, name="offsite", settings=limited, secrets={"password": "two"}))
     log.run(RemoveDestination(destination=destination))
     log.run(keys.StoreRecoveryKey(id="0123456789abcdef", text="sealed", origin="joined"))
     for n, origin in enumerate(("first", "rotated", "added")):

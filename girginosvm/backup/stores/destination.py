@@ -14,6 +14,7 @@ from typing import BinaryIO, Final, TypeVar
 
 from girginosvm.backup.stores.directory import DirectoryFiles
 from girginosvm.backup.stores.files import PARTIAL_DIRECTORY, Files, TransferError, destination_failed, is_abandoned
+from girginosvm.backup.stores.limited import LimitedFiles
 from girginosvm.backup.stores.rclone import RcloneFiles
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.backup import retries
@@ -34,10 +35,14 @@ def open_destination(spec: DestinationSpec, bandwidth_bytes_s: int = 0, retry_s:
 
     A step that fails is repeated for ``retry_s``. ``bandwidth_bytes_s`` limits all threads together; 0 is no limit.
     """
-    is_local = spec.kind == "local"
-    files = DirectoryFiles(Path(spec.path), bandwidth_bytes_s) if is_local else RcloneFiles(spec, bandwidth_bytes_s)
-    with contextlib.closing(Destination(spec.name, files, retry_s)) as destination:
+    with contextlib.closing(Destination(spec.name, _open_files(spec, bandwidth_bytes_s), retry_s)) as destination:
         yield destination
+
+
+def _open_files(spec: DestinationSpec, bandwidth_bytes_s: int) -> Files:
+    if spec.kind == "local":
+        return DirectoryFiles(Path(spec.path), bandwidth_bytes_s)
+    return LimitedFiles(spec, bandwidth_bytes_s) if spec.connections else RcloneFiles(spec, bandwidth_bytes_s)
 
 
 class Destination:

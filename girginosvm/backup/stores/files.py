@@ -19,8 +19,11 @@ _ABANDONED_AFTER_S: Final = 24 * 3600
 class TransferError(Exception):
     """An attempt has failed. ``is_permanent``: another one would fail too, as with a wrong password."""
 
-    def __init__(self, reason: Message | str, *, is_full: bool = False, is_permanent: bool = False) -> None:
+    def __init__(
+        self, reason: Message | str, *, is_full: bool = False, is_permanent: bool = False, hint: Message | str = ""
+    ) -> None:
         super().__init__(reason)
+        self.hint = hint
         self.is_full = is_full
         self.is_permanent = is_permanent
 
@@ -30,7 +33,8 @@ def destination_failed(name: str, reason: Message | str | Exception) -> HostErro
     if isinstance(reason, TransferError) and reason.is_full:
         detail = phrase("destination {name} is full: {reason}", name=name, reason=reason)
         return HostError("destination-full", detail, hint=phrase("free space there, or keep fewer backups"))
-    return HostError("destination-failed", phrase("cannot use destination {name}: {reason}", name=name, reason=reason))
+    detail = phrase("cannot use destination {name}: {reason}", name=name, reason=reason)
+    return HostError("destination-failed", detail, hint=reason.hint if isinstance(reason, TransferError) else "")
 
 
 class Files(Protocol):

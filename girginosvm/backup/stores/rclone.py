@@ -8,7 +8,7 @@ import http.client
 import threading
 from collections.abc import Iterator
 from http import HTTPStatus
-from typing import Any, BinaryIO, Final
+from typing import Any, BinaryIO, Final, NamedTuple
 from urllib.parse import quote
 
 import msgspec
@@ -25,6 +25,7 @@ _LIST_OPTIONS: Final = {"noModTime": True, "noMimeType": True}
 
 
 class _Entry(msgspec.Struct, frozen=True, rename="pascal"):
+    path: str
     name: str
     size: int
     is_dir: bool
@@ -36,6 +37,28 @@ class _Listing(msgspec.Struct, frozen=True):
 
 class _DirectoryMissing(TransferError):
     """The server answers, and does not have a directory."""
+
+
+class Answer(NamedTuple):
+    """What rclone has answered to a request of restic."""
+
+    status: int
+    headers: dict[str, str]
+    body: bytes
+
+
+def authorization(password: str) -> str:
+    """Return the header with which a request signs in to a server on loopback."""
+    return f"Basic {base64.b64encode(f'{USER}:{password}'.encode()).decode()}"
+
+
+def rest_environment(port: int, password: str, directory: str) -> dict[str, str]:
+    """Return the variables with which restic finds a repository at a server on loopback."""
+    return {
+        "RESTIC_REPOSITORY": f"rest:http://127.0.0.1:{port}/{quote(directory)}/",
+        "RESTIC_REST_USERNAME": USER,
+        "RESTIC_REST_PASSWORD": password,
+    }
 
 
 class RcloneFiles:
@@ -84,6 +107,10 @@ class RcloneFiles:
         """See ``Files``."""
         return [entry.name for entry in self._list(directory, recursive=False) if entry.is_dir]
 
+    def list_paths(self, directory: str) -> list[str]:
+        """Return the whole paths of all files below a directory."""
+        return [entry.path for entry in self._list(directory, recursive=True) if not entry.is_dir]
+
     def create_directory(self, directory: str) -> None:
         """rclone creates directories with their first file."""
 
@@ -92,7 +119,7 @@ class RcloneFiles:
         server = self._running()
         try:
             # Not by the remote control: the REST server would remember the file.
-            with self._request(server, server.data_port, "DELETE", path) as response:
+            with self._request(server, server.data_port, "DELETE", _target(path)) as response:
                 if response.status != HTTPStatus.OK:
                     raise server.to_error(f"{path}: {response.reason}")
         except TransferError as error:
@@ -106,20 +133,29 @@ class RcloneFiles:
         except TransferError:
             if self._list(directory, recursive=False):
                 raise
+        # rclone only logs a list that has failed, and a bucket has no directory whose removal would fail then.
+        if self._spec.kind == "s3" and self._list(directory, recursive=False):
+            raise TransferError(f"{directory}: some files were not deleted")
 
     def restic_environment(self, directory: str) -> dict[str, str]:
         """See ``Files``."""
         server = self._running()
-        return {
-            "RESTIC_REPOSITORY": f"rest:http://127.0.0.1:{server.data_port}/{quote(directory)}/",
-            "RESTIC_REST_USERNAME": USER,
-            "RESTIC_REST_PASSWORD": server.password,
-        }
+        return rest_environment(server.data_port, server.password, directory)
+
+    def forward(self, method: str, target: str, body: bytes, headers: dict[str, str]) -> Answer:
+        """Pass a request of restic on to rclone."""
+        server = self._running()
+        with self._request(server, server.data_port, method, target, body or None, headers) as response:
+            return Answer(response.status, dict(response.getheaders()), response.read())
 
     def close(self) -> None:
         """See ``Files``."""
+        self._is_closed = True
+        self.disconnect()
+
+    def disconnect(self) -> None:
+        """End all connections. The next step opens new ones."""
         with self._lock:
-            self._is_closed = True
             if self._server is not None:
                 self._server.stop()
 
@@ -134,7 +170,7 @@ class RcloneFiles:
     def _post(self, path: str, source: BinaryIO, size: int) -> None:
         server, headers = self._running(), {"Content-Length": str(size)}
         try:
-            with self._request(server, server.data_port, "POST", path, source, headers) as response:
+            with self._request(server, server.data_port, "POST", _target(path), source, headers) as response:
                 if response.status != HTTPStatus.OK:
                     raise server.to_error(f"{path}: {response.reason}")
         except TransferError as error:
@@ -143,7 +179,7 @@ class RcloneFiles:
     def _get(self, path: str, target: BinaryIO, offset: int, length: int | None) -> None:
         server, is_part = self._running(), offset > 0 or length is not None
         headers = {"Range": f"bytes={offset}-{'' if length is None else offset + length - 1}"} if is_part else {}
-        with self._request(server, server.data_port, "GET", path, None, headers) as response:
+        with self._request(server, server.data_port, "GET", _target(path), None, headers) as response:
             if response.status != (HTTPStatus.PARTIAL_CONTENT if is_part else HTTPStatus.OK):
                 raise server.to_error(f"{path}: the server did not send the file")
             while block := response.read(BLOCK_BYTES):
@@ -172,7 +208,7 @@ class RcloneFiles:
         """Run an operation of the remote control (rclone.org/rc)."""
         server, body = self._running(), msgspec.json.encode(parameters)
         headers = {"Content-Type": "application/json"}
-        with self._request(server, server.control_port, "POST", f"operations/{operation}", body, headers) as response:
+        with self._request(server, server.control_port, "POST", f"/operations/{operation}", body, headers) as response:
             answer = response.read()
         if response.status == HTTPStatus.OK:
             return answer
@@ -182,25 +218,33 @@ class RcloneFiles:
             reason = response.reason
         raise _DirectoryMissing(reason) if reason.endswith("directory not found") else server.to_error(reason)
 
-    @staticmethod
     @contextlib.contextmanager
     def _request(
+        self,
         server: RcloneServer,
         port: int,
         method: str,
-        path: str,
+        target: str,
         body: bytes | BinaryIO | None = None,
         headers: dict[str, str] | None = None,
     ) -> Iterator[http.client.HTTPResponse]:
-        login = base64.b64encode(f"{USER}:{server.password}".encode()).decode()
+        headers = {"Authorization": authorization(server.password), **(headers or {})}
+        if self._spec.connections:
+            headers["Connection"] = "close"
         connection = http.client.HTTPConnection("127.0.0.1", port, timeout=_TIMEOUT_S, blocksize=BLOCK_BYTES)
         try:
-            connection.request(method, f"/{quote(path)}", body, {"Authorization": f"Basic {login}", **(headers or {})})
-            with connection.getresponse() as response:
+            connection.request(method, target, body, headers)
+            with connection.sock.dup() as end, connection.getresponse() as response:
                 yield response
+                if self._spec.connections:  # after the last byte, rclone still needs its connection for a moment
+                    end.recv(1)
         except (OSError, http.client.HTTPException) as error:
             if isinstance(error, TimeoutError):
                 server.stop()
             raise server.to_error(f"rclone: {error}") from error
         finally:
             connection.close()
+
+
+def _target(path: str) -> str:
+    return f"/{quote(path)}"

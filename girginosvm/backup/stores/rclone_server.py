@@ -43,6 +43,17 @@ _PERMANENT: Final = re.compile(
     r"|InvalidAccessKeyId|SignatureDoesNotMatch|NoSuchBucket|private key|unexpected message type 51",
     re.I,
 )
+_HINTS: Final = (
+    (
+        re.compile(r"SecondLevelDomainForbidden|PathStyleDomainForbidden|virtual[ -]?host", re.I),
+        phrase("this service wants the bucket in the host name: add --bucket-in-host"),
+    ),
+    (
+        re.compile(r"too many (connections|connected|clients|users|sessions)|maximum number of (clients|conn)", re.I),
+        phrase("limit the connections of each node: girginosvm backup destination set NAME --connections NUMBER"),
+    ),
+)
+_VERSION: Final = re.compile(r"rclone v(\d+)\.(\d+)")
 _PASSED_VARIABLES: Final = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")
 
 
@@ -55,6 +66,9 @@ class RcloneServer:
         if host := server_of(spec):
             resolve_server(host)
         settings = rclone_settings(spec, bandwidth_bytes_s, self._obscure)
+        if spec.kind == "s3" and self._version() < (1, 61):
+            # It remembers the version of a file that it has uploaded, and deletes that. Object lock forbids this.
+            settings.variables["RCLONE_CACHE_OBJECTS"] = "false"
         self.remote = settings.remote
         self.password = secrets.token_urlsafe(32)
         self._ports: dict[str, int] = {}
@@ -94,7 +108,9 @@ class RcloneServer:
         for secret in self._secrets:
             reason = reason.replace(secret, "(secret)")
         printable = "".join(letter if letter.isprintable() else " " for letter in reason)
-        return TransferError(" ".join(printable.split())[:_MAX_REASON], is_full=is_full, is_permanent=is_permanent)
+        hint = next((text for pattern, text in _HINTS if pattern.search(reason)), None) or ""
+        text = " ".join(printable.split())[:_MAX_REASON]
+        return TransferError(text, is_full=is_full, is_permanent=is_permanent, hint=hint)
 
     def stop(self) -> None:
         """End the process. It has no state of its own."""
@@ -142,9 +158,16 @@ class RcloneServer:
             self._changed.notify_all()
 
     def _obscure(self, password: str) -> str:
-        command = [self._program, "obscure", "--config", "/dev/null", "-"]
+        return self._run("obscure", "-", text=password)
+
+    def _version(self) -> tuple[int, ...]:
+        found = _VERSION.match(self._run("version"))
+        return tuple(map(int, found.groups())) if found else ()
+
+    def _run(self, *arguments: str, text: str = "") -> str:
+        command = [self._program, "--config", "/dev/null", *arguments]
         result = subprocess.run(
-            command, input=password, env=_base_environment(), capture_output=True, encoding="utf-8", check=False
+            command, input=text, env=_base_environment(), capture_output=True, encoding="utf-8", check=False
         )
         if result.returncode:
             raise self.to_error(result.stderr)

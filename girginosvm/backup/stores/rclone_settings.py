@@ -29,7 +29,8 @@ class RcloneSettings(msgspec.Struct, frozen=True):
 
 def server_of(spec: DestinationSpec) -> str:
     """Return the name or address of the server that an administrator has given, if any."""
-    return spec.host or urlsplit(spec.url).hostname or ""
+    host = spec.host or urlsplit(spec.url).hostname or ""
+    return f"{spec.bucket}.{host}" if host and spec.bucket_in_host else host
 
 
 def rclone_settings(spec: DestinationSpec, bandwidth_bytes_s: int, obscure: Callable[[str], str]) -> RcloneSettings:
@@ -46,6 +47,10 @@ def rclone_settings(spec: DestinationSpec, bandwidth_bytes_s: int, obscure: Call
         "RCLONE_BUFFER_SIZE": "0",
         "RCLONE_BWLIMIT": f"{bandwidth_bytes_s}B" if bandwidth_bytes_s else "off",
     }
+    if spec.kind == "s3":  # its own way to delete a directory destroys the old versions, which protect the backups
+        variables["RCLONE_DISABLE"] = "Purge"
+    if spec.connections:  # one step, such as a list of many directories, then needs one connection
+        variables |= {"RCLONE_CHECKERS": "1", "RCLONE_TRANSFERS": "1"}
     files = {"SSL_CERT_FILE": spec.ca_cert, _variable("key_file"): spec.secrets.get("private_key", "")}
     if spec.kind == "sftp":  # without this file rclone accepts any server
         files[_variable("known_hosts_file")] = f"{_known_host(spec)} {spec.host_key}\n" if spec.host_key else "\n"
@@ -98,6 +103,13 @@ def _s3(spec: DestinationSpec) -> dict[str, str]:
         "secret_access_key": spec.secrets.get("secret_key", ""),
         "env_auth": "false",  # rclone would ask the metadata service of a cloud
         "no_check_bucket": "true",  # the key need not have the right to create buckets
+        "force_path_style": "false" if spec.bucket_in_host else "",
+        # Object lock requires a checksum, which rclone computes for a stream only if it uploads that in parts.
+        "upload_cutoff": "0",
+        "chunk_size": "32Mi",  # a pack is one part
+        "upload_concurrency": "1",
+        "no_head": "true",  # the server has compared the checksum; rclone 1.60 would ask for the file by its version
+        "use_multipart_etag": "false",  # it is no MD5 in a bucket that is encrypted with KMS
     }
 
 

@@ -19,7 +19,8 @@ class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
     """The settings of a destination that are no secrets. Each kind uses some of them.
 
     ``host_key`` is the pinned key of an SFTP server, as type and Base64. ``shared`` is true for a directory on a
-    network file system.
+    network file system. ``connections`` is how many each node may open; 0 is no limit. That and ``bucket_in_host``
+    need feature level 4.
     """
 
     kind: DestinationKind
@@ -37,6 +38,8 @@ class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
     ca_cert: str = ""
     insecure: bool = False
     shared: bool = False
+    bucket_in_host: bool = False
+    connections: int = 0
 
     @property
     def location(self) -> str:
@@ -54,12 +57,13 @@ class DestinationSpec(DestinationSettings, frozen=True, kw_only=True):
     """A destination with its decrypted secrets. It travels only to the worker.
 
     ``secrets`` may have ``password``, ``private_key``, ``secret_key``, ``client_secret``, ``drive_token`` and
-    ``service_account``.
+    ``service_account``. In ``connections_directory``, the workers of a node count their connections to it.
     """
 
     id: str
     name: str
     secrets: dict[str, str] = {}
+    connections_directory: str = ""
 
     @property
     def settings(self) -> DestinationSettings:

@@ -30,7 +30,7 @@ def _require_free_name(tx: Tx, name: str, destination: str) -> None:
     summary="Store a destination",
     audit="store destination {name}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class StoreDestination(Command, frozen=True, kw_only=True):
     """Sent by the node that has tested it."""
@@ -39,6 +39,9 @@ class StoreDestination(Command, frozen=True, kw_only=True):
     name: Name
     settings: Annotated[DestinationSettings, field("What is no secret.")]
     secrets: Annotated[dict[str, str], field("Passwords and keys.", secret="seal")] = {}
+
+    def needs_version(self) -> int:
+        return 2 if self.settings.bucket_in_host or self.settings.connections else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         _require_free_name(tx, self.name, self.id)

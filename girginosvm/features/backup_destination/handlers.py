@@ -41,7 +41,7 @@ async def add_destination(context: NodeContext, request: requests.AddDestination
     spec = with_changes(DestinationSpec(id="", name=request.name, kind=request.kind), _given_fields(request))
     # If the name is taken, the command is refused, or it repeats the answer to its idempotency key.
     if await context.read(lambda reader: records.find_destination(reader, spec.name)) is None:
-        spec = await _try_settings(context, spec, is_new_place=True)
+        spec = await _try_settings(context, service.on_this_node(context, spec), is_new_place=True)
     else:
         spec = msgspec.structs.replace(spec, host_key="")
     return await _store(context, spec, actor, is_new_place=True)

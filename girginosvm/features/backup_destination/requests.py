@@ -34,6 +34,9 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     ] = None
     host_key: Annotated[_Text | None, field("sftp: fingerprint of the server's host key, SHA256:...")] = None
     bucket: Annotated[_Text | None, field("s3: a bucket that exists.")] = None
+    bucket_in_host: Annotated[
+        bool | None, field("s3: the service wants the bucket in front of its host name, and not in the path.")
+    ] = None
     region: Annotated[_Text | None, field("s3: its region.")] = None
     access_key: Annotated[_Text | None, field("s3: ID of the access key.")] = None
     secret_key: Annotated[_Text | None, field("s3: secret access key.", secret="seal")] = None
@@ -51,6 +54,10 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     )
     insecure: Annotated[
         bool | None, field("ftp, s3, webdav: connect without TLS. Others can then read the credentials.")
+    ] = None
+    connections: Annotated[
+        Annotated[int, field("", ge=0, le=100)] | None,
+        field("ftp, sftp, s3, webdav: how many connections each node may open to it; 0: no limit."),
     ] = None
 
 

@@ -11,7 +11,8 @@ from girginosvm.features.backup_destination.records import KeyOrigin
 
 class Destination(msgspec.Struct, frozen=True, kw_only=True):
     """``credentials``: the names of the secrets that are stored. ``host_key``: the fingerprint of the pinned key.
-    ``own_disk``: it is a directory on no network file system, so other nodes cannot restore from it."""
+    ``own_disk``: it is a directory on no network file system, so other nodes cannot restore from it.
+    ``connections``: how many each node may open to it; 0 is no limit."""
 
     id: str
     name: str
@@ -23,6 +24,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True):
     url: str
     user: str
     bucket: str
+    bucket_in_host: bool
     region: str
     access_key: str
     client_id: str
@@ -30,6 +32,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True):
     host_key: str
     has_ca_cert: bool
     insecure: bool
+    connections: int
     own_disk: bool
     credentials: list[str]
     created_at: str

@@ -22,7 +22,14 @@ DestinationRef = Annotated[
 
 async def load_destination(context: NodeContext, destination: str) -> DestinationSpec:
     """Return a destination for a worker. Raises NotFound ``destination-missing``."""
-    return to_spec(await context.read(lambda reader: records.get_destination(reader, destination)), context.decrypt)
+    row = await context.read(lambda reader: records.get_destination(reader, destination))
+    return on_this_node(context, to_spec(row, context.decrypt))
+
+
+def on_this_node(context: NodeContext, spec: DestinationSpec) -> DestinationSpec:
+    """Return a destination with the directory in which the workers of this node count their connections to it."""
+    directory = context.settings.runtime_path("connections", spec.id or "new")
+    return msgspec.structs.replace(spec, connections_directory=str(directory))
 
 
 def to_spec(row: StoredDestination, decrypt: Callable[[str], str]) -> DestinationSpec:

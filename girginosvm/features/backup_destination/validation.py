@@ -23,10 +23,10 @@ SECRETS: Final = ("password", "private_key", "secret_key", "client_secret", "dri
 # The fields that each kind needs, and those that it may have.
 _FIELDS: Final = {
     "local": ("path", ""),
-    "ftp": ("host user password", "port path ca_cert insecure"),
-    "sftp": ("host user", "port path password private_key host_key"),
-    "s3": ("bucket access_key secret_key", "url region path ca_cert insecure"),
-    "webdav": ("url", "user password path ca_cert insecure"),
+    "ftp": ("host user password", "port path ca_cert insecure connections"),
+    "sftp": ("host user", "port path password private_key host_key connections"),
+    "s3": ("bucket access_key secret_key", "url bucket_in_host region path ca_cert insecure connections"),
+    "webdav": ("url", "user password path ca_cert insecure connections"),
     "gdrive": ("path", "client_id client_secret drive_token service_account shared_drive"),
 }
 # The ways to sign in, of which a destination has one. Each has the fields that it needs.
@@ -36,6 +36,7 @@ _SIGN_INS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
 }
 _HOST_NAME: Final = re.compile(r"[a-z0-9_]([a-z0-9_.-]{0,251}[a-z0-9])?")
 _WORD: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
+_HOST_LABEL: Final = re.compile(r"[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
 _FINGERPRINT: Final = re.compile(r"(?:^|\s)(?:(?i:SHA256):)?([A-Za-z0-9+/]{43})=?(?:\s|$)")
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.S)
 _SYSTEM_DIRECTORIES: Final = ("/bin", "/boot", "/etc", "/lib", "/lib64", "/proc", "/sbin", "/sys", "/usr")
@@ -61,6 +62,8 @@ def with_changes(spec: DestinationSpec, given: Mapping[str, Any]) -> Destination
     values["path"] = _path_of_kind(spec.kind, values["path"])
     if values["url"].startswith("http:") and not values["insecure"]:
         raise _invalid("url", phrase("without TLS others can read the credentials; use https, or add --insecure"))
+    if values["bucket_in_host"]:
+        _check_bucket_in_host(values["url"], values["bucket"])
     secrets = {name: text for name in SECRETS if (text := values.pop(name, ""))}
     return DestinationSpec(**values | {"secrets": secrets})
 
@@ -87,6 +90,16 @@ def _needed_to_sign_in(kind: str, values: Mapping[str, Any]) -> tuple[str, ...]:
         first, second = ways
         raise _invalid(first, phrase("give either this or {other}", other=_flag(second)))
     return ways[chosen[0]] if chosen else ()
+
+
+def _check_bucket_in_host(url: str, bucket: str) -> None:
+    """In these cases rclone would put the bucket into the path all the same, or the certificate would not match."""
+    host = urlsplit(url).hostname or ""
+    if ":" in host or host.replace(".", "").isdecimal():
+        raise _invalid("bucket_in_host", phrase("the endpoint must be a host name, and no IP address"))
+    if not _HOST_LABEL.fullmatch(bucket):
+        reason = phrase("the name of the bucket must have 3 to 63 lowercase letters, digits and hyphens")
+        raise _invalid("bucket_in_host", reason)
 
 
 def _parse(name: str, value: Any) -> Any:

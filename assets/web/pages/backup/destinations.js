@@ -15,10 +15,21 @@ import { runningWork } from "./running_work.js";
 // In the order of the form. A test compares them with those that the server accepts.
 const FIELDS_BY_KIND = {
   local: ["path"],
-  s3: ["url", "bucket", "region", "path", "access_key", "secret_key", "ca_cert", "insecure"],
-  sftp: ["host", "port", "path", "user", "password", "private_key", "host_key"],
-  ftp: ["host", "port", "path", "user", "password", "ca_cert", "insecure"],
-  webdav: ["url", "path", "user", "password", "ca_cert", "insecure"],
+  s3: [
+    "url",
+    "bucket",
+    "bucket_in_host",
+    "region",
+    "path",
+    "access_key",
+    "secret_key",
+    "ca_cert",
+    "insecure",
+    "connections",
+  ],
+  sftp: ["host", "port", "path", "user", "password", "private_key", "host_key", "connections"],
+  ftp: ["host", "port", "path", "user", "password", "ca_cert", "insecure", "connections"],
+  webdav: ["url", "path", "user", "password", "ca_cert", "insecure", "connections"],
   gdrive: ["path", "client_id", "client_secret", "drive_token", "service_account", "shared_drive"],
 };
 // The flag that takes each secret on the command line.
@@ -90,7 +101,8 @@ const dialogFor = (destination, action, key, options = {}) =>
 const change = (destination) =>
   dialogFor(destination, "SetDestination", "destination-change", {
     formOptions: formOf(destination.kind, destination),
-    adjust: withoutNulls,
+    // An emptied number of connections is no limit.
+    adjust: (values) => withoutNulls(values.connections === null ? { ...values, connections: 0 } : values),
     isReady: (values) => Object.keys(values).length > 0,
     done: showAccess,
   });

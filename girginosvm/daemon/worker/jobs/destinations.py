@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import secrets
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
+from urllib.parse import urlsplit
 
 from girginosvm.backup.stores import Destination, open_destination
+from girginosvm.backup.stores.connections import Connections
 from girginosvm.backup.stores.directory import create_marker, is_on_network
 from girginosvm.backup.stores.files import TransferError, destination_failed
 from girginosvm.backup.stores.rclone_server import resolve_server
@@ -16,10 +20,11 @@ from girginosvm.backup.stores.rclone_settings import port_of
 from girginosvm.core.backup.destination_jobs import HostKey, ReadHostKey, TriedDestination, TryDestination
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.backup.jobs import ReportProgress
-from girginosvm.core.errors import Invalid
+from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.texts.phrases import phrase
 
 _TEST_BYTES: Final = 1024 * 1024
+_CLOSING_S: Final = 2  # a server may count a connection for a moment after it was closed
 _CONNECT_TIMEOUT_S: Final = 10
 # The order of rclone before 1.63, which cannot be told the type of the pinned key.
 _KEY_ALGORITHMS: Final = (
@@ -30,6 +35,34 @@ _KEY_ALGORITHMS: Final = (
 
 def try_destination(job: TryDestination, progress: ReportProgress) -> TriedDestination:
     """Do all that a backup does with files, without retries."""
+    try:
+        return _try(job)
+    except (HostError, Invalid) as error:
+        if error.code.startswith("destination-") and (options := _options_without_bucket(job.destination)):
+            error.set_hint(phrase("the endpoint must not contain the bucket; try {options}", options=options))
+        raise
+
+
+def _options_without_bucket(spec: DestinationSpec) -> str:
+    """Return the right options if the address of an S3 service seems to have the bucket, as many providers show it.
+
+    Such an address is tried all the same, because a server may be named like its bucket.
+    """
+    address = urlsplit(spec.url)
+    if spec.kind != "s3":
+        return ""
+    if spec.bucket in (directories := address.path.split("/")):
+        return f"--endpoint {address._replace(path='/'.join(directories[: directories.index(spec.bucket)])).geturl()}"
+    if (service := address.netloc.removeprefix(f"{spec.bucket}.")) != address.netloc:
+        return f"--endpoint {address._replace(netloc=service).geturl()} --bucket-in-host"
+    return ""
+
+
+def _open(spec: DestinationSpec) -> contextlib.AbstractContextManager[Destination]:
+    return open_destination(spec, retry_s=_CLOSING_S if spec.connections else 0)
+
+
+def _try(job: TryDestination) -> TriedDestination:
     spec = job.destination
     if job.clusters and not _has_backups(spec, job.clusters):
         raise Invalid(
@@ -40,16 +73,19 @@ def try_destination(job: TryDestination, progress: ReportProgress) -> TriedDesti
             hint=phrase("copy the files there first; to begin at an empty place, add another destination"),
         )
     is_shared = spec.kind == "local" and _prepare_directory(spec, creates_marker=job.creates_marker)
-    with open_destination(spec, retry_s=0) as destination:
+    with _open(spec) as destination:
         if not _keeps_files(destination):
-            raise destination_failed(spec.name, phrase("a file that was written there cannot be read back unchanged"))
+            reason = phrase("a file that was written there cannot be read back unchanged")
+            if _options_without_bucket(spec):  # the server has taken its second mention for a directory
+                reason = phrase("its endpoint contains the bucket {bucket}, so no file is listed", bucket=spec.bucket)
+            raise destination_failed(spec.name, reason)
     return TriedDestination(is_shared)
 
 
 def _has_backups(spec: DestinationSpec, clusters: tuple[str, ...]) -> bool:
     if spec.kind == "local":  # it may have no marker yet, and must not get one if it is refused
         return any(os.path.isdir(Path(spec.path, cluster)) for cluster in clusters)
-    with open_destination(spec, retry_s=0) as destination:
+    with _open(spec) as destination:
         return not set(clusters).isdisjoint(destination.list_directories(""))
 
 
@@ -75,6 +111,16 @@ def _keeps_files(destination: Destination) -> bool:
         destination.delete(name)
 
 
+@contextlib.contextmanager
+def _one_connection(spec: DestinationSpec) -> Iterator[None]:
+    with contextlib.ExitStack() as stack:
+        if spec.connections:
+            connections = Connections(Path(spec.connections_directory), spec.connections, lambda: None)
+            stack.callback(connections.close)
+            stack.enter_context(connections.use())
+        yield
+
+
 def read_host_key(job: ReadHostKey, progress: ReportProgress) -> HostKey:
     """Return the host key of an SFTP server."""
     import asyncssh  # other jobs do not need it
@@ -89,7 +135,8 @@ def read_host_key(job: ReadHostKey, progress: ReportProgress) -> HostKey:
             )
 
     try:
-        key = asyncio.run(read())
+        with _one_connection(spec):
+            key = asyncio.run(read())
     except TimeoutError:
         raise destination_failed(
             spec.name, phrase("no answer within {seconds} s", seconds=_CONNECT_TIMEOUT_S)

@@ -9,9 +9,12 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
+from girginosvm.backup.stores.rclone_settings import server_of
 from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.backup.destinations import DestinationSpec
-from girginosvm.core.errors import Invalid
+from girginosvm.core.errors import Conflict, Invalid
+from girginosvm.core.feature_levels import encode_for_level
+from girginosvm.features.backup_destination.commands import StoreDestination
 from girginosvm.features.backup_destination.validation import with_changes
 
 FINGERPRINT = "SHA256:" + "a" * 43
@@ -111,3 +114,30 @@ def test_only_known_fields_of_google_credentials_are_kept() -> None:
     account = {"type": "service_account", "client_email": "e", "private_key": "k"}
     given = {"service_account": json.dumps(account | {"token_uri": "https://example.net"}), "shared_drive": "0A"}
     assert json.loads(with_changes(create("gdrive"), given).secrets["service_account"]) == account
+
+
+@pytest.mark.parametrize(
+    ("url", "bucket"),
+    [("https://192.0.2.1", "backups"), ("https://[2001:db8::1]:9000", "backups"), ("https://s3.example.net", "a.b.c")],
+)
+def test_bucket_that_cannot_be_part_of_the_host_name_is_refused(url: str, bucket: str) -> None:
+    assert create("s3", url=url, bucket=bucket).bucket == bucket
+    with pytest.raises(Invalid, match="--bucket-in-host"):
+        create("s3", url=url, bucket=bucket, bucket_in_host=True)
+
+
+def test_name_with_the_bucket_is_the_one_whose_addresses_are_checked() -> None:
+    spec = create("s3", url="https://s3.example.net", bucket="backups", bucket_in_host=True)
+    assert server_of(spec) == "backups.s3.example.net"
+
+
+def test_limit_of_connections_stays_until_it_is_set_to_0() -> None:
+    limited = with_changes(create("ftp", connections=3), {"user": "other"})
+    assert (limited.settings.connections, with_changes(limited, {"connections": 0}).connections) == (3, 0)
+
+
+@pytest.mark.parametrize("changes", [{"connections": 2}, {"bucket_in_host": True}])
+def test_new_settings_need_level_4_since_an_older_node_would_drop_them(changes: dict[str, Any]) -> None:
+    assert encode_for_level(StoreDestination(name="d", settings=create("s3").settings), 3).version == 1
+    with pytest.raises(Conflict, match="requires feature level 4"):
+        encode_for_level(StoreDestination(name="d", settings=create("s3", bucket="backups", **changes).settings), 3)

@@ -911,6 +911,7 @@ CREATE TABLE restore_test_status (
   is_postponed INTEGER NOT NULL, tested_ms INTEGER NOT NULL DEFAULT 0, result TEXT NOT NULL DEFAULT '',
   PRIMARY KEY (vm, destination)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE restore_user_data (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE retention (
   one INTEGER PRIMARY KEY CHECK (one = 1), event_days INTEGER NOT NULL, operation_days INTEGER NOT NULL
 ) STRICT;
@@ -979,6 +980,9 @@ CREATE TABLE snapshot (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, note TEXT NOT NULL,
   consistency TEXT NOT NULL, memory_path TEXT NOT NULL, hardware TEXT NOT NULL, schedule TEXT NOT NULL,
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, at_ms INTEGER NOT NULL, processor TEXT NOT NULL DEFAULT '', UNIQUE (vm, name)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE snapshot_instance (
+  vm TEXT NOT NULL, snapshot TEXT NOT NULL, instance TEXT NOT NULL, PRIMARY KEY (vm, snapshot)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE snapshot_later_disk (
   vm TEXT NOT NULL, snapshot TEXT NOT NULL, n INTEGER NOT NULL, PRIMARY KEY (vm, snapshot, n)

@@ -40,7 +40,7 @@ readonly KEPT=$DATA/installer                  # the installed bundle; further n
 readonly PREVIOUS=$DATA/installer.previous     # the bundle of the release before, to which the host can go back
 readonly TRIAL=$DATA/installer.trial           # a package that is unpacked to be tried
 readonly UPDATE=$DATA/update                   # the files of update.sh
-readonly NEW=$DATA/installer.new               # the bundle that is being installed
+NEW=$DATA/installer.new                        # the bundle that is being installed; update.sh can choose another
 readonly VERIFIED=$DATA/installer.verified     # the bundle of --bundle
 readonly UNFINISHED=$DATA/installer.unfinished # exists while packages are being installed
 readonly TESTED=/run/girginosvm-install.tested # the last change of packages after which the program has worked
@@ -174,7 +174,7 @@ check_host() {
     fi
     user=$(lslocks --notruncate --noheadings --output COMMAND,PID,PATH | awk '$3 ~ /rpm\.lock$/ { print $1 " (process " $2 ")"; exit }')
     [ -z "$user" ] || problem "$user is changing packages; wait until it has ended"
-    [ ! -e $UPDATE/request ] ||
+    [ ! -e $UPDATE/request ] || grep -qsx action=verify $UPDATE/request ||
         problem "an update of this host has not ended; it continues with: systemctl start girginosvm-update"
     [ "$(timedatectl show --property=NTPSynchronized --value 2>/dev/null)" = yes ] ||
         warn "the clock is not synchronized; it shows $(date). Use chrony, with a time server that all nodes reach"
@@ -456,6 +456,24 @@ test_host() {
     fi
 }
 
+# In a first installation the test of the host has left the update service out, since no bundle was kept yet.
+test_update_service() {
+    local id=selftest-installer-$$ deadline=$((SECONDS + 120)) reason='it has not answered'
+    if [ -z "$host_test" ] || ! systemctl is-active --quiet girginosvm-update.path; then return; fi
+    install -d -m 700 $UPDATE/results
+    printf 'id=%s\naction=verify\n' $id >$UPDATE/request.installer
+    # A node that has joined may be updating already.
+    ln $UPDATE/request.installer $UPDATE/request 2>/dev/null || id=''
+    rm $UPDATE/request.installer
+    [ -n "$id" ] || return 0
+    while grep -qsx "id=$id" $UPDATE/request; do
+        if [ $SECONDS -le $deadline ]; then sleep 0.2; else rm -f $UPDATE/request; fi
+    done
+    if grep -qsx state=done "$UPDATE/results/$id"; then return; fi
+    reason=$(grep -sP -o '^reason=\K.+' "$UPDATE/results/$id" || echo "$reason")
+    warn "the update service does not work, so this host cannot be updated: $reason; see: journalctl -u girginosvm-update"
+}
+
 # Prints a column of this node in the list of centers (node,name,state,bind,public_url); nothing if it is no center.
 center_column() {
     local name
@@ -583,7 +601,7 @@ main() {
     test_host
     join_cluster
     [ "$mode" != center ] || promote_center
-    keep_bundle
+    [ -e $KEPT ] || { keep_bundle; test_update_service; }
     print_result
 }
 

@@ -52,6 +52,11 @@ copy_bundle() {
     find $NEW -exec sync {} + && mv $NEW "$2" && sync $UPDATE
 }
 
+require_installed() {
+    [ "$(rpm -q --qf '%{VERSION}-%{RELEASE}' girginosvm)" = "$(release_of "$1")" ] ||
+        refuse "$(rpm -q girginosvm) was not installed from $KEPT; run the bundle of that release once"
+}
+
 verify() {
     local source reason needed free
     source=$(value_in $REQUEST bundle)
@@ -64,8 +69,7 @@ verify() {
 
     [ -e $OLD ] || reason=$(copy_bundle $KEPT/install.sh $OLD) ||
         refuse "the host could not return to its release, because $KEPT is damaged: $reason"
-    [ "$(rpm -q --qf '%{VERSION}-%{RELEASE}' girginosvm)" = "$(release_of $OLD)" ] ||
-        refuse "$(rpm -q girginosvm) was not installed from $KEPT; run the bundle of that release once"
+    require_installed $OLD
     rm -rf $TARGET
     # The previous release may be from before a change of the key.
     [[ $action != *rollback ]] || key=$(ssh-keygen -lf $PREVIOUS/signer.pub | cut -d' ' -f2)
@@ -253,14 +257,38 @@ finish() {
     sync $UPDATE
 }
 
-run_request() {
-    exec 9>$LOCK
-    flock 9
-    [ -e $REQUEST ] || return 0
-    keep_previous
+# The action verify, of a self-test: what each update does first with the installed bundle. The installer waits for it
+# while it holds the lock, so it uses none of the installer's files.
+verify_installed() {
+    local fault
+    NEW=$UPDATE/verified
+    # Links in place of copies, which could fill the disk.
+    take_file() { mkdir -p "$(dirname "$NEW/$2")" && ln -- "$KEPT/$2" "$NEW/$2" 2>&1; }
+    rm -f $RESULTS/selftest-* # they must not displace the results of updates
+    record running verify
+    if fault=$(bundle=$KEPT/install.sh && open_bundle && require_installed "$NEW"); then
+        record 'done' verify
+    else
+        record failed verify "the installed bundle cannot be used for an update: $fault"
+    fi
+    rm -rf "$NEW"
+    [ "$(value_in $REQUEST id)" != "$id" ] || rm -f $REQUEST # the sender may have given up, and another one have come
+}
+
+read_request() {
     mkdir -p $RESULTS
     id=$(value_in $REQUEST id) action=$(value_in $REQUEST action) version=$(value_in $REQUEST version)
-    [[ $id =~ ^[A-Za-z0-9][A-Za-z0-9.-]{0,127}$ ]] || { say "$REQUEST has no valid id"; rm $REQUEST; return; }
+    [[ $id =~ ^[A-Za-z0-9][A-Za-z0-9.-]{0,127}$ ]] || { say "$REQUEST has no valid id"; rm -f $REQUEST; exit 0; }
+}
+
+run_request() {
+    [ -e $REQUEST ] || return 0
+    read_request
+    [ "$action" != verify ] || { verify_installed; return; }
+    exec 9>$LOCK
+    flock 9
+    [ "$(value_in $REQUEST id)" = "$id" ] || return 0 # it has ended meanwhile
+    keep_previous
     state=$(value_in "$RESULTS/$id" state) step=$(value_in "$RESULTS/$id" step) reason=$(value_in "$RESULTS/$id" reason)
     if ! [[ $action =~ ^(check|install|check-rollback|rollback)$ ]]; then
         record failed verify "the update service does not know the action $action"

@@ -49,6 +49,10 @@ class Releases(Protocol):
         """Return how far a request has got; None if this host does not know it. The last 20 results are kept."""
         ...
 
+    async def withdraw(self, request_id: str) -> None:
+        """Delete a request to verify, unless it has ended. One that no service takes would keep all others out."""
+        ...
+
 
 def open_releases(config: Settings) -> Releases:
     """Return the driver of the node with these settings, real or fake."""

@@ -161,7 +161,8 @@ def test_installed_product_runs_vm_through_migration_reboot_upgrade_and_removal(
     health = node.run("girginosvm", "storage", "health", "--format", "json", check=False).stdout
     assert ('"kind": "database"' in health, "scan-failed" in health, "unreachable" in health) == (True, False, False)
     assert int(node.run("systemctl", "show", "-P", "NAccepted", "girginosvm-disks.socket").stdout) >= 2
-    assert "revert: ok" in center.run("girginosvm", "selftest", "--host", timeout=300).stdout
+    selftest = center.run("girginosvm", "selftest", "--host", timeout=300).stdout
+    assert all(f"{step}: ok" in selftest for step in ("revert", "worker", "updates")), selftest
     check_backups(center, "web")
 
     assert (len(center.qemu_processes()), node.qemu_processes()) == (1, [])

@@ -33,6 +33,9 @@ STEPS = [
     "vhost-net",
     "snapshot",
     "revert",
+    "worker",
+    "disk scan",
+    "updates",
 ]
 
 

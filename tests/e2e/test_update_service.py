@@ -126,6 +126,12 @@ def test_release_is_checked_installed_rolled_back_and_undone_if_it_fails(subject
     assert (versions(driver), subject.check_installed(OLD)) == ((OLD, ""), True)
 
 
+def test_service_verifies_the_installed_bundle_and_changes_nothing(subject: Subject) -> None:
+    assert carry_out(subject.driver, "verify", OLD) == ReleaseResult("done", "verify")
+    assert versions(subject.driver) == (OLD, "")
+    assert subject.check_installed(OLD)
+
+
 def add_stops(host: UpdateHost, number: int, *programs: str) -> None:
     for program in programs:
         (host.files / program[1:]).unlink(missing_ok=True)

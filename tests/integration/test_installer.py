@@ -107,6 +107,7 @@ def test_center_node_and_witness_are_installed_with_one_command_each(
         code, output = center.install("--mode=center")
         assert code == 0, output
         assert "girginosvm: this host runs VMs" in output
+        assert "state=done" in center.run("sh", "-c", "cat /var/lib/girginosvm/update/results/selftest-*").stdout
         assert f"https://{center.address}:1997" in output
         assert "/var/lib/girginosvm/pki/first-password" in output
 

@@ -51,6 +51,14 @@ def result_type(job: Job[Any]) -> Any:
     return next((get_args(base)[0] for base in bases if get_origin(base) is Job), Any)
 
 
+class TryWorker(Job[None], frozen=True):
+    """The job of a host's self-test. It opens the directory ``pool``, and runs a program without rights."""
+
+    function = "selftest.try_worker"
+    has_low_priority = False
+    pool: str
+
+
 class JobCancelled(BaseException):
     """Raised in the main thread of a cancelled job, and by its ``ReportProgress`` in any thread."""
 

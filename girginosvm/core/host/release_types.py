@@ -12,7 +12,7 @@ VERSION_PATTERN: Final = r"[0-9]{1,9}(?:\.[0-9]{1,9}){0,3}(?:~[a-z]{1,9}[0-9]{0,
 RELEASE_LIST_NAME: Final = "releases.json"
 RELEASE_LIST_SIGNATURE_NAME: Final = "releases.json.sig"
 
-ReleaseAction = Literal["check", "install", "check-rollback", "rollback"]
+ReleaseAction = Literal["check", "install", "check-rollback", "rollback", "verify"]
 # "returned": the release was installed, did not work, and the one from before runs again.
 ReleaseState = Literal["running", "done", "returned", "failed"]
 # "waiting": the update service has not begun. "return": the release from before is being installed again.
@@ -53,7 +53,10 @@ class ReleaseList(msgspec.Struct, frozen=True):
 
 
 class ReleaseRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Work for the update service. ``check`` and ``check-rollback`` try a release without installing it."""
+    """Work for the update service. ``check`` and ``check-rollback`` try a release without installing it.
+
+    ``verify`` only verifies the installed bundle, which shows that the service works.
+    """
 
     id: str  # letters, digits, dots and hyphens; another one for each attempt
     action: ReleaseAction

@@ -33,5 +33,6 @@ class SelftestReport(msgspec.Struct, frozen=True):
     response=SelftestReport,
 )
 class RunSelftest(AgentRequest, frozen=True, kw_only=True):
-    """Starts a VM with an anti-spoofing filter, takes a snapshot, reverts to it, and deletes the VM. This takes a few
-    seconds, needs no quorum, and changes nothing in the cluster. `selftest --host` also shows SELinux denials."""
+    """Starts a VM with an anti-spoofing filter, takes a snapshot, reverts to it, and deletes the VM. It also tries a
+    worker, the scan of the disks and the update service. This takes a few seconds, needs no quorum, and changes nothing
+    in the cluster. `selftest --host` also shows SELinux denials."""

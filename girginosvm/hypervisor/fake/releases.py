@@ -2,7 +2,7 @@
 
 Each call of ``result`` lets it take one step. A package that contains ``agent fails`` or ``selftest fails`` does that.
 In the section ``releases`` of the state, tests can set ``hold`` to a step at which the service stays, and ``unhealthy``
-or ``check_fails`` to a reason for which every release fails on this host.
+or ``check_fails`` to a reason for which every release fails on this host. ``verify_fails`` does that to a self-test.
 """
 
 from __future__ import annotations
@@ -62,6 +62,9 @@ class FakeReleases(HostReleases):
             return ReleaseResult("running", _NEXT_STEP[before.step])
         if before.step == "return":
             return ReleaseResult("returned", "return", before.reason)
+        if request.action == "verify":
+            reason = str(self._state.section("releases").get("verify_fails", ""))
+            return ReleaseResult("failed" if reason else "done", "verify", reason)
         if before.step == "verify":
             reason = await self._refusal(request)
             return ReleaseResult("failed", "verify", reason) if reason else ReleaseResult("running", "check")

@@ -117,6 +117,12 @@ class HostReleases:
         """Return how far a request has got; None if this host does not know it."""
         return self._read_result(request_id)
 
+    async def withdraw(self, request_id: str) -> None:
+        """Delete a request to verify, unless it has ended."""
+        values = read_values(self._request)
+        if (values.get("id"), values.get("action")) == (request_id, "verify"):
+            self._request.unlink(missing_ok=True)
+
     def _read_result(self, request_id: str) -> ReleaseResult | None:
         """A request runs until its file is deleted, so that the next one is not refused."""
         if not _ID.fullmatch(request_id):

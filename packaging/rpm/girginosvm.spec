@@ -91,6 +91,7 @@ install -D -m 0644 -t %{buildroot}/usr/lib/firewalld/policies firewalld/policies
 install -D -m 0644 girginosvm.cil %{buildroot}%{selinux_module}
 install -D -m 0600 girginosvm.toml %{buildroot}/etc/girginosvm/girginosvm.toml
 install -D -m 0644 girginosvm.modprobe %{buildroot}/usr/lib/modprobe.d/girginosvm.conf
+install -D -m 0644 -t %{buildroot}/usr/lib/udev/rules.d 12-girginosvm.rules
 install -D -m 0644 girginosvm.res %{buildroot}/etc/drbd.d/girginosvm.res
 
 cd %{gvm_made}
@@ -112,6 +113,12 @@ semodule -X 200 -i %{selinux_module} ||
     echo "girginosvm: the SELinux module was not installed; VMs will not start while SELinux is enforcing" >&2
 systemd-tmpfiles --create girginosvm.conf || :
 restorecon -R /var/lib/girginosvm /run/girginosvm || :
+# udev forgets what it has read from the disks of VMs, and deletes their links in /dev/disk.
+if [ -S /run/udev/control ]; then
+    udevadm control --reload || :
+    udevadm trigger --subsystem-match=block --attr-match='dm/name=*-????????--????--????--????--????????????--*' || :
+    udevadm trigger --subsystem-match=block --attr-match='loop/backing_file=*/????????-????-????-????-????????????-*' || :
+fi
 if [ $1 -eq 1 ]; then
     %{systemd_helper} install-system-units %{units} || :
 fi
@@ -161,6 +168,7 @@ fi
 /usr/lib/tmpfiles.d/girginosvm.conf
 /usr/lib/modprobe.d/girginosvm.conf
 /usr/lib/firewalld/*/girginosvm*.xml
+/usr/lib/udev/rules.d/12-girginosvm.rules
 %{selinux_module}
 %dir /etc/girginosvm
 %config(noreplace) /etc/girginosvm/girginosvm.toml

@@ -11,8 +11,8 @@ from typing import Final, NoReturn
 
 import msgspec
 
-from girginosvm.core.host.disk_types import DiskScan, IoError, ScannedDisk, ScannedPlace, ScanOrder
-from girginosvm.hypervisor.disks import block_devices, kernel_log, places, smart
+from girginosvm.core.host.disk_types import DiskScan, IoError, ScannedArray, ScannedDisk, ScannedPlace, ScanOrder
+from girginosvm.hypervisor.disks import block_devices, guest_devices, kernel_log, places, smart
 
 _MAX_PARALLEL: Final = 32
 
@@ -40,11 +40,17 @@ async def scan(order: ScanOrder, locks: Path) -> DiskScan:
     return DiskScan(
         boot_id=block_devices.read_text(Path("/proc/sys/kernel/random/boot_id")),
         disks=tuple(disks),
-        arrays=tuple(block_devices.list_arrays()),
+        arrays=tuple(arrays_of_host()),
         places=found,
         io_errors=tuple(errors),
         kernel_log_error=log_error,
     )
+
+
+def arrays_of_host(sysfs: Path = block_devices.SYSFS) -> list[ScannedArray]:
+    """Return the RAID arrays, except those of guests, which a host without our udev rule has assembled."""
+    arrays = block_devices.list_arrays(sysfs)
+    return [array for array in arrays if not guest_devices.has_only_guest_data(sysfs / "block" / array.name)]
 
 
 async def _read_disks(locks: Path, timeout_s: float) -> list[ScannedDisk]:

@@ -16,6 +16,7 @@ from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaDisk
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.drbd import logical_volumes
 from girginosvm.hypervisor.process import run, run_checked
 from girginosvm.hypervisor.storage import lvm
@@ -33,10 +34,9 @@ async def attach(disk: ReplicaDisk) -> str:
         mode = os.stat(disk.backing).st_mode
     except OSError as error:
         raise HostError("volume-lost", f"{disk.backing}: {error.strerror}") from error
-    if stat.S_ISBLK(mode):
-        return disk.backing
-    existing = await _find_loop_device(disk.backing)
+    existing = disk.backing if stat.S_ISBLK(mode) else await _find_loop_device(disk.backing)
     if existing:
+        await guest_devices.release([existing])  # DRBD needs it for itself
         return existing
     try:
         restore_end(disk.backing, _unchecked_bytes(disk))

@@ -12,6 +12,7 @@ from girginosvm.core.host.host_types import PoolFacts
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.ids import is_uuid
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.process import run_checked
 
 TAG: Final = "girginosvm"
@@ -116,8 +117,9 @@ class _Report(msgspec.Struct, frozen=True):
 async def _report(program: str, fields: str, selection: str) -> _Rows:
     """Return what lvs, vgs or pvs knows of the selected objects: no rows if there are none, or if LVM is missing."""
     # Without a lock it does not wait for changes, which would delay the work on all VMs.
-    options = ("--nolocking", "--reportformat", "json", "--units", "b", "--nosuffix", "--options", fields)
+    options = ["--nolocking", "--reportformat", "json", "--units", "b", "--nosuffix", "--options", fields]
     try:
+        options += await guest_devices.lvm_options()
         text = await run_checked(program, *options, "--select", selection, max_bytes=_MAX_REPORT_BYTES)
         return msgspec.json.decode(text, type=_Report).report[0]
     except HostError as error:
@@ -238,7 +240,7 @@ async def fill_with_zeros(path: str, size_bytes: int) -> None:
 
 async def extents_of(path: str) -> list[str]:
     """Return where a volume lies in its volume group, as ranges like ``/dev/sdb:0-255``."""
-    options = ("--segments", "--noheadings", "--options", "seg_pe_ranges")
+    options = ("--segments", "--noheadings", "--options", "seg_pe_ranges", *await guest_devices.lvm_options())
     ranges = (await run_checked("lvs", *options, path, timeout_s=_CHANGE_TIMEOUT_S)).split()
     if not ranges:
         raise HostError("program-failed", f"lvs shows no extents of {path}")
@@ -276,12 +278,15 @@ async def mark_complete(path: str) -> None:
 
 async def remove(volume: LogicalVolume) -> None:
     """Delete a volume, unless it has been deleted. A newer one with its name stays."""
+    if volume.is_open:
+        await guest_devices.release([volume.path])
     await _change("lvremove", "--yes", "--select", f"lv_uuid={volume.lv_uuid}", volume.vg_name)
 
 
-async def _change(*argv: str) -> None:
+async def _change(program: str, *arguments: str) -> None:
     """Run a program to its end, also when the caller is cancelled. Killed in between, it could leave a thin pool
     suspended, with all VMs that use it."""
+    argv = (program, *await guest_devices.lvm_options(), *arguments)
     change = asyncio.ensure_future(run_checked(*argv, timeout_s=_CHANGE_TIMEOUT_S))
     try:
         await asyncio.shield(change)

@@ -17,6 +17,7 @@ from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpe
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.system.durable_files import fsync_path
+from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.process import run
 from girginosvm.hypervisor.storage import lvm
 from girginosvm.hypervisor.storage.lvm_growth import SCRATCH_IN_USE
@@ -90,10 +91,14 @@ class LvmVolumes:
         await lvm.remove(volume)
 
     async def remove_leftovers(self, path: str) -> tuple[str, ...]:
-        """Delete unfinished volumes, except those in progress. Only this process creates volumes."""
+        """Delete unfinished volumes, except those in progress. Only this process creates volumes.
+
+        The host also gives up the arrays of guests that it has assembled before an upgrade, or early in its boot.
+        """
         group, thin_pool = lvm_names(path)
-        removed = []
-        for volume in await lvm.list_volumes(group):
+        removed, volumes = [], await lvm.list_volumes(group)
+        await guest_devices.release([volume.path for volume in volumes if volume.is_ours and volume.is_open])
+        for volume in volumes:
             is_leftover = volume.is_ours and volume.is_incomplete and volume.path not in self._building | SCRATCH_IN_USE
             if is_leftover and volume.thin_pool == thin_pool:
                 await lvm.remove(volume)

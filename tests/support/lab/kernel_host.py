@@ -45,6 +45,8 @@ exec /usr/lib/qemu/virtiofsd --socket-path="$2" -o source="$1" -o cache=always -
 class KernelHost(Startable):
     """One host. Its disks are sparse files."""
 
+    boot_timeout_s = 120
+
     def __init__(
         self, state: Path, switch: ReplicationSwitch, name: str, *, memory_mib: int = 768, data_gib: int = 8
     ) -> None:
@@ -65,20 +67,24 @@ class KernelHost(Startable):
     def boot(self) -> None:
         """Turn the host on, and do not wait until it is ready."""
         self._create_disks()
+        (self.state / "agent.sock").unlink(missing_ok=True)
+        self._start_machine()
+        self._wait_for_socket("agent.sock")
+        self._agent = AgentClient(self.state / "agent.sock")
+
+    def _start_machine(self) -> None:
         kernel = kernel_directory()
-        for name in ("files.sock", "files.sock.pid", "agent.sock"):  # the last virtiofsd may still hold its lock
+        for name in ("files.sock", "files.sock.pid"):  # the last virtiofsd may still hold its lock
             (self.state / name).unlink(missing_ok=True)
         (self.state / "files").mkdir(exist_ok=True)
         share = ("unshare", "--mount", "sh", "-euc", SHARE_ROOT, "sh")
         self._spawn(*share, str(self.state / "files"), str(self.state / "files.sock"))
         self._wait_for_socket("files.sock")
         self._spawn("qemu-system-x86_64", *self._qemu_options(kernel))
-        self._wait_for_socket("agent.sock")
-        self._agent = AgentClient(self.state / "agent.sock")
 
     def wait_ready(self) -> None:
         """Wait until the host runs commands."""
-        if self._agent is None or not self._agent.wait_ready(120):
+        if self._agent is None or not self._agent.wait_ready(self.boot_timeout_s):
             raise LabError(f"{self.name} did not start:\n{self.console()}")
 
     def console(self) -> str:
@@ -137,13 +143,10 @@ class KernelHost(Startable):
             "modules": kernel / "modules",
         }
         command_line = " ".join([KERNEL_OPTIONS, *(f"lab_{name}={value}" for name, value in settings.items())])
-        processor = (
-            ("-accel", "kvm", "-cpu", "host") if kvm.is_usable() else ("-accel", "tcg", "-cpu", "Westmere,+rdrand")
-        )
         memory = f"memory-backend-memfd,id=memory,share=on,size={self._memory_mib}M"
         return (
             *("-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", "-machine", "pc,hpet=off"),
-            *(*processor, "-m", str(self._memory_mib), "-object", memory, "-numa", "node,memdev=memory"),
+            *(*processor_options(), "-m", str(self._memory_mib), "-object", memory, "-numa", "node,memdev=memory"),
             *("-kernel", str(kernel / "vmlinuz"), "-initrd", str(kernel / "initramfs"), "-append", command_line),
             *("-serial", f"file:{self.state}/console.log"),
             *("-chardev", f"socket,id=files,path={self.state}/files.sock"),
@@ -185,6 +188,11 @@ class KernelHost(Startable):
         wait_until(exists, 30, f"{name} of {self.name}")
 
 
+def processor_options() -> tuple[str, ...]:
+    """QEMU's options for the fastest processor that this machine can give a host."""
+    return ("-accel", "kvm", "-cpu", "host") if kvm.is_usable() else ("-accel", "tcg", "-cpu", "Westmere,+rdrand")
+
+
 def _children(process: subprocess.Popen[bytes]) -> list[int]:
     """What nsenter(1) waits for: the process itself, in the pid namespace of the switch."""
     try:
@@ -203,11 +211,13 @@ def _kill(process: subprocess.Popen[bytes]) -> None:
 class KernelHosts(Startable):
     """Hosts named h1, h2, ... on one switch, which start at the same time."""
 
-    def __init__(self, count: int = 2, *, memory_mib: int = 768, data_gib: int = 8) -> None:
+    def __init__(
+        self, count: int = 2, *, memory_mib: int = 768, data_gib: int = 8, kind: type[KernelHost] = KernelHost
+    ) -> None:
         self.state = Path(tempfile.mkdtemp(prefix="gvm-kernel-", dir="/var/tmp"))
         self.switch = ReplicationSwitch(self.state / "switch")
         self.hosts = [
-            KernelHost(self.state / name, self.switch, name, memory_mib=memory_mib, data_gib=data_gib)
+            kind(self.state / name, self.switch, name, memory_mib=memory_mib, data_gib=data_gib)
             for name in (f"h{number}" for number in range(1, count + 1))
         ]
 

@@ -110,7 +110,7 @@ function nodeItem(node) {
   };
 }
 
-/** Nodes that emulate the processors of their VMs: many times slower, and easily overlooked. */
+/** Nodes without KVM. Their VMs are many times slower, which is easily overlooked, or do not start. */
 function emulationItem() {
   const slow = [...rowsOf("nodes").values()].filter((node) => node.acceleration === "tcg");
   if (!slow.length) return null;

@@ -52,6 +52,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # Tracked connections that one interface of a VM may open; 0: no limit.
     max_connections: Annotated[int, msgspec.Meta(ge=0, le=2**22)] = 65_536
     libvirt_uri: str = "qemu:///system"
+    # A node that has had KVM may emulate its VMs while KVM does not work.
+    allow_emulation: bool = False
     fake_host: bool = False
     # Mirror of the image catalogue, and the file with its trust key; empty: none.
     image_mirror: str = ""

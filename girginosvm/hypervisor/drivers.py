@@ -22,6 +22,7 @@ from girginosvm.core.host.host_types import (
     DomainSpec,
     HostFacts,
     ImageFacts,
+    KvmProbe,
     MigrationSpec,
     ObservedDomain,
     ObservedVolume,
@@ -262,8 +263,8 @@ class Volumes(Protocol):
         all pools."""
         ...
 
-    async def remove_leftovers(self, path: str) -> tuple[str, ...]:
-        """Delete the unfinished volumes that a crash left. Returns their paths."""
+    async def remove_leftovers(self, path: str, vms: Collection[str] | None = None) -> tuple[str, ...]:
+        """Delete the unfinished volumes that a crash left, or in a directory those of ``vms``. Returns their paths."""
         ...
 
 
@@ -438,7 +439,11 @@ class Facts(Protocol):
     """Hardware and software of this host."""
 
     async def observe(self) -> HostFacts:
-        """Return the current facts. The acceleration probe runs once in the life of the process."""
+        """Return the current facts, with the last test of KVM."""
+        ...
+
+    async def kvm(self, *, keeps_trying: bool = False) -> KvmProbe:
+        """Return the last test of KVM. One that fails is repeated twice, and with ``keeps_trying`` each minute."""
         ...
 
     async def capabilities(self) -> HostCapabilities:

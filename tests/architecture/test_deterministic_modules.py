@@ -41,6 +41,8 @@ SINGLE_NODE_FILES = (
     "handlers.py",
     "host_state.py",
     "json_client.py",
+    "kvm.py",
+    "services.py",
     "ldap.py",
     "ldapsearch.py",
     "local_pools.py",

@@ -241,7 +241,7 @@ def test_emulating_node_needs_attention(open_page: Any, daemon: Any) -> None:
     nodes = daemon.fake.rows["nodes"]
     nodes["node-2"] = {**nodes["node-2"], "acceleration": "tcg"}
     page = open_page("#/overview")
-    expect(page.locator(".attention-list")).to_contain_text("n2 runs VMs without KVM")
+    expect(page.locator(".attention-list")).to_contain_text("n2 has no KVM")
 
 
 def test_command_line_in_dialog_follows_its_fields(open_page: Any) -> None:

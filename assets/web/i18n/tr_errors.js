@@ -1446,6 +1446,7 @@ export default {
   "node {node} has {free_bytes} of free memory, not {memory_bytes}": "{node} düğümünde {free_bytes} boş bellek var, {memory_bytes} gerekiyor",
   "move the VM to another node first: girginosvm vm migrate {vm}": "önce sanal makineyi başka bir düğüme taşıyın: girginosvm vm migrate {vm}",
   "node {node} does not have the firmware {firmware}": "{node} düğümünde {firmware} firmware'i yok",
+  "node {node} has lost KVM, and does not emulate VMs: {why}": "{node} düğümü KVM'yi kaybetti ve sanal makineleri emüle etmiyor: {why}",
   "node {node} has {cpus} processors, too few for a VM with {vcpu} vCPUs": "{node} düğümünün {cpus} işlemcisi var; {vcpu} vCPU'lu bir sanal makine için yetersiz",
   "cannot delete VM {name}: its node {node} is unreachable, last known state: {state}": "{name} sanal makinesi silinemiyor: bulunduğu {node} düğümüne erişilemiyor, son bilinen durum: {state}",
   "use --force to delete it when {node} is back; if that host is lost for good, remove the node with its VMs: girginosvm membership remove {node} --lost": "{node} geri geldiğinde silinmesi için --force kullanın; o sunucu kalıcı olarak kaybedildiyse düğümü sanal makineleriyle birlikte çıkarın: girginosvm membership remove {node} --lost",

@@ -239,6 +239,7 @@ export default {
   "title.journal-stranger": "Raft günlüğünün dizininde bilinmeyen bir dosya var",
   "title.journal-unreadable": "Raft günlüğünü daha yeni bir sürüm yazmış",
   "title.key-meaningless": "Idempotency-Key burada desteklenmiyor",
+  "title.kvm-lost": "Düğüm KVM'yi kaybetti",
   "title.last-administrator": "Son yönetici kalmalı",
   "title.last-member": "Son düğüm çıkarılamaz",
   "title.leads-still": "Lider rolünü başka bir düğüm almadı",

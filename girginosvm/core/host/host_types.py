@@ -46,6 +46,14 @@ class Acceleration(StrEnum):
     TCG = "tcg"
 
 
+class KvmProbe(msgspec.Struct, frozen=True):
+    """The result of the last test of KVM. A failure is not certain while the test is being repeated."""
+
+    works: bool
+    reason: str  # an encoded message
+    is_certain: bool = True
+
+
 class DiskSpec(msgspec.Struct, frozen=True):
     """One disk of a VM. ``path`` is absolute; the guest sees ``serial`` as the virtio serial number."""
 

@@ -40,6 +40,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.event.queries import events_of_entry, visible_events
 from girginosvm.features.image.reconciler import ImageReconciler
 from girginosvm.features.membership.service import membership_of
+from girginosvm.features.node.kvm import remember_reported_kvm
 from girginosvm.features.node.service import addresses
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.local_pools import identify_pools
@@ -189,6 +190,7 @@ class Agent:
             self._controllers.start(group, update.MANIFEST.reconcilers(context))
         else:
             await identify_pools(context)
+            await remember_reported_kvm(context)
         if starts_vms_early:
             self._start_vm_reconcilers(context, group)
         await components.bootstrap.run("" if fingerprint else keyring.fingerprint)

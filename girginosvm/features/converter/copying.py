@@ -14,7 +14,7 @@ from girginosvm.core.converter.file_jobs import CopyFiles, DescribeFiles, Driver
 from girginosvm.core.converter.remote_jobs import CopyRemote
 from girginosvm.core.converter.source import SourceVm, TargetDisk
 from girginosvm.core.errors import ErrorInfo, HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
-from girginosvm.core.host.host_types import Acceleration, DiskSpec
+from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
@@ -152,7 +152,7 @@ class _Import:
         guest = replace(task.source, os=vm.options.os, firmware=vm.firmware)
         scratch = str(local_files.directory_of(self._node, vm.id))
         async with self._open(vm.disks) as targets:
-            job = InstallDrivers(guest, targets, scratch, uses_kvm=self._work.steps.acceleration is Acceleration.KVM)
+            job = InstallDrivers(guest, targets, scratch, uses_kvm=(await self._node.host.facts.kvm()).works)
             return replace(report, drivers=await self._node.workers.run(job))
 
     @contextlib.asynccontextmanager

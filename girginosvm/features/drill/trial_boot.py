@@ -26,6 +26,7 @@ from girginosvm.features.context import NodeContext
 from girginosvm.features.drill import plan
 from girginosvm.features.drill.plan import Verdict
 from girginosvm.features.ha.facts import load_vm
+from girginosvm.features.node.kvm import kvm_status
 from girginosvm.features.proof.records import DrillRun
 from girginosvm.features.replica import disks as replica_disks
 from girginosvm.features.replica.service import device_path
@@ -137,7 +138,9 @@ class TrialBoot:
     async def _start(self, original: Original) -> None:
         """The seed is that of the VM, so cloud-init does not set the guest up again."""
         host, seed = self._host, self._steps.seed_spec(original.vm)
-        self._steps.acceleration = (await host.facts.observe()).acceleration
+        if (kvm := await kvm_status(self._context)).is_lost:
+            raise kvm.error(self._context.node_name)
+        self._steps.acceleration = kvm.acceleration
         await host.seeds.ensure(replace(seed, path=str(self._context.seed_path(DRILL_VM))))
         await host.domains.define(self._domain_spec(original))
         files = {TPM_FILE: original.tpm} if original.tpm else {}

@@ -45,6 +45,7 @@ from girginosvm.features.migration.waits import (
     Stopwatch,
     until_first_ends,
 )
+from girginosvm.features.node.kvm import kvm_status
 from girginosvm.features.replica.readiness import wait_until_ready
 from girginosvm.features.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
@@ -115,6 +116,8 @@ class Arrival:
     async def _receive(self) -> None:
         try:
             if self.row.state == "preparing":  # otherwise an earlier process has listened, and the source notices that
+                if (kvm := await kvm_status(self._context)).is_lost:  # placement knows that from feature level 4 on
+                    raise kvm.error(self._context.node_name)
                 vm = await self._wait_for_image_and_network()  # without a place, which another VM can use meanwhile
                 if is_queued := self._places.locked():
                     self._waits_for = message("step.migration-queued", node=self._context.node_name)

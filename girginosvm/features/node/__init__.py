@@ -47,6 +47,7 @@ MANIFEST: Final = Feature(
         Holding("node_cordon", node=Delete()),
         Holding("node_domain", node=Delete(), restore=Keep()),
         Holding("node_away", node=Delete()),
+        Holding("node_without_kvm", node=Delete()),
         Holding("node_capability", node=Delete()),
         Holding("node_release", node=Keep()),  # goes with the member
     ),
@@ -56,6 +57,8 @@ MANIFEST: Final = Feature(
         "node.added": "node {name} was added ({acceleration})",
         "node.away": "node {name} became unreachable",
         "node.back": "node {name} became reachable again",
+        "node.kvm-lost": "node {name} lost KVM: it gets no VMs",
+        "node.kvm-back": "node {name} no longer waits for KVM",
         "node.cordoned": "node {name} was cordoned: it gets no new VMs",
         "node.uncordoned": "node {name} was uncordoned",
         "node.maintenance-begun": "maintenance of node {name} started: it gets no new VMs",

@@ -35,7 +35,7 @@ from girginosvm.state.versions import since
     summary="Report the hardware and software of a node",
     audit="report the facts of node {name}",
     response=dict[str, str],
-    levels=(1, 2),
+    levels=(1, 2, 4),
 )
 class ReportNode(Command, frozen=True, kw_only=True):
     """Each node reports this for itself: at its start, after a change, and as a heartbeat."""
@@ -46,6 +46,7 @@ class ReportNode(Command, frozen=True, kw_only=True):
     reserve_bytes: Annotated[int, field("Memory that is reserved for the host.", ge=0)] = 0
     sequence: ReportNumber = 0
     capabilities: Annotated[NodeCapabilities | None, field("NUMA nodes and settings for VDS plans.", since=2)] = None
+    has_lost_kvm: Annotated[bool, field("KVM no longer works, and the node does not emulate VMs.", since=3)] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
         require_own_node(tx, self.node)
@@ -90,7 +91,18 @@ class ReportNode(Command, frozen=True, kw_only=True):
             )
         if before is None or before.name != self.name:
             follow_place(tx, self.node, self.name, before.name if before else self.name)
+        self._record_kvm(tx)
         return {"node": self.node}
+
+    @since(version=3)
+    def _record_kvm(self, tx: Tx) -> None:
+        """Store whether the node has lost KVM, and write an event if that has changed."""
+        if not self.has_lost_kvm:
+            if tx.execute("DELETE FROM node_without_kvm WHERE node = ?", (self.node,)):
+                tx.event("node.kvm-back", "node", self.node, event_text("node.kvm-back", name=self.name))
+        elif not tx.one("SELECT 1 FROM node_without_kvm WHERE node = ?", (self.node,)):
+            tx.insert("node_without_kvm", node=self.node)
+            tx.event("node.kvm-lost", "node", self.node, event_text("node.kvm-lost", name=self.name))
 
 
 @action(

@@ -31,6 +31,7 @@ MESSAGES: Final = {
     "drained": "is drained",
     "drained-why": "is drained: {why}",
     "shutting-down": "is shutting down",
+    "kvm-lost": "has lost KVM, and does not emulate VMs",
     "witness": "is a witness and runs no VMs",
     "joining": "is still joining",
     "gone": "is no longer a member of the cluster",

@@ -6,6 +6,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.host.host_types import Acceleration
 from girginosvm.core.host.tuning_types import DiskIo, HostCapabilities, IoOptions
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.settings import Settings
@@ -13,6 +14,7 @@ from girginosvm.core.texts.stored_messages import decode_message, encode_message
 from girginosvm.features.context import NodeContext
 from girginosvm.features.node.capabilities import NodeCapabilities
 from girginosvm.features.node.commands import ReportNode
+from girginosvm.features.node.kvm import KvmStatus, kvm_status
 from girginosvm.features.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -36,6 +38,7 @@ class NodeReconciler:
         self._last_report = b""
         self._last_report_ms = 0
         self._last_check_ms = 0
+        self._last_kvm: KvmStatus | None = None
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Report the facts of the host if they have changed, or if a heartbeat is due."""
@@ -45,9 +48,13 @@ class NodeReconciler:
             and now_ms - self._last_report_ms >= _HEARTBEAT_MS
             and await self._context.read(_has_other_nodes)
         )
-        if self._last_report and not heartbeat_is_due and now_ms - self._last_check_ms < _FACTS_INTERVAL_MS:
+        kvm = await kvm_status(self._context)
+        is_current = kvm == self._last_kvm and now_ms - self._last_check_ms < _FACTS_INTERVAL_MS
+        if is_current and not heartbeat_is_due:
             return None
         facts = await self._context.host.facts.observe()
+        if kvm.is_in_doubt:
+            facts = msgspec.structs.replace(facts, acceleration=Acceleration.KVM)
         # The cluster stores the reason as it is reported, and older releases can show only a sentence.
         reason = decode_message(facts.acceleration_reason, "acceleration") or facts.acceleration_reason
         level = await self._context.read(lambda reader: reader.level)
@@ -57,12 +64,13 @@ class NodeReconciler:
             facts=msgspec.structs.replace(facts, acceleration_reason=encode_message(reason, level)),
             reserve_bytes=self._context.settings.reserve_memory_mb * MIB,
             capabilities=with_settings(await self._context.host.facts.capabilities(), self._context.settings),
+            has_lost_kvm=kvm.is_lost,
         )
         encoded = msgspec.msgpack.encode(report)
         if heartbeat_is_due or encoded != self._last_report:
             await self._context.propose(report)
             self._last_report, self._last_report_ms = encoded, now_ms
-        self._last_check_ms = now_ms
+        self._last_check_ms, self._last_kvm = now_ms, kvm
         return None
 
 

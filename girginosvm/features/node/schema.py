@@ -100,4 +100,6 @@ CREATE TABLE node_place (name TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, WI
 """,
         level=3,
     ),
+    # Nodes that have lost KVM, and do not emulate. They get no VMs.
+    SchemaChange(11, "CREATE TABLE node_without_kvm (node TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;\n", level=4),
 )

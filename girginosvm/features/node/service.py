@@ -314,6 +314,7 @@ def unschedulable_nodes(db: Database) -> dict[str, PlacementMessage]:
     """Return the nodes that get no new VMs, each with the most important reason."""
     cordons = db.load(Cordon, "SELECT * FROM node_cordon ORDER BY node, holder DESC")
     reasons = {cordon.node: _cordon_reason(cordon) for cordon in cordons}
+    reasons |= dict.fromkeys(db.column("SELECT node FROM node_without_kvm ORDER BY node"), PlacementMessage("kvm-lost"))
     members = db.mapping("SELECT id, witness FROM member WHERE witness OR state <> 'member' ORDER BY id")
     reasons |= {node: PlacementMessage("witness" if is_witness else "joining") for node, is_witness in members.items()}
     return reasons | {node: PlacementMessage("gone") for node in db.column("SELECT id FROM member_gone ORDER BY id")}

@@ -24,6 +24,7 @@ STORED_MESSAGES: Final = {
     "drained": "is being drained",
     "drained-why": "is being drained: {why}",
     "shutting-down": "is shutting down",
+    "kvm-lost": "has lost KVM, and does not emulate VMs",
     "witness": "is a witness and runs no machines",
     "joining": "is still joining",
     "gone": "is no member any more",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.context import NodeContext
+from girginosvm.features.node.kvm import kvm_status
 from girginosvm.features.node.processors import host_processor
 from girginosvm.features.processor import service
 from girginosvm.features.processor.commands import ReportProcessor
@@ -31,6 +32,8 @@ class ProcessorReconciler:
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Compare the host's processor with the stored one, and report it if it differs."""
         if not await self._context.read(self._can_report):
+            return _WAIT_S
+        if (await kvm_status(self._context)).is_in_doubt:  # the host would describe its emulator
             return _WAIT_S
         node, processor = self._context.node, await self._context.host.facts.processor()
         if processor != await self._context.read(lambda reader: host_processor(reader, node)):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from girginosvm.core.access import Actor
@@ -12,6 +13,8 @@ from girginosvm.core.host.host_types import Acceleration
 from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.features.context import NodeContext
+from girginosvm.features.node.kvm import kvm_status
+from girginosvm.features.selftest import services
 from girginosvm.features.selftest.requests import RunSelftest, SelftestReport, SelftestStep, StepState
 from girginosvm.features.selftest.trial_vm import TrialError, TrialVm, read_qemu_log, uses_vhost
 from girginosvm.hypervisor.host_counters import read_host_counters
@@ -56,6 +59,9 @@ class _Selftest:
             ("vhost-net", self._vhost, "modprobe vhost_net; ls -l /dev/vhost-net"),
             ("snapshot", self._snapshot, f"see {_LIBVIRT_LOG}"),
             ("revert", self._revert, f"see {_LIBVIRT_LOG}"),
+            ("worker", partial(services.try_worker, self._context), _service_advice("worker@*", "worker.socket")),
+            ("disk scan", partial(services.try_disk_scan, self._context), _service_advice("disks@*", "disks.socket")),
+            ("updates", partial(services.try_update_service, self._context), _service_advice("update", "update.path")),
         )
         results: list[SelftestStep] = []
         async with self._context.selftest_lock:
@@ -91,12 +97,14 @@ class _Selftest:
         return "ok", "enough memory and disk space are free"
 
     async def _kvm(self) -> _Outcome:
-        facts = await self._context.host.facts.observe()
-        self._acceleration = facts.acceleration
-        if facts.acceleration is Acceleration.KVM:
+        kvm = await kvm_status(self._context)
+        self._acceleration = kvm.acceleration
+        if kvm.probe.works:
             return "ok", "VMs run with hardware acceleration"
-        reason = decode_text(facts.acceleration_reason, "acceleration")
-        return "warn", f"VMs are emulated, and run slowly: {reason.removesuffix('.')}"
+        reason = decode_text(kvm.probe.reason, "acceleration").removesuffix(".")
+        if kvm.is_missing:
+            return "fail" if kvm.is_lost else "warn", f"it has worked on this node, but not in its last test: {reason}"
+        return "warn", f"VMs are emulated, and run slowly: {reason}"
 
     async def _filter(self) -> _Outcome:
         await self._vm.add_filter()
@@ -142,6 +150,10 @@ class _Selftest:
         finally:
             await self._vm.remove_filter()
         return "ok", "nothing of the test is left"
+
+
+def _service_advice(service: str, starter: str) -> str:
+    return f"systemctl status girginosvm-{starter}; journalctl -u 'girginosvm-{service}'"
 
 
 async def _run_step(name: str, step: Callable[[], Awaitable[_Outcome]], advice: str) -> SelftestStep:

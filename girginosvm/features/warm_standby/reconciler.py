@@ -12,6 +12,7 @@ from girginosvm.core.host.host_types import SeedSpec
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.warm_standbys import ObservedWarmStandby, WarmStandbySpec
 from girginosvm.features.context import NodeContext
+from girginosvm.features.node.kvm import kvm_status
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.on_host.step_executor import StepExecutor
@@ -64,8 +65,8 @@ class WarmStandbyReconciler:
         )
         if self._has_observed and not (rows.candidates or self._states):
             return None
-        if not self._has_observed:
-            self._step_executor.acceleration = (await context.host.facts.observe()).acceleration
+        kvm = await kvm_status(context)
+        self._step_executor.acceleration = kvm.acceleration
         standbys, leases = await context.host.warm_standbys.observe(), await context.host.leases.observe()
         context.warm_standbys.usable = frozenset(vm for vm, standby in standbys.items() if not standby.defect)
         # An earlier process may have written a seed, and nothing else.
@@ -82,6 +83,8 @@ class WarmStandbyReconciler:
                 queue.submit(_END + vm, partial(self._end, vm, reason if vm in standbys else ""))
             elif candidate and candidate.is_protected and self._needs_start(candidate, standbys.get(vm)):
                 due.append(candidate.vm)
+        if kvm.is_lost:
+            return None
         return await self._start_due([vm for vm in due if _START + vm.id not in active], leases, queue)
 
     def _reason_to_end(

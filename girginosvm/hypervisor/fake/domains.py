@@ -27,7 +27,12 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.guest_state import GuestStates
-from girginosvm.hypervisor.fake.processors import defined_processor, grown_guest, started_processor
+from girginosvm.hypervisor.fake.processors import (
+    defined_processor,
+    grown_guest,
+    require_acceleration,
+    started_processor,
+)
 from girginosvm.hypervisor.fake.replicas import require_primary
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.windows.sata import require_sata_disks_stay
@@ -116,6 +121,7 @@ class FakeDomains:
     async def define(self, spec: DomainSpec) -> None:
         """Define the domain. A running VM uses it from its next start on."""
         await self._state.apply_faults("domains.define")
+        require_acceleration(self._state, spec.acceleration)
         self.define_now(spec)
 
     def define_now(self, spec: DomainSpec) -> None:
@@ -165,6 +171,7 @@ class FakeDomains:
                 raise HostError("domain-off", "the VM is not running")
             else:
                 require_primary(self._state, vm, (disk.path for disk in record.defined.disks))
+                require_acceleration(self._state, record.defined.acceleration)
                 record.defined = _with_reboots(record.defined, reboots)
                 processor = started_processor(self._state, record.defined.processor)
                 record.boot()

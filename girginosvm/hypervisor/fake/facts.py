@@ -1,10 +1,13 @@
-"""The driver ``Facts`` of the fake host. The sections ``facts`` and ``capabilities`` override any field."""
+"""The driver ``Facts`` of the fake host. The sections ``facts`` and ``capabilities`` override any field.
+
+With ``kvm_is_retested`` in ``facts``, a host without KVM is not certain of that yet.
+"""
 
 from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.host.host_types import Acceleration, HostFacts
+from girginosvm.core.host.host_types import Acceleration, HostFacts, KvmProbe
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.tuning_types import HostCapabilities, NumaNode
 from girginosvm.hypervisor.fake.processors import host_processor
@@ -42,6 +45,13 @@ class FakeFacts:
         """Return the facts."""
         await self._state.apply_faults("facts.observe")
         return msgspec.convert({**msgspec.to_builtins(_FACTS), **self._state.section("facts")}, HostFacts)
+
+    async def kvm(self, *, keeps_trying: bool = False) -> KvmProbe:
+        """Return what the section ``facts`` says."""
+        await self._state.apply_faults("facts.kvm")
+        facts = self._state.section("facts")
+        works, reason = facts.get("acceleration") == "kvm", facts.get("acceleration_reason", _FACTS.acceleration_reason)
+        return KvmProbe(works, reason, is_certain=works or not facts.get("kvm_is_retested"))
 
     async def capabilities(self) -> HostCapabilities:
         """Return four cores with two threads each."""

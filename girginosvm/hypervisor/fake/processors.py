@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import DomainSpec, ObservedDomain
+from girginosvm.core.host.host_types import Acceleration, DomainSpec, ObservedDomain
 from girginosvm.core.host.processor_types import HOST_MODEL, CpuModel, GuestProcessor, HostProcessor
 from girginosvm.hypervisor.fake.state import FakeHostState
 
@@ -43,6 +43,13 @@ def defined_processor(state: FakeHostState, spec: DomainSpec, before: GuestProce
     if defined.machine_type not in host.machine_types:
         raise HostError("libvirt-refused", f"the emulator does not support machine type '{defined.machine_type}'")
     return defined
+
+
+def require_acceleration(state: FakeHostState, acceleration: Acceleration | None) -> None:
+    """Raise HostError for a domain that needs KVM on a host without it. A test that was only slow stops nothing."""
+    facts = state.section("facts") if acceleration is Acceleration.KVM else None
+    if facts is not None and facts.get("acceleration") != "kvm" and not facts.get("kvm_is_retested"):
+        raise HostError("libvirt-refused", "the emulator does not support virt type 'kvm'")
 
 
 def grown_guest(guest: ObservedDomain, spec: DomainSpec) -> ObservedDomain:

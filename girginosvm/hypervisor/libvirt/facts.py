@@ -12,17 +12,15 @@ from pathlib import Path
 from typing import Any, Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import Acceleration, HostFacts
+from girginosvm.core.host.host_types import Acceleration, HostFacts, KvmProbe
 from girginosvm.core.host.network_types import LINK_GATEWAY
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.tuning_types import HostCapabilities
-from girginosvm.core.texts.messages import Message
-from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.firmware.descriptors import DESCRIPTOR_DIRECTORIES, efi_descriptors
 from girginosvm.hypervisor.libvirt.capabilities import probe_io_uring, read_numa_nodes
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
-from girginosvm.hypervisor.libvirt.kvm_probe import probe_kvm, qemu_binary
+from girginosvm.hypervisor.libvirt.kvm_probe import KvmWatch, qemu_binary
 from girginosvm.hypervisor.libvirt.processors import ProcessorReader
 from girginosvm.hypervisor.net.name_servers import name_servers
 from girginosvm.hypervisor.process import run
@@ -32,20 +30,18 @@ _NOT_REPORTED: Final = re.compile(rf"127\.|::1$|fe[89ab].:|{re.escape(LINK_GATEW
 
 
 class LibvirtFacts:
-    """The acceleration probe runs once and keeps its file in ``probe_dir``."""
+    """The interface ``Facts``. The test of KVM keeps its file in ``probe_dir``."""
 
     def __init__(self, connection: LibvirtConnection, probe_dir: Path, *, node_name: str = "") -> None:
         self._connection = connection
-        self._probe_dir = probe_dir
         self._node_name = node_name
-        self._probe: tuple[Acceleration, Message | str] | None = None
-        self._probing = asyncio.Lock()
+        self._kvm = KvmWatch(probe_dir)
         self._has_io_uring: bool | None = None
         self._processors = ProcessorReader()
 
     async def observe(self) -> HostFacts:
         """Return the current facts. The version of libvirt is empty while it does not answer."""
-        acceleration, reason = await self._acceleration()
+        probe = await self._kvm.result()
         try:
             libvirt = _format_version(await self._connection.call("asking for the version", _version_and_qemu_user))
         except HostError:
@@ -59,11 +55,15 @@ class LibvirtFacts:
             os=os_name(_read_text("/etc/os-release")),
             libvirt=libvirt,
             qemu=await _qemu_version(qemu_binary()),
-            acceleration=acceleration,
-            acceleration_reason=encode_message(reason),
+            acceleration=_acceleration(probe),
+            acceleration_reason=probe.reason,
             firmwares=("bios", "uefi") if efi_descriptors(DESCRIPTOR_DIRECTORIES) else ("bios",),
             addresses=await _addresses(),
         )
+
+    async def kvm(self, *, keeps_trying: bool = False) -> KvmProbe:
+        """See ``Facts``."""
+        return await self._kvm.result(keeps_trying=keeps_trying)
 
     async def capabilities(self) -> HostCapabilities:
         """See ``Facts``."""
@@ -78,7 +78,7 @@ class LibvirtFacts:
 
     async def processor(self) -> HostProcessor:
         """See ``Facts``."""
-        acceleration, _ = await self._acceleration()
+        acceleration = _acceleration(await self._kvm.result())
         return await self._connection.call(
             "asking for the processor", lambda connection: self._processors.read(connection, acceleration)
         )
@@ -87,11 +87,13 @@ class LibvirtFacts:
         """Return the host's name servers that guests can reach."""
         return name_servers()
 
-    async def _acceleration(self) -> tuple[Acceleration, Message | str]:
-        async with self._probing:
-            if self._probe is None:
-                self._probe = await probe_kvm(qemu_binary(), self._probe_dir)
-            return self._probe
+    async def close(self) -> None:
+        """End the tests of KVM."""
+        await self._kvm.close()
+
+
+def _acceleration(probe: KvmProbe) -> Acceleration:
+    return Acceleration.KVM if probe.works else Acceleration.TCG
 
 
 def _version_and_qemu_user(connection: Any) -> int:

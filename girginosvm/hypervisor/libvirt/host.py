@@ -97,7 +97,8 @@ class LibvirtHost:
         self.connections: Connections = with_failpoints(KernelConnections(runtime_dir), "connections")
         self.routing: Routing = with_failpoints(KernelRouting(runtime_dir), "routing")
         self.neighbours: Neighbours = with_failpoints(HostNeighbours(), "neighbours")
-        self.facts: Facts = with_failpoints(LibvirtFacts(self._observer, runtime_dir, node_name=node_name), "facts")
+        self._facts = LibvirtFacts(self._observer, runtime_dir, node_name=node_name)
+        self.facts: Facts = with_failpoints(self._facts, "facts")
         self.consoles: Consoles = with_failpoints(LibvirtConsoles(self._connection), "consoles")
         self.devices: Devices = with_failpoints(LibvirtDevices(self._connection), "devices")
         self.snapshots: Snapshots = with_failpoints(LibvirtSnapshots(self._connection), "snapshots")
@@ -115,6 +116,7 @@ class LibvirtHost:
 
     async def close(self) -> None:
         """Close the connections to libvirt."""
+        await self._facts.close()
         await self._exports.close()
         await self._connection.close()
         await self._observer.close()

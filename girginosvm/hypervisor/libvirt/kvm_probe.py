@@ -6,14 +6,18 @@ far slower than TCG. So the guest also has to end in time.
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import os
 import shutil
+import time
 from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import Acceleration
+from girginosvm.core.host.host_types import Acceleration, KvmProbe
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.hypervisor.process import run
 
 _BINARIES: Final = ("qemu-system-x86_64", "/usr/libexec/qemu-kvm", "/usr/bin/qemu-kvm")
@@ -25,6 +29,9 @@ _EXPECTED_EXIT_CODE: Final = (_EXIT_VALUE << 1) | 1
 _LOOPS: Final = 20_000_000
 _IMAGE_BYTES: Final = 1 << 20  # SeaBIOS does not read a disk of one sector
 _TIMEOUT_S: Final = 5
+# The first test runs at the worst moments: at a boot, and after an update. A failure is certain after these pauses.
+_PAUSES_S: Final = (3.0, 15.0)
+_INTERVAL_S: Final = 60.0
 
 
 def qemu_binary() -> str:
@@ -103,3 +110,53 @@ async def probe_kvm(
         output = " ".join(result.err.split())[-300:] or f"QEMU exited with code {result.code}"
         return Acceleration.TCG, message("acceleration.fails", device=device, why=output)
     return Acceleration.KVM, message("acceleration.kvm", ms=result.took_ms)
+
+
+class KvmWatch:
+    """Keeps the result of the test, and repeats one that has failed. A caller waits for the first test only."""
+
+    def __init__(self, directory: Path, *, device: str = "/dev/kvm") -> None:
+        self._directory, self._device = directory, device
+        self._result: KvmProbe | None = None
+        self._has_result = asyncio.Event()
+        self._tests: asyncio.Task[None] | None = None
+        self._tested_s = 0.0
+
+    async def result(self, *, keeps_trying: bool = False) -> KvmProbe:
+        """See ``Facts.kvm``."""
+        if self._tests is None or (self._tests.done() and self._is_outdated(keeps_trying)):
+            is_certain = self._result is not None and not self._result.works
+            self._tests = asyncio.create_task(self._test(() if is_certain else _PAUSES_S))
+        await self._has_result.wait()
+        assert self._result is not None
+        return self._result
+
+    async def close(self) -> None:
+        """End the tests."""
+        if self._tests is not None:
+            self._tests.cancel()
+            await asyncio.wait([self._tests])
+
+    def _is_outdated(self, keeps_trying: bool) -> bool:
+        if self._result is None or self._result.works:
+            return not _exists(self._device)  # the module was unloaded
+        return keeps_trying and time.monotonic() - self._tested_s >= _INTERVAL_S
+
+    async def _test(self, pauses_s: tuple[float, ...]) -> None:
+        for pause_s in (*pauses_s, None):
+            acceleration, reason = await probe_kvm(await self._loaded_qemu(), self._directory, device=self._device)
+            works = acceleration is Acceleration.KVM
+            self._result = KvmProbe(works, encode_message(reason), is_certain=works or pause_s is None)
+            self._tested_s = time.monotonic()
+            self._has_result.set()
+            if works or pause_s is None:
+                return
+            await asyncio.sleep(pause_s)
+
+    async def _loaded_qemu(self) -> str:
+        """Return the path of QEMU after one start, so that reading it from a cold disk does not count for the guest."""
+        binary = qemu_binary()
+        if binary and _exists(self._device):
+            with contextlib.suppress(HostError):
+                await run(binary, "--version")
+        return binary

@@ -109,3 +109,17 @@ def test_replicated_disk_in_second_pool_stays_booked_there():
         assert cluster.value("SELECT booked_bytes >> 30 FROM pool_load WHERE pool = ? AND node = ?", fast, FIRST) == 80
 
     simulate(scenario)
+
+
+def test_standby_node_that_has_lost_kvm_takes_the_vm_over_only_when_kvm_is_back():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        add_node(cluster.engine, SECOND, has_lost_kvm=True)
+        assert "has lost KVM" in str(drill(cluster, vm).obstacles)
+        cluster.first.lose_power()
+        await cluster.run_for(30)
+        assert cluster.value("SELECT node FROM vm") == FIRST
+        add_node(cluster.engine, SECOND)
+        await cluster.wait_until(lambda: cluster.value("SELECT node FROM vm") == SECOND)
+
+    simulate(scenario)

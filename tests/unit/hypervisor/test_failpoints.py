@@ -34,7 +34,7 @@ def _watched(tmp_path: Path, kill: str) -> tuple[int, str, list[str]]:
 
 
 def test_failpoint_names_cover_driver_interface() -> None:
-    assert failpoint_names(Facts, "facts")[2:4] == ("facts.observe:before", "facts.observe:after")
+    assert failpoint_names(Facts, "facts")[4:6] == ("facts.observe:before", "facts.observe:after")
     assert len(failpoint_names(Volumes, "volumes")) == 18
 
 

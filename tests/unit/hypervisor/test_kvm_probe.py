@@ -1,14 +1,20 @@
 """The acceleration probe, with programs that stand in for QEMU."""
 
+import asyncio
+from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
-from girginosvm.core.host.host_types import Acceleration
+from girginosvm.core.host.host_types import Acceleration, KvmProbe
 from girginosvm.core.texts.messages import Message
 from girginosvm.hypervisor.firmware.descriptors import efi_descriptors
+from girginosvm.hypervisor.libvirt import kvm_probe
 from girginosvm.hypervisor.libvirt.facts import cpu_model, os_name
-from girginosvm.hypervisor.libvirt.kvm_probe import boot_sector, probe_kvm
+from girginosvm.hypervisor.libvirt.kvm_probe import KvmWatch, boot_sector, probe_kvm
+
+_HANGS_IF_SLOW = "[ ! -e slow ] || exec tail -f /dev/null; exit 33"
 
 
 def _program(tmp_path: Path, body: str) -> str:
@@ -68,3 +74,42 @@ def test_efi_descriptors_require_plain_firmware_file(tmp_path: Path) -> None:
     (tmp_path / "70-gone.json").write_text(text % (tmp_path / "none", ""), encoding="utf-8")
     (tmp_path / "80-broken.json").write_text("{", encoding="utf-8")
     assert efi_descriptors([str(tmp_path), "/no/such/place"]) == (str(tmp_path / "60-plain.json"),)
+
+
+@pytest.fixture
+async def watch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[KvmWatch]:
+    """Watches a QEMU whose test VM hangs while the file ``slow`` exists."""
+    program = _program(tmp_path, f'[ "$1" != --version ] || exit 0; cd {tmp_path}\n{_HANGS_IF_SLOW}')
+    monkeypatch.setattr(kvm_probe, "qemu_binary", lambda: program)
+    monkeypatch.setattr(kvm_probe, "probe_kvm", partial(probe_kvm, timeout_s=0.3))
+    monkeypatch.setattr(kvm_probe, "_PAUSES_S", (0.01, 0.01))
+    monkeypatch.setattr(kvm_probe, "_INTERVAL_S", 0)
+    for name in ("kvm", "slow"):
+        (tmp_path / name).touch()
+    watch = KvmWatch(tmp_path / "run", device=str(tmp_path / "kvm"))
+    yield watch
+    await watch.close()
+
+
+async def _wait_for(watch: KvmWatch, *, works: bool, keeps_trying: bool = False) -> KvmProbe:
+    async with asyncio.timeout(20):
+        while ((result := await watch.result(keeps_trying=keeps_trying)).works, result.is_certain) != (works, True):  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+    return result
+
+
+async def test_one_slow_test_is_not_certain_and_is_repeated(watch: KvmWatch, tmp_path: Path) -> None:
+    first = await watch.result()
+    assert (first.works, first.is_certain) == (False, False)
+    (tmp_path / "slow").unlink()
+    await _wait_for(watch, works=True, keeps_trying=True)
+    (tmp_path / "kvm").unlink()
+    assert "no-device" in (await _wait_for(watch, works=False)).reason
+
+
+async def test_after_three_tests_only_a_node_that_had_kvm_tries_again(watch: KvmWatch, tmp_path: Path) -> None:
+    await _wait_for(watch, works=False)
+    (tmp_path / "slow").unlink()
+    tests = watch._tests
+    assert (not (await watch.result()).works, watch._tests is tests) == (True, True)
+    await _wait_for(watch, works=True, keeps_trying=True)

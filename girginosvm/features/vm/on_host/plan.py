@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, ObservedDomain, PowerState, drive_serial
+from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, Acceleration, ObservedDomain, PowerState, drive_serial
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk, DesiredVm
@@ -170,6 +170,7 @@ class ObservedVm(msgspec.Struct, frozen=True):
     host_shuts_down: bool = False  # the host is shutting all guests down
     unreadable: frozenset[str] = frozenset()  # directories and volume groups whose volumes cannot be seen now
     has_warm_standby: bool = False  # it has no domain yet. Defining one would end its warm standby
+    acceleration: Acceleration | None = None  # what the node starts guests with
 
 
 def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
@@ -296,7 +297,16 @@ def _plan_running(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
         return (Done(),)
     if observed.has_warm_standby and not observed.host_shuts_down:
         return (Start("its desired state is on", is_warm=True), Done())
-    return (*_plan_definition(desired, observed.domain), *_plan_guest(desired, observed))
+    definition = _plan_definition(desired, observed.domain) or _plan_acceleration(observed)
+    return (*definition, *_plan_guest(desired, observed))
+
+
+def _plan_acceleration(observed: ObservedVm) -> tuple[Step, ...]:
+    """Define a stopped domain again if the node has got or given up KVM since its definition."""
+    domain = observed.domain
+    if domain is None or has_guest(domain) or None in (domain.acceleration, observed.acceleration):
+        return ()
+    return () if domain.acceleration == observed.acceleration else (Define(f"it is defined for {domain.acceleration}"),)
 
 
 def _plan_definition(desired: DesiredVm, domain: ObservedDomain | None) -> tuple[Step, ...]:

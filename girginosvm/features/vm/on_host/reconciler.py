@@ -24,6 +24,7 @@ from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
+from girginosvm.features.node.kvm import kvm_status
 from girginosvm.features.vm.desired_state import DesiredVm
 from girginosvm.features.vm.on_host import plan as plans
 from girginosvm.features.vm.on_host import task_plan, unmanaged
@@ -109,7 +110,6 @@ class VmReconciler:
         self._context = context
         self._step_executor = StepExecutor(context)
         self._task_executor = TaskExecutor(context, self._step_executor)
-        self._acceleration_known = False
         self._generations: dict[str, int] = {}
         self._deleted: frozenset[str] = frozenset()
         self._local_states: dict[str, _LocalState] = {}
@@ -198,11 +198,8 @@ class VmReconciler:
             return None
 
     async def _observe(self, vms: tuple[DesiredVm, ...], queue: WorkQueue, only: frozenset[str] | None) -> HostState:
-        host = self._context.host
-        if not self._acceleration_known:
-            self._step_executor.acceleration = (await host.facts.observe()).acceleration
-            self._acceleration_known = True
-        return await observe_host(host, vms, queue, only)
+        self._step_executor.acceleration = (await kvm_status(self._context)).acceleration
+        return await observe_host(self._context.host, vms, queue, only)
 
     def _load_copies(self, reader: Reader) -> list[str]:
         """Return the VMs that may have a warm standby here, which has opened their serial log."""
@@ -366,6 +363,7 @@ class VmReconciler:
             request_confirmed=state.confirmed_generation == vm.generation,
             unreadable=host.unreadable,
             has_warm_standby=domain is None and vm.id in self._context.warm_standbys.usable,
+            acceleration=self._step_executor.acceleration,
         )
 
     def _report_if_changed(self, vm: DesiredVm, queue: WorkQueue, report: ReportVm) -> None:

@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Final
 
+from msgspec.structs import replace
+
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.headroom import headroom_for
 from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
@@ -14,6 +16,7 @@ from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.context import NodeContext
 from girginosvm.features.image import service as images
+from girginosvm.features.node.kvm import kvm_status
 from girginosvm.features.replica.closed_interfaces import wait_for_old_guest
 from girginosvm.features.root_password.service import split_password
 from girginosvm.features.tpm import transfer as tpm
@@ -151,7 +154,18 @@ class StepExecutor:
 
     async def _start(self, vm: DesiredVm) -> None:
         await self._restore_firmware(vm)
-        await self._context.host.domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests)
+        async with self._explaining_kvm():
+            await self._context.host.domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests)
+
+    @asynccontextmanager
+    async def _explaining_kvm(self) -> AsyncIterator[None]:
+        """Name the cause if libvirt refuses a domain while KVM is missing."""
+        try:
+            yield
+        except HostError as error:
+            if error.code == "libvirt-refused" and (kvm := await kvm_status(self._context)).is_missing:
+                raise kvm.error(self._context.node_name) from error
+            raise
 
     async def _activate_warm_standby(self, vm: DesiredVm) -> bool:
         """Return whether the VM runs now. After any error it is started cold, which reports a problem that remains."""
@@ -175,7 +189,15 @@ class StepExecutor:
         if vm.options.tpm:
             await tpm.set_outdated_tpm_aside(self._context, vm.id)
         async with self._context.warm_standbys.lock(vm.id):
-            await self._context.host.domains.define(self.domain_spec(vm))
+            domains, spec = self._context.host.domains, self.domain_spec(vm)
+            try:
+                async with self._explaining_kvm():
+                    await domains.define(spec)
+            except HostError as error:
+                if error.code != "kvm-lost" or vm.power != "off":
+                    raise
+                # So the VM can be stopped, changed and moved away. It is defined again before its next start.
+                await domains.define(replace(spec, acceleration=Acceleration.TCG))
         await self._restore_firmware(vm)
 
     async def settle_firmware(self, vm: DesiredVm) -> None:

@@ -89,3 +89,15 @@ async def test_move_into_a_removed_pool_delays_no_other_one_and_ends_at_level_3(
         assert harness.row("SELECT vm FROM vm_migration") == {"vm": stuck["vm"]} != {"vm": other["vm"]}
         raise_level(engine)
         await harness.wait_for(lambda: state(stuck["operation"]) == "failed", "the end of the move", seconds=60)
+
+
+async def test_target_that_has_lost_kvm_refuses_the_vm_itself(engine, tmp_path):
+    target = ReconcilerHarness(engine, tmp_path, node="n2")
+    target.context.settings.path().mkdir(parents=True)
+    target.context.settings.path("had-kvm").touch()
+    vm = create_vm(engine, "web", node=NODE)["vm"]
+    engine.run(ReportVm(vm=vm, node=NODE, state="running", observed_generation=1))
+    operation = engine.run(MigrateVm(vm=vm, target="n2"))["operation"]
+    async with target.run_reconcilers(MigrationReconciler(target.context)):
+        sql = "SELECT * FROM operation WHERE id = ? AND state = 'failed'"
+        assert "kvm-lost" in (await target.wait_for(lambda: target.row(sql, operation), "the refusal")).values()

@@ -50,7 +50,7 @@ class Lab:
         self.api.wait_for("/v1/pools", has_space)
 
     def files(self) -> set[str]:
-        return {file.name for file in self.pool_from_outside.iterdir() if file.name != ".girginosvm-pool"}
+        return {file.name for file in self.pool_from_outside.iterdir() if not file.name.startswith(".girginosvm-")}
 
     def disk(self) -> str:
         return Path(self.api.call("GET", "/v1/vms/web")["disks"][0]["path"]).name

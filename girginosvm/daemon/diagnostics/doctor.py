@@ -24,6 +24,7 @@ from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
 from girginosvm.daemon.diagnostics.database_facts import networks_without_card, read_tables, separated_on_host
 from girginosvm.daemon.diagnostics.file_check_facts import file_check_facts
+from girginosvm.daemon.diagnostics.guest_storage_facts import guest_storage_facts
 from girginosvm.daemon.diagnostics.local_facts import (
     certificate_facts,
     changed_settings,
@@ -44,6 +45,7 @@ from girginosvm.features.diagnostics.responses import Check, Diagnosis, Quorum
 from girginosvm.features.diagnostics.vm_checks import host_sentences
 from girginosvm.features.membership.cluster_view import ClusterView
 from girginosvm.features.node import service as nodes
+from girginosvm.features.node.kvm import kvm_status
 from girginosvm.features.timestamps import rfc3339
 from girginosvm.features.vm import service as vms
 from girginosvm.features.vm.orphans import MovingVms, VmLocation, find_orphans
@@ -178,6 +180,7 @@ class Doctor:
             cluster_key_days=file_age_days(self._config.path("pki", "cluster.key"), now_ms),
             ports=self._check_ports(status, tables.center_bind, tables.portal_bind),
             pools=tables.pools,
+            guest_storage=None if is_routine else await guest_storage_facts(self._context, tables.pool_directories),
             replication=await self._check_replication(tables.replication, host, is_routine=is_routine),
             replication_network=tables.replication_network,
             failover=tables.failover,
@@ -257,11 +260,13 @@ class Doctor:
         try:
             async with asyncio.timeout(_HOST_TIMEOUT_S):
                 host = await self._context.host.facts.observe()
+                kvm = await kvm_status(self._context)
         except Problem as problem:
             return facts.Hypervisor("", "", "", "", problem.detail)
         except TimeoutError:
             return facts.Hypervisor("", "", "", "", f"libvirt did not respond within {_HOST_TIMEOUT_S:g} s")
-        return facts.Hypervisor(host.libvirt, host.qemu, host.acceleration.value, host.acceleration_reason)
+        found = (host.libvirt, host.qemu, host.acceleration.value, host.acceleration_reason)
+        return facts.Hypervisor(*found, lacks_kvm=kvm.is_missing, has_lost_kvm=kvm.is_lost)
 
     async def _check_replication(
         self, found: facts.Replication | None, host: HostView | None, *, is_routine: bool

@@ -13,6 +13,7 @@ from girginosvm.features.diagnostics.center_backup_checks import check_center_ba
 from girginosvm.features.diagnostics.comparison_checks import check_comparison
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.file_checks import check_files
+from girginosvm.features.diagnostics.guest_storage_checks import check_guest_storage
 from girginosvm.features.diagnostics.physical_disk_checks import check_physical_disks
 from girginosvm.features.diagnostics.probe_checks import check_probes
 from girginosvm.features.diagnostics.rack_checks import check_racks
@@ -46,6 +47,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_shutdown,
     node.check_orphan_domains,
     node.check_pools,
+    check_guest_storage,
     node.check_replication,
     check_replication_network,
     cluster.check_failover,

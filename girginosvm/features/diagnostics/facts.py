@@ -105,6 +105,8 @@ class Hypervisor(msgspec.Struct, frozen=True):
     acceleration: str
     acceleration_reason: str
     problem: str = ""  # why libvirt is unreachable
+    lacks_kvm: bool = False  # it has worked on this node, which does not emulate, but has failed its last test
+    has_lost_kvm: bool = False  # it has also failed the repetitions
 
 
 class PoolReport(msgspec.Struct, frozen=True):
@@ -115,6 +117,14 @@ class PoolReport(msgspec.Struct, frozen=True):
     free_bytes: int
     reserve_percent: int
     problem: str
+
+
+class GuestStorage(msgspec.Struct, frozen=True):
+    """Who else uses the storage of this node's VMs."""
+
+    shared_directories: tuple[tuple[str, tuple[str, ...]], ...] = ()  # of pools, each with the other nodes there
+    lacks_rule: bool = False  # udev reads the disks of VMs
+    holders: tuple[tuple[str, str], ...] = ()  # devices of the host, each with the disk of a VM that it is built on
 
 
 class Network(msgspec.Struct, frozen=True):
@@ -271,6 +281,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     file_check: FileCheck | None = None  # None: it has not run yet
     orphan_domains: tuple[OrphanDomain, ...] | None = None  # the running ones first
     pools: tuple[PoolReport, ...] = ()
+    guest_storage: GuestStorage | None = None
     replication: Replication | None = None  # None: this node has no replicated disks
     replication_network: ReplicationNetwork | None = None  # None: this node has no address there
     failover: Failover | None = None  # None: the cluster has no replicated disks

@@ -111,6 +111,7 @@ MESSAGES: Final = {
     "libvirt.away": "libvirt does not respond",
     "libvirt.qemu": "QEMU is not installed, or does not start",
     "libvirt.tcg": "libvirt {libvirt}, QEMU {qemu}; VMs run slowly, without hardware acceleration: {why}",
+    "libvirt.kvm-lost": "KVM has worked on this node, so no VM is started without it: {why}",
     "libvirt.ok": "libvirt {libvirt}, QEMU {qemu}, KVM",
     "shutdown.inactive": "girginosvm-guests.service is not active, so a reboot of this host would cut the power of "
     "its guests. If it was stopped, no VM starts here",
@@ -169,6 +170,11 @@ MESSAGES: Final = {
     "database.large-user-data": "the user-data of these VMs expands to more than 96 KiB; it stays in use: {names}",
     "pool.full": "pool {name} is full: {free} of {all} free",
     "pool.reserve": "pool {name}: {free} of {all} free, less than the reserve of {percent} %",
+    "pool.shared": "other nodes use the directory {path}, too: {names}. Nodes cannot share a pool; the copies of a "
+    "replicated disk would be one file",
+    "pool.no-rule": "the udev rule of girginosvm is missing, so this host takes the RAID arrays and volume groups in "
+    "the disks of VMs for its own",
+    "pool.held": "this host has built devices on the disks of VMs, such as {disk}: {names}",
     "pool.ok": "pool {name}: {free} of {all} free",
     "network.ok": "all networks are set up on this node",
     "network.no-dns": "network {name} has only IPv6, and this node knows no name server with IPv6 for its guests",
@@ -247,6 +253,7 @@ ADVICE: Final = {
     "libvirt": "systemctl enable --now virtqemud.socket virtlogd.socket; on Debian: systemctl enable --now libvirtd",
     "libvirt.qemu": "dnf install qemu-kvm",
     "libvirt.tcg": "ls -l /dev/kvm; grep -c -E 'vmx|svm' /proc/cpuinfo",
+    "libvirt.kvm-lost": "girginosvm explain kvm-lost",
     "shutdown.start": "systemctl start girginosvm-guests",
     "shutdown.other": "set ON_SHUTDOWN=shutdown and ON_BOOT=ignore in /etc/sysconfig/libvirt-guests; on "
     "Debian in /etc/default/libvirt-guests",
@@ -282,6 +289,9 @@ ADVICE: Final = {
     "database.large-user-data": "girginosvm vm cloud-init get {name}; let the guest download large files",
     "disks": "{what}; to check again: girginosvm storage health",
     "pool": "girginosvm storage pool list; girginosvm storage disk list",
+    "pool.shared": "give each node a directory of its own, and mount that one at {path}",
+    "pool.no-rule": "install the package again; on Debian, copy packaging/rpm/12-girginosvm.rules to /etc/udev/rules.d",
+    "pool.held": "lsblk /dev/{name} shows what uses it; unmount that, then stop it with mdadm --stop or dmsetup remove",
     "network.no-dns": "add one to /etc/resolv.conf of this node, or create the network again with --dns",
     "network.no-card": "add a card to the bridge, or use another one; girginosvm node network lists both",
     "network": "girginosvm net show {name}",

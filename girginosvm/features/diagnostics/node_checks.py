@@ -142,8 +142,11 @@ def check_hypervisor(facts: Facts) -> list[Check]:
     if not hypervisor.qemu:
         return [check_result("libvirt", "fail", "libvirt.qemu", "libvirt.qemu")]
     versions = {"libvirt": hypervisor.libvirt, "qemu": hypervisor.qemu}
+    reason = decode_value(hypervisor.acceleration_reason, "acceleration")
+    if hypervisor.lacks_kvm:
+        state: State = "fail" if hypervisor.has_lost_kvm else "warn"
+        return [check_result("libvirt", state, "libvirt.kvm-lost", "libvirt.kvm-lost", why=reason)]
     if hypervisor.acceleration != "kvm":
-        reason = decode_value(hypervisor.acceleration_reason, "acceleration")
         return [check_result("libvirt", "warn", "libvirt.tcg", "libvirt.tcg", **versions, why=reason)]
     return [check_result("libvirt", "ok", "libvirt.ok", **versions)]
 

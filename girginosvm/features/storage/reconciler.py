@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PoolFacts, PowerState
+from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.host.pool_types import POOL_AWAY_CODES, PoolHistory, accept_command
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
@@ -23,6 +25,7 @@ from girginosvm.features.storage.local_pools import LocalPool, load_pools
 from girginosvm.features.storage.records import RetainedDisk, find_pool
 from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
+from girginosvm.hypervisor.storage import pool_users
 from girginosvm.state.reader import Reader
 
 # Free space changes all the time. Smaller changes are not worth a log entry.
@@ -32,6 +35,9 @@ _RETRY_S: Final = 1.0
 _AWAY_RETRY_S: Final = 5.0
 _SNAPSHOT_VOLUMES: Final = """SELECT d.id, d.path FROM disk_kept d JOIN pool ON pool.id = d.pool
   WHERE node = ? AND pool.path = ? AND d.path IN (SELECT path FROM snapshot_volume WHERE n >= 0) ORDER BY d.id"""
+# The VMs for which no other node creates files.
+_ONLY_HERE: Final = """SELECT id FROM vm WHERE node = ?1 AND id NOT IN (SELECT vm FROM vm_migration WHERE target <> ?1)
+  AND id NOT IN (SELECT vm FROM replica WHERE node <> ?1) ORDER BY id"""
 
 
 def _is_awaited(reader: Reader, disk: str) -> bool:
@@ -169,8 +175,11 @@ class StorageReconciler:
 
         async def measure() -> tuple[int, PoolFacts]:
             await volumes.ensure_pool(path, history)
+            if is_directory := pool_kind(path) == "directory" and not self._context.settings.fake_host:
+                await asyncio.to_thread(pool_users.announce, Path(path), self._context.node, self._context.node_name)
             if path not in self._cleaned:
-                for leftover in await volumes.remove_leftovers(path):
+                vms = await self._own_vms_if_shared(path) if is_directory else None
+                for leftover in await volumes.remove_leftovers(path, vms):
                     self._context.log.info("storage.leftover-deleted", path=leftover)
                 self._cleaned.add(path)
             # Volumes are measured first, so that what a guest writes in between does not count as free.
@@ -194,6 +203,13 @@ class StorageReconciler:
             problem_code=code,
             filesystem=facts.filesystem,
         )
+
+    async def _own_vms_if_shared(self, path: str) -> frozenset[str] | None:
+        """Return the VMs whose unfinished files in a directory are this node's; None if no other node uses it."""
+        context = self._context
+        if not await asyncio.to_thread(pool_users.other_users, Path(path), context.node, context.node_name):
+            return None
+        return frozenset(await context.read(lambda reader: reader.column(_ONLY_HERE, (context.node,))))
 
     async def _report(self, pool: LocalPool, report: ReportPool, bookings: Bookings) -> None:
         """Send a report that has news, and end an acceptance."""

@@ -196,7 +196,7 @@ class FakeVolumes:
                 await self._known.require(str(Path(file).parent))
         return tuple(chain[1:])
 
-    async def remove_leftovers(self, path: str) -> tuple[str, ...]:
+    async def remove_leftovers(self, path: str, vms: Collection[str] | None = None) -> tuple[str, ...]:
         await self._state.apply_faults("volumes.remove_leftovers")
         await self._known.require(path)
         return ()

@@ -80,12 +80,13 @@ class DirectoryVolumes:
         except OSError as error:
             raise HostError("volume-failed", f"{path}: {error.strerror}") from error
 
-    async def remove_leftovers(self, path: str) -> tuple[str, ...]:
-        """Delete ``.*.part`` files, except those in progress. Only this process creates volumes."""
+    async def remove_leftovers(self, path: str, vms: Collection[str] | None = None) -> tuple[str, ...]:
+        """Delete ``.*.part`` files, except those in progress. Their names begin with the ID of their VM."""
         removed = []
         for partial in sorted(set(Path(path).glob(f".*{_PARTIAL_SUFFIX}")) - self._building):
-            partial.unlink(missing_ok=True)
-            removed.append(str(partial))
+            if vms is None or partial.name[1:37] in vms:
+                partial.unlink(missing_ok=True)
+                removed.append(str(partial))
         return tuple(removed)
 
 

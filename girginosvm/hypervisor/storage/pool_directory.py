@@ -19,8 +19,9 @@ from girginosvm.hypervisor import file_ownership, selinux
 
 # A file that marks a directory as a pool, also while it holds no disk. It begins with a random text, by which a host
 # recognizes the pool. Release 0.2.0 left it empty.
-_MARKER: Final = ".girginosvm-pool"
+MARKER: Final = ".girginosvm-pool"
 _MARKER_LENGTH: Final = 32
+USER_PREFIX: Final = ".girginosvm-node-"  # see ``pool_users``
 # What an empty file system contains.
 _IGNORED: Final = frozenset({"lost+found"})
 
@@ -32,9 +33,9 @@ def ensure(path: Path, root: Path | None = None) -> None:
         raise HostError("pool-unsuitable", reason)
     if not path.exists():
         file_ownership.ensure_directory(path, 0o755)
-    if not set(os.listdir(path)) - _IGNORED:
+    if not _contents(path):
         selinux.label_pool(path)
-        os.close(os.open(path / _MARKER, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644))
+        os.close(os.open(path / MARKER, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644))
 
 
 def write_marker(path: Path, root: Path) -> str:
@@ -43,10 +44,10 @@ def write_marker(path: Path, root: Path) -> str:
     if marker := read_marker(path):
         return marker
     # It is appended, so that the first one counts if two hosts share the directory.
-    descriptor = os.open(path / _MARKER, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o644)
+    descriptor = os.open(path / MARKER, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_NOFOLLOW, 0o644)
     with open(descriptor, "w", encoding="ascii") as file:
         file.write(f"{secrets.token_hex(_MARKER_LENGTH // 2)}\n")
-    fsync_path(path / _MARKER)
+    fsync_path(path / MARKER)
     fsync_path(path)
     return read_marker(path) or ""
 
@@ -54,7 +55,7 @@ def write_marker(path: Path, root: Path) -> str:
 def read_marker(path: Path) -> str | None:
     """Return the marker of a pool; an empty text for a pool of an earlier release, and None for any other path."""
     try:
-        with open(path / _MARKER, encoding="ascii", errors="ignore") as file:
+        with open(path / MARKER, encoding="ascii", errors="ignore") as file:
             return file.read(_MARKER_LENGTH)
     except (FileNotFoundError, NotADirectoryError):
         is_pool = path.is_dir() and (_is_pool(path) or any(_is_volume(name) for name in os.listdir(path)))
@@ -74,12 +75,16 @@ def unsuitable_reason(path: Path, root: Path | None = None) -> str:
     if existing == real:
         if _is_pool(real):
             return ""
-        if others := sorted(set(os.listdir(real)) - _IGNORED):
+        if others := _contents(real):
             better = f"{path}/girginosvm"
             return f"{path} contains other files ({others[0]}); use a new or empty directory, such as {better}"
     top = Path(os.path.realpath(root or "/"))
     parents = [parent for parent in (existing, *existing.parents) if not top.is_relative_to(parent)]
     return next((reason for parent in parents if (reason := _insecure_reason(parent))), "")
+
+
+def _contents(path: Path) -> list[str]:
+    return sorted(name for name in os.listdir(path) if name not in _IGNORED and not name.startswith(USER_PREFIX))
 
 
 def _path_below(real: Path, root: Path) -> str:
@@ -90,7 +95,7 @@ def _path_below(real: Path, root: Path) -> str:
 
 def _is_pool(path: Path) -> bool:
     """Whether it has our marker, or the owner and mode that release 0.1.0 set."""
-    if (path / _MARKER).exists():
+    if (path / MARKER).exists():
         return True
     status, group = path.stat(), file_ownership.qemu_gid()
     has_owner_and_mode = (status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)) == (0, group, 0o755)

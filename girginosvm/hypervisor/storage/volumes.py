@@ -92,7 +92,9 @@ class HostVolumes:
                 await self._known.require(os.path.dirname(file))
         return chain
 
-    async def remove_leftovers(self, path: str) -> tuple[str, ...]:
+    async def remove_leftovers(self, path: str, vms: Collection[str] | None = None) -> tuple[str, ...]:
         """See ``Volumes``."""
         await self._known.require(path)
-        return await self._driver(path).remove_leftovers(path)
+        if lvm_names(path)[0]:
+            return await self._lvm.remove_leftovers(path)
+        return await self._directories.remove_leftovers(path, vms)

@@ -173,6 +173,11 @@ def operation(minutes: int) -> Changes:
 
 # Changed facts, and the check, its state and a part of its text that they lead to.
 PROBLEMS: list[tuple[Changes, str, str, str]] = [
+    (hypervisor(acceleration="tcg", lacks_kvm=True), "libvirt", "warn", "no VM is started without it"),
+    (hypervisor(acceleration="tcg", lacks_kvm=True, has_lost_kvm=True), "libvirt", "fail", "KVM has worked"),
+    ({"guest_storage": facts.GuestStorage((("/srv/vms", ("n2", "n3")),))}, "pool", "warn", "/srv/vms, too: n2, n3"),
+    ({"guest_storage": facts.GuestStorage(lacks_rule=True)}, "pool", "warn", "udev rule"),
+    ({"guest_storage": facts.GuestStorage(holders=(("md127", "a"), ("md127", "b")))}, "pool", "warn", "a: md127"),
     ({"agent_error": "no agent answers"}, "agent", "fail", "no agent answers"),
     (no_quorum("quorum.notice", "it was removed"), "raft", "fail", "removed"),
     (

@@ -1,0 +1,74 @@
+"""Two nodes that have mounted one directory as their pool, with the real driver of directories."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from girginosvm.daemon.diagnostics.guest_storage_facts import guest_storage_facts
+from girginosvm.features.diagnostics.facts import Facts
+from girginosvm.features.diagnostics.guest_storage_checks import check_guest_storage
+from girginosvm.features.storage.reconciler import StorageReconciler
+from girginosvm.hypervisor.storage.volumes import HostVolumes
+from tests.support.feature_engine import NODE
+from tests.support.feature_reconciler import ReconcilerHarness, run_round
+from tests.support.node_records import create_cluster, create_vm
+
+POOL = "/var/lib/girginosvm/storage"
+
+
+@pytest.fixture
+def share(tmp_path):
+    (tmp_path / "share").mkdir(mode=0o755)
+    (tmp_path / "share/0194a1b2-0000-7e4f-8a5b-6c7d8e9f0a1b-0.raw").touch()  # or /tmp could not have a pool
+    return tmp_path / "share"
+
+
+@pytest.fixture
+async def nodes(engine, tmp_path, share):
+    create_cluster(engine, "n2")
+    contexts = []
+    for node, name in ((NODE, "h1"), ("n2", "n2")):
+        harness = ReconcilerHarness(engine, tmp_path / node, node=node)
+        harness.host.volumes, harness.context.node_name = HostVolumes(tmp_path / node), name
+        directory = Path(harness.context.host_path(POOL))
+        directory.parent.mkdir(parents=True, exist_ok=True)
+        directory.symlink_to(share)
+        await run_round(StorageReconciler(harness.context))
+        contexts.append(harness.context)
+    return contexts
+
+
+def unfinished_files(share, vm):
+    files = {share / f".{vm}-0.qcow2.part", share / f".{vm}-vda.scratch.part"}
+    for file in files:
+        file.touch()
+    return files
+
+
+async def warnings(context):
+    return check_guest_storage(Facts(guest_storage=await guest_storage_facts(context, [POOL])))
+
+
+async def test_agent_deletes_only_the_unfinished_files_of_its_own_vms_at_its_start(engine, nodes, share):
+    unfinished_files(share, create_vm(engine, "own", node=NODE)["vm"])
+    others = unfinished_files(share, create_vm(engine, "other", node="n2")["vm"])
+    others |= unfinished_files(share, "0194a1b2-7c3d-7e4f-8a5b-6c7d8e9f0a1b")  # of another cluster
+    await run_round(StorageReconciler(nodes[0]))
+    assert set(share.glob(".*.part")) == others
+
+
+async def test_doctor_names_the_other_node_on_both(nodes):
+    found = [(check.state, check.code, check.values["names"]) for node in nodes for check in await warnings(node)]
+    assert found == [("warn", "pool.shared", "n2"), ("warn", "pool.shared", "h1")]
+
+
+async def test_node_that_has_given_the_directory_up_ceases_to_count(engine, nodes, share):
+    unfinished_files(share, create_vm(engine, "other", node="n2")["vm"])
+    for file in share.glob(".girginosvm-node-*"):
+        os.utime(file, (0, 0))
+    await run_round(StorageReconciler(nodes[0]))
+    assert (await warnings(nodes[0]), list(share.glob(".*.part"))) == ([], [])
+    assert len(await warnings(nodes[1])) == 1  # the first one has renewed its file

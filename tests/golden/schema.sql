@@ -567,6 +567,7 @@ CREATE TABLE node_release (
 CREATE TABLE node_reserve (
   node TEXT PRIMARY KEY, node_bytes INTEGER NOT NULL, domain_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE node_without_kvm (node TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE offer (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, object TEXT NOT NULL, customer TEXT NOT NULL,
   UNIQUE (kind, object, customer)

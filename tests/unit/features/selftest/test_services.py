@@ -35,6 +35,13 @@ async def test_worker_fails_with_the_message_of_the_host_if_it_cannot_reach_the_
         await services.try_worker(context)
 
 
+@pytest.mark.host
+async def test_worker_runs_a_program_without_rights(context, tmp_path):
+    context.workers = ProcessWorkers(SystemClock(), tmp_path / "none")
+    context.settings.path("storage").mkdir()
+    assert (await services.try_worker(context))[0] == "ok"
+
+
 async def test_scan_is_asked_for_the_default_pool(context):
     assert (await services.try_disk_scan(context))[0] == "ok"
     context.host.state.fail("disks.scan", "program-failed", "the scan has ended without a result")

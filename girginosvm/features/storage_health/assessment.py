@@ -128,7 +128,10 @@ def _summarize_disk(known: KnownDisk) -> Message:
     else:
         texts.append(phrase("SMART shows no problem"))
         texts += [f"{smart.temperature_c} °C"] if smart.temperature_c else []
-        texts += [phrase("{percent} % of its life used", percent=smart.used_percent)] if smart.used_percent else []
+        if smart.used_percent is not None:
+            texts.append(phrase("{percent} % of its life used", percent=smart.used_percent))
+        elif disk.media in ("ssd", "nvme"):
+            texts.append(phrase("its wear is unknown"))
     return clauses(texts)
 
 

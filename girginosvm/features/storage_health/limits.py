@@ -30,8 +30,9 @@ _RECOVERY_PERCENT: Final = 110  # of a limit for free space or inodes
 # The bits of NVMe's critical warning.
 _SPARE_BIT: Final = 1
 _TEMPERATURE_BIT: Final = 2
+_RELIABILITY_BIT: Final = 4
 _OTHER_BITS: Final = {
-    4: phrase("its reliability is degraded"),
+    _RELIABILITY_BIT: phrase("its reliability is degraded"),
     8: phrase("it is read-only"),
     16: phrase("its protection against power loss has failed"),
 }
@@ -68,13 +69,14 @@ def _check_smart(smart: SmartValues, media: str, before: Collection[str]) -> Fin
     bits = smart.critical_warning or 0
     if smart.passed is False and not bits:  # NVMe fails it for each warning, also for heat
         found["smart-failed"] = ""
-    if other_bits := bits & ~(_SPARE_BIT | _TEMPERATURE_BIT):
+    other_bits = bits & ~(_SPARE_BIT | _TEMPERATURE_BIT)
+    if other_bits and not (other_bits == _RELIABILITY_BIT and _is_only_worn(smart)):
         texts = [text for bit, text in _OTHER_BITS.items() if bit & bits]
         found["critical-warning"] = clauses(texts) if texts else hex(other_bits)
     spare, minimum = smart.spare_percent or 0, smart.min_spare_percent or 0
     if bits & _SPARE_BIT or spare < minimum:
         found["spare-exhausted"] = f"{spare} %"
-    elif minimum and spare < min(minimum + _SPARE_MARGIN_PERCENT, 50):  # some makers set the minimum to 99
+    elif _has_few_spares(smart):
         found["spare-low"] = f"{spare} %"
     if (smart.used_percent or 0) >= _WORN_PERCENT:
         found["worn"] = phrase("{percent} % used", percent=smart.used_percent)
@@ -88,6 +90,16 @@ def _check_smart(smart: SmartValues, media: str, before: Collection[str]) -> Fin
     if bits & _TEMPERATURE_BIT or (limit and temperature and temperature >= limit - _COOLING_C * ("hot" in before)):
         found["hot"] = f"{temperature} °C" if temperature else ""
     return found
+
+
+def _has_few_spares(smart: SmartValues) -> bool:
+    minimum = smart.min_spare_percent or 0  # some makers set it to 99
+    return bool(minimum) and (smart.spare_percent or 0) < min(minimum + _SPARE_MARGIN_PERCENT, 50)
+
+
+def _is_only_worn(smart: SmartValues) -> bool:
+    """Return whether wear alone explains that an NVMe disk reports degraded reliability, as many do at 100 %."""
+    return (smart.used_percent or 0) >= 100 and smart.media_errors == 0 and not _has_few_spares(smart)
 
 
 def check_array(array: ScannedArray) -> Findings:

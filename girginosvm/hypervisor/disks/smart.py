@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.disk_types import ScannedDisk, SmartValues
 from girginosvm.hypervisor import process
-from girginosvm.hypervisor.disks import block_devices
+from girginosvm.hypervisor.disks import block_devices, wear
 
 _ASLEEP: Final = re.compile(r"Device is in .+ mode, exit")
 _UNSUPPORTED: Final = re.compile(r"Unknown USB bridge|Unable to detect device type|please try adding|requires option")
@@ -22,8 +22,6 @@ _UNSUPPORTED: Final = re.compile(r"Unknown USB bridge|Unable to detect device ty
 _REALLOCATED: Final = ("Reallocated_Sector_Ct", "Reallocate_NAND_Blk_Cnt", "Retired_Block_Count")
 _PENDING: Final = ("Current_Pending_Sector", "Offline_Uncorrectable")
 _UNCORRECTED: Final = ("Reported_Uncorrect", "Uncorrectable_Error_Cnt")
-# Their normalized value is the life that is left, in percent.
-_LIFE_LEFT: Final = ("Percent_Lifetime_Remain", "Media_Wearout_Indicator", "Wear_Leveling_Count")
 
 
 async def read_smart(disk: ScannedDisk, locks: Path, timeout_s: float) -> ScannedDisk:
@@ -36,7 +34,11 @@ async def read_smart(disk: ScannedDisk, locks: Path, timeout_s: float) -> Scanne
     if block_devices.is_suspended(disk.name):
         return replace(disk, smart_gap="asleep")
     protocol = block_devices.protocol_of(disk.name)
-    options = ("--device", protocol) if protocol else ("--log", "error")  # SCSI has its counters in that log
+    options: tuple[str, ...] = (
+        ("--device", protocol) if protocol else ("--log", "error")
+    )  # SCSI has its counters in that log
+    if disk.media == "ssd":  # only the page with the wear: others would replace the temperature and its limit
+        options += ("--log", "ssd")
     argv = ("smartctl", "--json", "--nocheck", "standby", "--info", "--health", "--attributes", *options)
     with (locks / disk.name).open("w") as lock:
         try:
@@ -93,12 +95,14 @@ def _read_values(report: dict[str, Any]) -> SmartValues:
             media_errors=_number(log, "media_errors"),
         )
     if table := _get(report, "ata_smart_attributes", "table"):
+        common = replace(common, used_percent=wear.used_percent(report))
         return _add_ata_values(common, {_get(attribute, "name"): attribute for attribute in table})
     logs = (_get(report, "scsi_error_counter_log", kind) for kind in ("read", "write", "verify"))
     errors = [count for log in logs if (count := _number(log, "total_uncorrected_errors")) is not None]
+    used = _number(report, "scsi_percentage_used_endurance_indicator")  # newer releases have another name for it
     return replace(
         common,
-        used_percent=_number(report, "scsi_percentage_used_endurance_indicator"),
+        used_percent=_number(report, "endurance_used", "current_percent") if used is None else used,
         reallocated_sectors=_number(report, "scsi_grown_defect_list"),
         media_errors=sum(errors) if errors else None,
     )
@@ -110,13 +114,11 @@ def _add_ata_values(common: SmartValues, attributes: dict[str, Any]) -> SmartVal
         matches = (re.match(r"\d+", str(_get(attributes, name, "raw", "string"))) for name in names)
         return max((int(match[0]) for match in matches if match), default=None)
 
-    left = next((value for name in _LIFE_LEFT if (value := _number(attributes, name, "value")) is not None), None)
     # Some bridges cannot pass the self-assessment on. A pre-failure attribute at its threshold means the same.
     is_failing = any(_get(a, "when_failed") == "now" and _get(a, "flags", "prefailure") for a in attributes.values())
     return replace(
         common,
         passed=False if is_failing else common.passed,
-        used_percent=None if left is None else max(0, 100 - left),
         reallocated_sectors=count(_REALLOCATED),
         pending_sectors=count(_PENDING),
         media_errors=count(_UNCORRECTED),

@@ -60,6 +60,7 @@ function facts({ model, serial, media, size_bytes: size, free_bytes: free, smart
     size > 0 && (free === null ? bytes(size) : t("numa.free", { free: bytes(free), all: bytes(size) })),
     value("diskhealth.temperature", smart?.temperature_c),
     value("diskhealth.wear", smart?.used_percent),
+    smart?.used_percent === null && ["ssd", "nvme"].includes(media) && t("diskhealth.wear-unknown"),
     value("diskhealth.hours", smart?.power_on_hours),
   ];
   return texts.some(Boolean) && detail(...texts);

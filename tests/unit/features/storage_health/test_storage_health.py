@@ -33,6 +33,15 @@ from tests.support.replica_records import FIRST, SECOND, THIRD, create_members, 
 
 ROOMY = Space(capacity_bytes=100 * GIB, free_bytes=50 * GIB, inodes=10_000, free_inodes=5000)
 
+AT_END_OF_LIFE = {
+    "passed": False,
+    "critical_warning": 4,
+    "used_percent": 100,
+    "media_errors": 0,
+    "spare_percent": 100,
+    "min_spare_percent": 10,
+}
+
 
 class Node(DiskNode):
     def __init__(self, engine: Engine, root: Path) -> None:
@@ -64,6 +73,11 @@ def node(tmp_path: Path) -> Iterator[Node]:
         ("nvme", {"passed": False, "critical_warning": 1}, "fail", ["spare-exhausted"]),
         ("nvme", {"passed": False, "critical_warning": 2}, "warn", ["hot"]),
         ("nvme", {"passed": False, "critical_warning": 32}, "fail", ["critical-warning"]),
+        ("nvme", AT_END_OF_LIFE, "warn", ["worn"]),
+        ("nvme", AT_END_OF_LIFE | {"used_percent": 99}, "fail", ["critical-warning", "worn"]),
+        ("nvme", AT_END_OF_LIFE | {"critical_warning": 12}, "fail", ["critical-warning", "worn"]),
+        ("nvme", AT_END_OF_LIFE | {"media_errors": 1}, "fail", ["critical-warning", "media-errors", "worn"]),
+        ("nvme", AT_END_OF_LIFE | {"spare_percent": 15}, "fail", ["critical-warning", "spare-low", "worn"]),
         ("nvme", {"spare_percent": 15, "min_spare_percent": 10}, "warn", ["spare-low"]),
         ("nvme", {"spare_percent": 100, "min_spare_percent": 99, "temperature_c": 72}, "ok", []),
         ("ssd", {"used_percent": 90, "media_errors": 1}, "warn", ["media-errors", "worn"]),
@@ -77,6 +91,15 @@ async def test_smart_values_are_judged(node: Node, media: str, values: Any, stat
     node.set_alpha(media=media, smart=SmartValues(**{"passed": True, **values}))
     health = await node.check()
     assert (health.verdict, part_of(health, "ALPHA").findings) == (state, findings)
+
+
+@pytest.mark.parametrize(
+    ("media", "used", "ending"),
+    [("ssd", None, "its wear is unknown"), ("ssd", 0, "0 % of its life used"), ("hdd", None, "SMART shows no problem")],
+)
+async def test_ssd_without_a_figure_says_that(node: Node, media: str, used: int | None, ending: str) -> None:
+    node.set_alpha(media=media, smart=SmartValues(passed=True, used_percent=used))
+    assert part_of(await node.check(), "ALPHA").says.endswith(ending)
 
 
 @pytest.mark.parametrize(

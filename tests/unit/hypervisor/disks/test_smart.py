@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from girginosvm.core.host.disk_types import ScannedDisk, SmartValues
 from girginosvm.hypervisor import process
@@ -38,7 +39,6 @@ def test_ata_counts_are_unpacked_and_found_by_name() -> None:
         attribute(197, "Current_Pending_Sector", 100, 16),
         attribute(198, "Offline_Uncorrectable", 100, 3),
         attribute(233, "NAND_GB_Written_TLC", 1, 4000),
-        attribute(177, "Wear_Leveling_Count", 93, 140),
     ]
     disk = parse(
         model_name="WDC WD40EFRX-68N32N0",
@@ -50,13 +50,53 @@ def test_ata_counts_are_unpacked_and_found_by_name() -> None:
     assert (disk.model, disk.smart_gap) == ("WDC WD40EFRX-68N32N0", "")
     assert disk.smart == SmartValues(
         passed=True,
-        used_percent=7,
         reallocated_sectors=8,
         pending_sectors=16,
         media_errors=2,
         temperature_c=38,
         power_on_hours=41_002,
     )
+
+
+CRUCIAL = ("Crucial/Micron Client SSDs", "CT1000MX500SSD1")
+WD = ("WD Blue / Red / Green SSDs", "WDC  WDS100T1R0A-68A4W0")
+INTEL = ("Intel 520 Series SSDs", "INTEL SSDSC2CW120A3")
+UNKNOWN = ("", "SuperMicro SSD")
+WEAROUT = "Media_Wearout_Indicator"
+
+
+@pytest.mark.parametrize(
+    ("disk", "values", "standard", "used"),
+    [
+        (CRUCIAL, (202, "Percent_Lifetime_Remain", 195, 161), None, 161),
+        (CRUCIAL, (202, "Percent_Lifetime_Remain", 60, 296), None, 296),
+        (CRUCIAL, (202, "Percent_Lifetime_Remain", 93, 93), None, 7),  # the BX500 has no used life in the raw value
+        (CRUCIAL, (202, "Percent_Lifetime_Remain", 0, 100), 130, 130),
+        (CRUCIAL, (202, "Percent_Lifetime_Remain", 182, 174), 2, 174),
+        (WD, (230, WEAROUT, 2, 0x020A01140210), None, None),
+        (WD, (230, WEAROUT, 2, 0x020A01140210), 1, 1),
+        (WD, (230, WEAROUT, 100, 0x6D076A466D07), 106, 106),
+        (INTEL, (233, WEAROUT, 94, 0), 255, 6),
+        (("", "INTEL SSDSC2KW256G8"), (233, WEAROUT, 5, 0), None, None),
+        (("Dell Certified Intel S3520 Series SSDs", "SSDSC2BB480G7R"), (245, "Percent_Life_Remaining", 8, 8), None, 92),
+        (("", "Samsung SSD 860 EVO 1TB"), (177, "Wear_Leveling_Count", 93, 140), None, 7),
+        (("", "Samsung SSD 860 EVO 1TB"), (177, "Wear_Leveling_Count", 200, 140), None, None),
+        (UNKNOWN, (177, "Wear_Leveling_Count", 0, 0), None, None),
+        (UNKNOWN, (177, "Wear_Leveling_Count", 100, 0), 255, None),
+        (UNKNOWN, (177, "Wear_Leveling_Count", 0, 0), 0, 0),
+    ],
+)
+def test_wear_is_the_standard_figure_or_an_attribute_whose_sense_is_known(
+    disk: tuple[str, str], values: tuple[int, str, int, int], standard: int | None, used: int | None
+) -> None:
+    entry = {"offset": 8, "size": 1} | ({} if standard is None else {"value": standard})
+    pages = [None, {"number": 1, "table": [{"offset": 8, "value": 77}]}, {"number": 7, "table": [entry]}]
+    report = {"ata_smart_attributes": {"table": [attribute(*values)]}, "ata_device_statistics": {"pages": pages}}
+    assert parse(model_family=disk[0], model_name=disk[1], **report).smart.used_percent == used
+
+
+def test_wear_of_scsi_is_found_under_its_newer_name() -> None:
+    assert parse(smart_status={"passed": True}, endurance_used={"current_percent": 4}).smart.used_percent == 4
 
 
 def test_failing_attribute_replaces_a_missing_self_assessment() -> None:
@@ -123,5 +163,7 @@ async def test_smartctl_that_is_missing_or_hangs_gives_no_values(tmp_path: Path,
         assert not (tmp_path / "smartctl.arguments").exists()
     await read_smart(DISK, tmp_path, 30)
     assert "--nocheck standby" in (tmp_path / "smartctl.arguments").read_text()
+    await read_smart(replace(DISK, media="ssd"), tmp_path, 30)
+    assert "--log ssd" in (tmp_path / "smartctl.arguments").read_text()
     program.write_text("#!/bin/sh\nexec /bin/sleep 600\n")
     assert (await read_smart(DISK, tmp_path, 0.1)).smart_gap == "timeout"

@@ -123,7 +123,7 @@ export default {
   "title.firewall-unsupported": "Sanal makinede güvenlik duvarı kullanılamaz",
   "title.cpu-incompatible": "Düğümün işlemcisi veya QEMU sürümü sanal makineye uygun değil",
   "title.cpu-model-unknown": "İşlemci modelini hiçbir düğüm desteklemiyor",
-  "title.hardware-error": "Sunucunun belleği arızalandı",
+  "title.hardware-error": "Sunucunun donanımı arızalandı",
   "title.image-corrupt": "Bir sanal makinenin disk dosyası bozuk",
   "title.io-error": "Sunucunun bir diski hata veriyor",
   "title.machine-type-unknown": "Makine türünü hiçbir düğüm desteklemiyor",

@@ -9,16 +9,13 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from girginosvm.core.host.disk_types import IoError
+from girginosvm.hypervisor.disks.kernel_messages import FAILED_REQUEST
 
 _MAX_RECORD_BYTES: Final = 8192
 _MAX_RECORDS: Final = 200_000  # a kernel that logs without a pause must not keep the scan going
 _MAX_ERRORS: Final = 10_000
-# Priorities above 7 are those of lines that programs have written. Many healthy disks refuse DISCARD and WRITE_ZEROES.
-_ERROR: Final = re.compile(
-    r"[0-7],(?P<number>\d+),(?P<time_us>\d+),[^;]*;(?:blk_update_request: )?"
-    r"(?:I/O|timeout|protection|device offline|recoverable transport|critical (?:medium|target|nexus)) error, "
-    r"dev (?P<disk>\w+), sector \d+ op 0x\w+:\((?:READ|WRITE|FLUSH)\)"
-)
+# Priorities above 7 are those of lines that programs have written.
+_ERROR: Final = re.compile(rf"[0-7],(?P<number>\d+),(?P<time_us>\d+),[^;]*;{FAILED_REQUEST}")
 _NVME_PATH: Final = re.compile(r"(?<=\d)c\d+(?=n\d)")  # nvme0c1n1 is one path to nvme0n1
 
 

@@ -3,6 +3,8 @@
 Guests and users choose parts of many entries, such as names and the errors of a guest agent. So a pattern belongs to
 the program that has written the entry, and must match from the first character. It skips no free text on the way to
 the words that decide. The group ``vm`` is a name or an ID, and ``minor`` the number of a DRBD device.
+
+The kernel's wordings are those of Linux 6.12 and DRBD 9. Comments name the files that have them.
 """
 
 from __future__ import annotations
@@ -10,6 +12,8 @@ from __future__ import annotations
 import re
 from enum import StrEnum
 from typing import Final, NamedTuple
+
+from girginosvm.hypervisor.disks import kernel_messages
 
 
 class Writer(StrEnum):
@@ -37,8 +41,9 @@ class Cause(NamedTuple):
 
 # DRBD 9 names the resource, which is the ID of the VM, and the peer. DRBD 8 names the device.
 _DRBD: Final = r"(?:drbd (?P<vm>[^\s/]+)(?:/\d+ drbd\d+)?(?: \S+)?|block drbd(?P<minor>\d+)): "
-# Errors of these devices say nothing about a disk: they have no medium, or pass on the errors of another device.
-_NO_DISK: Final = r"(?!(?:sr|fd|loop|nbd|drbd|zram)\d)"
+_XFS: Final = r"XFS \([\w-]+\): "
+_EXT4: Final = r"EXT4-fs \([\w-]+\): "
+_THIN: Final = r"device-mapper: thin: (?:\d+:\d+: )?"
 _QEMU: Final = r"qemu-[\w-]+: "
 _FULL: Final = r"(?:No space left on device|Disk quota exceeded)"
 _QEMU_IO_ERROR: Final = r"IO error device='[^']*' node-name='[^']*' reason='"
@@ -49,13 +54,11 @@ CAUSES: Final = (
         is_critical=True,
         next="girginosvm storage health",
         patterns=(
+            *((Writer.KERNEL, text) for text in (kernel_messages.FAILED_REQUEST, *kernel_messages.LOST_DISK)),
             (
                 Writer.KERNEL,
-                r"(?:blk_update_request: )?(?:I/O|critical medium|critical target|device offline|timeout) error, "
-                rf"dev {_NO_DISK}[\w-]+, sector \d",
+                rf"{_DRBD}(?:Local IO failed in |IO ERROR \S+ on bitmap |meta-data IO operation timed out)",
             ),
-            (Writer.KERNEL, r"md/raid\d+:\w+: Disk failure on "),
-            (Writer.KERNEL, rf"{_DRBD}Local IO failed in "),
             (Writer.QEMU, rf"{_QEMU_IO_ERROR}Input/output error'"),
             (Writer.SERVICE, r"journal\.refused journal-faulty: "),
         ),
@@ -65,15 +68,48 @@ CAUSES: Final = (
         is_critical=True,
         next="girginosvm storage health",
         patterns=(
-            (Writer.KERNEL, r"XFS \([\w-]+\): (?:Corruption of in-memory data|Metadata (?:corruption|CRC error)) "),
-            (Writer.KERNEL, r"EXT4-fs error \(device [\w-]+\): "),
+            # fs/xfs/xfs_error.c and xfs_fsops.c. A torn write at the end of the log is usual after a power failure.
+            (Writer.KERNEL, rf"{_XFS}(?:Corruption (?:detected|warning|of )|Metadata (?:corruption|CRC error) )"),
+            (
+                Writer.KERNEL,
+                rf"{_XFS}(?:Internal error |[\w -]{{1,50}} record corruption |corrupt(?:ed root)? d?inode )",
+            ),
+            (Writer.KERNEL, rf"{_XFS}(?:(?:Log|Metadata) I/O Error|Block device removal) \(0x"),
+            (Writer.KERNEL, rf"{_XFS}(?:Filesystem has been shut down due to log error|(?:log|metadata) I/O error )"),
+            # fs/xfs/xfs_log.c, xfs_mount.c and xfs_super.c: it cannot be mounted.
+            (
+                Writer.KERNEL,
+                rf"{_XFS}(?:log mount(?:/recovery| finish)? failed|Failed to (?:recover intents|read root))",
+            ),
+            (Writer.KERNEL, rf"{_XFS}(?:SB validate failed with error -(?:117|74)\.|Filesystem needs repair)"),
+            # fs/ext4/super.c, inode.c and extents.c, and fs/jbd2/
+            (Writer.KERNEL, r"EXT4-fs error \(device [\w-]+\)(?::| in) "),
+            (Writer.KERNEL, rf"{_EXT4}(?:Remounting filesystem read-only|I/O error while writing superblock)"),
+            (Writer.KERNEL, rf"{_EXT4}(?:This should not happen!! Data will be lost|failed to convert unwritten )"),
+            (Writer.KERNEL, rf"{_EXT4}(?:error count since last fsck|warning: mounting fs with errors)"),
+            (Writer.KERNEL, rf"{_EXT4}(?:error loading journal|group descriptors corrupted|corrupt root inode)"),
+            (Writer.KERNEL, rf"{_EXT4}VFS: Found ext4 filesystem with invalid superblock checksum"),
+            (Writer.KERNEL, r"Aborting journal on device |JBD2: journal transaction \d+ on \S+ is corrupt"),
+            # drivers/md/dm-thin.c. A pool also turns read-only when its metadata is full.
+            (Writer.KERNEL, rf"{_THIN}switching pool to (?:read-only|fail) mode"),
+            (Writer.KERNEL, rf"{_THIN}unable to switch pool to write mode until repaired"),
         ),
     ),
     Cause(
         code="hardware-error",
         is_critical=True,
         next="journalctl _TRANSPORT=kernel --grep 'EDAC|Hardware Error'",
-        patterns=((Writer.KERNEL, r"EDAC MC\d+: \d+ UE [^\[]{9}"),),
+        patterns=(
+            (Writer.KERNEL, r"EDAC MC\d+: \d+ UE [^\[]{9}"),  # drivers/edac/edac_mc.c
+            # arch/x86/kernel/cpu/mce/core.c. Without "Exception", the error was corrected.
+            (Writer.KERNEL, r"mce: \[Hardware Error\]: CPU \d+: Machine Check Exception: "),
+            (Writer.KERNEL, r"mce: (?:Uncorrected (?:hardware )?memory error in |Memory error not recovered)"),
+            (Writer.KERNEL, r"\[Hardware Error\]: (?:Uncorrected, software |System Fatal error)"),  # edac/mce_amd.c
+            (Writer.KERNEL, r"(?:\{\d+\})?\[Hardware Error\]: event severity: fatal"),  # firmware/efi/cper.c
+            # mm/memory-failure.c and arch/x86/mm/fault.c
+            (Writer.KERNEL, r"Memory failure: 0x\w+: (?:Sending SIGBUS to |forcibly killing |recovery action for )"),
+            (Writer.KERNEL, r"MCE: Killing .{1,16}:\d+ due to hardware memory corruption"),
+        ),
     ),
     Cause(
         code="disk-full",
@@ -82,7 +118,8 @@ CAUSES: Final = (
         patterns=(
             (Writer.QEMU, rf"{_QEMU_IO_ERROR}{_FULL}'"),
             (Writer.LIBVIRT, rf"(?:cannot write data to file|Unable to write to file) '?/\S+: {_FULL}\Z"),
-            (Writer.KERNEL, r"device-mapper: thin: \d+:\d+: switching pool to out-of-data-space "),
+            (Writer.KERNEL, rf"{_THIN}(?:switching pool to out-of-data-space |No free metadata blocks)"),
+            (Writer.KERNEL, kernel_messages.REQUEST_WITHOUT_SPACE),
             (Writer.SERVICE, r"\S+ (?:disk|journal)-full: "),
         ),
     ),
@@ -91,7 +128,8 @@ CAUSES: Final = (
         is_critical=True,
         next="girginosvm node list",
         patterns=(
-            (Writer.KERNEL, r"Out of memory: Killed process \d"),
+            (Writer.KERNEL, r"Out of memory(?: \(oom_kill_allocating_task\))?: Killed process \d"),  # mm/oom_kill.c
+            (Writer.KERNEL, r"Out of memory and no killable processes"),
             (
                 Writer.SYSTEMD,
                 r"machine-qemu\\x2d\d+\\x2d(?P<vm>\S+)\.scope: A process of this unit has been killed by the OOM ",
@@ -103,7 +141,7 @@ CAUSES: Final = (
         code="split-brain",
         is_critical=True,
         next="girginosvm drbd status",
-        patterns=((Writer.KERNEL, rf"{_DRBD}Split-Brain detected but unresolved"),),
+        patterns=((Writer.KERNEL, rf"{_DRBD}Split-Brain detected (?:during attach )?but unresolved"),),
     ),
     Cause(
         code="drbd-module-mismatch",
@@ -111,6 +149,11 @@ CAUSES: Final = (
         next="girginosvm run-script drbd-reload",
         patterns=(
             (Writer.KERNEL, r"drbd\w*: (?:disagrees about version of symbol|Unknown symbol \w+ \(err|version magic ')"),
+            # kernel/module/main.c
+            (
+                Writer.KERNEL,
+                r"drbd\w*: exports duplicate symbol |module drbd\w*: \.gnu\.linkonce\.this_module section ",
+            ),
         ),
     ),
     Cause(

@@ -245,6 +245,7 @@ class CommandLine:
             return 0
         if command["name"] == "rdns zone" and invocation.is_table:  # as a file, for a name server
             self._console.stdout.writelines(f"{record}\n" for record in value["records"])
+            self._print_note(value.get("warning", ""))
             return 0
         if command["name"] == "node list" and invocation.is_table and not invocation.values.get("fields"):
             table_additions.add_memory_in_use(value["items"], client)

@@ -157,6 +157,10 @@ def test_administrator_downloads_ca_bundle_zone_and_usage(open_panel, node):
     press(page, "Zone file")
     page.fill("[name=cidr]", "203.0.113.0/24")
     assert "mail.example.org." in save(page, "Download", page.locator("dialog")).read_text()
+    press(page, "Zone file")
+    page.fill("[name=cidr]", address)
+    page.fill("[name=zone]", "rev.example.net")
+    assert ".rev.example.net. IN PTR mail." in save(page, "Download", page.locator("dialog")).read_text()
 
     node.call("POST", "/v1/projects", {"name": "shop", "customer": "acme"})
     node.call("POST", "/v1/vms/web010/settings", {"project": "shop", "external_id": '=1,"2"'})

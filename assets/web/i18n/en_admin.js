@@ -57,6 +57,8 @@ export default {
   "rdns-zone.title": "Download PTR records for a zone file",
   "rdns-zone.say": "The file has no SOA and NS records. Include it in your zone with $INCLUDE.",
   "rdns-zone.cidr": "IPv4 or IPv6 network",
+  "rdns-zone.zone": "Name of the zone (optional)",
+  "rdns-zone.zone.say": "Needed if a network smaller than a /24 is delegated to you, or if the network has several zones, as a /22 or an IPv6 /29 has.",
   "rdns-zone.none": "No address in {cidr} has a reverse DNS name.",
   "test-screen.title": "Screen at the last restore test of {name}",
   "usage-export.sums": "Download as CSV",

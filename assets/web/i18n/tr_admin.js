@@ -57,6 +57,8 @@ export default {
   "rdns-zone.title": "Zone dosyası için PTR kayıtlarını indir",
   "rdns-zone.say": "Dosyada SOA ve NS kayıtları yoktur. Dosyayı $INCLUDE ile kendi zone dosyanıza ekleyin.",
   "rdns-zone.cidr": "IPv4 ya da IPv6 ağı",
+  "rdns-zone.zone": "Zone adı (isteğe bağlı)",
+  "rdns-zone.zone.say": "Size /24'ten küçük bir ağ devredildiyse ya da ağ, /22 veya IPv6 /29 gibi birden çok zone'dan oluşuyorsa gerekir.",
   "rdns-zone.none": "{cidr} içindeki hiçbir adresin ters DNS adı yok.",
   "test-screen.title": "Son geri yükleme testinde {name} ekranı",
   "usage-export.sums": "CSV olarak indir",

@@ -11,6 +11,7 @@ from girginosvm.core.host.networks import parse_prefix
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.reverse_dns.commands import invalid
 from girginosvm.features.reverse_dns.service import IS_CURRENT
+from girginosvm.features.reverse_dns.zones import record_names, zone_warning
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 
@@ -39,9 +40,11 @@ class ReverseNames(msgspec.Struct, frozen=True):
 
 
 class ReverseZone(msgspec.Struct, frozen=True):
-    """``records``: lines of a zone file, with absolute names, in the order of their addresses."""
+    """``records``: lines of a zone file, with absolute names, in the order of their addresses. ``warning``: why
+    they may not fit your zone, if you have named none."""
 
     records: list[str]
+    warning: str = ""
 
 
 @action(
@@ -65,19 +68,34 @@ class ListReverseNames(ListQuery, frozen=True, kw_only=True):
     permission="rdns.read",
     summary="Print the PTR records of a network for a zone file",
     response=ReverseZone,
-    examples=("girginosvm rdns zone --cidr 203.0.113.0/24",),
+    examples=(
+        "girginosvm rdns zone --cidr 203.0.113.0/24",
+        "girginosvm rdns zone --cidr 203.0.113.64/26 --zone 64/26.113.0.203.in-addr.arpa",
+    ),
 )
 class ShowReverseZone(Query, frozen=True, kw_only=True):
     """They have no SOA and NS records: include them in your zone with $INCLUDE."""
 
     computes_long = True
     cidr: Annotated[str, field("The IPv4 or IPv6 network of the zone.", max_length=64)]
+    zone: Annotated[
+        str,
+        field(
+            "Name of the zone, if the network is smaller than a /24 or has several zones.",
+            max_length=249,
+        ),
+    ] = ""
 
     def fetch(self, reader: Reader) -> ReverseZone:
         try:
             network = parse_prefix(self.cidr)
         except ValueError as error:
             raise invalid("/cidr", phrase("{reason}", reason=error)) from error
+        try:
+            name_of = record_names(network, self.zone)
+        except ValueError as error:
+            raise invalid("/zone", phrase("{reason}", reason=error)) from error
         names = {ipaddress.ip_address(row["address"]): row["name"] for row in reader.all(f"{_NAMES} ORDER BY 2, 1")}
         inside = sorted((address for address in names if address in network), key=int)
-        return ReverseZone([f"{address.reverse_pointer}. IN PTR {names[address]}." for address in inside])
+        records = [f"{owner}. IN PTR {names[address]}." for address in inside if (owner := name_of(address))]
+        return ReverseZone(records, "" if self.zone else zone_warning(network))

@@ -10,7 +10,7 @@ import sys
 BROWSER = shutil.which("chromium-headless-shell") or shutil.which("chromium") or "chromium-headless-shell"
 INSTALLER = ("dnf", "createrepo_c", "firewalld", "shellcheck")
 PROGRAMS = {
-    "unit": ("ansible-playbook", "curl", "jq", "pebble", "php", "prometheus", "promtool"),
+    "unit": ("ansible-playbook", "curl", "jq", "named-checkzone", "pebble", "php", "prometheus", "promtool"),
     "host": ("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "nft", "ip", BROWSER, "rpmbuild", *INSTALLER),
     "lab": (
         *("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "nft", "ip", "nsenter", "unshare", "ping"),

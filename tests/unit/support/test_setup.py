@@ -28,6 +28,7 @@ NEEDED = (
     "createrepo_c",
     "firewalld",
     "shellcheck",
+    "named-checkzone",
     "drbdadm",
     "lvm",
     "thin_check",

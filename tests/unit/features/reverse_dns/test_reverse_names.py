@@ -64,3 +64,52 @@ def test_name_gets_its_form_in_dns(text, name):
 def test_other_texts_are_no_names(text):
     with pytest.raises(ValueError, match="not a full host name"):
         normalize_name(text)
+
+
+@pytest.mark.parametrize(
+    ("cidr", "name", "owners"),
+    [
+        ("192.0.2.0/26", "0/26.2.0.192.IN-ADDR.ARPA.", ["2.0/26.2.0.192.in-addr.arpa."]),
+        ("192.0.2.0/26", "0.2.0.192.in-addr.arpa", ["2.0.2.0.192.in-addr.arpa."]),
+        ("192.0.2.0/26", "rev.example.com", ["2.rev.example.com."]),
+        ("192.0.2.0/26", "2.0.192.in-addr.arpa", ["2.2.0.192.in-addr.arpa."]),
+        ("192.0.2.2", "2.2.0.192.in-addr.arpa", ["2.2.0.192.in-addr.arpa."]),
+        ("192.0.0.0/22", "2.0.192.in-addr.arpa", ["2.2.0.192.in-addr.arpa."]),
+        ("192.0.0.0/22", "3.0.192.in-addr.arpa", []),
+    ],
+)
+def test_records_are_those_of_the_named_zone(engine, vm, cidr, name, owners):
+    engine.run(SetReverseName(vm=vm, address="192.0.2.2", name="mail.example.com"))
+    answer = ShowReverseZone(cidr=cidr, zone=name).fetch(engine.reader)
+    assert ([record.split()[0] for record in answer.records], answer.warning) == (owners, "")
+
+
+@pytest.mark.parametrize(
+    ("cidr", "name"),
+    [
+        ("192.0.2.0/26", "0/26.3.0.192.in-addr.arpa"),
+        ("192.0.2.0/26", "a.example\n$INCLUDE b.example"),
+        ("192.0.2.0/24", "0/26.2.0.192.in-addr.arpa"),
+        ("192.0.2.0/24", "rev.example.com"),
+        ("192.0.0.0/22", "4.0.192.in-addr.arpa"),
+        ("2001:db8::/29", "0.c.d.0.1.0.0.2.ip6.arpa"),
+    ],
+)
+def test_zone_that_can_have_no_record_of_the_network_is_refused(engine, cidr, name):
+    with pytest.raises(Problem, match="is no reverse zone of"):
+        ShowReverseZone(cidr=cidr, zone=name).fetch(engine.reader)
+
+
+@pytest.mark.parametrize(
+    ("cidr", "ending"),
+    [
+        ("192.0.2.64/26", "name that zone: --zone 64/26.2.0.192.in-addr.arpa"),
+        ("192.0.0.0/22", "4 zones; to get the records of one: --zone 0.0.192.in-addr.arpa"),
+        ("2001:db8::/29", "8 zones; to get the records of one: --zone 8.b.d.0.1.0.0.2.ip6.arpa"),
+        ("192.0.2.0/24", ""),
+        ("2001:db8::/52", ""),
+    ],
+)
+def test_network_that_is_not_exactly_one_zone_gets_a_warning(engine, cidr, ending):
+    warning = ShowReverseZone(cidr=cidr).fetch(engine.reader).warning
+    assert warning.endswith(ending) if ending else not warning

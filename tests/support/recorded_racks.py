@@ -11,7 +11,7 @@ from tests.support.log_recorder import LogRecorder
 
 
 def record_racks(log: LogRecorder) -> None:
-    """A node moves from one rack to another, and leaves it. A switch, a server and their cable stay."""
+    """A node moves from one rack to another, and leaves it. A switch, three servers and a cable stay."""
     site = log.run(AddSite(name="dc1", address="Esenyurt, İstanbul"))["id"]
     log.expect_refusal("dcim-name-taken", AddSite(name="DC1"))
     rack = log.run(AddRack(site="dc1", row="r1", name="R03", units=47))["id"]
@@ -19,6 +19,8 @@ def record_racks(log: LogRecorder) -> None:
     host = log.run(AddDevice(rack=other, unit=12, height=2, node=NODE, name="host"))["id"]
     log.run(AddDevice(rack=rack, unit=47, name="sw1", kind="switch", face="rear"))
     log.run(AddDevice(rack=rack, unit=1, name="nas"))
+    log.run(AddDevice(rack=rack, unit=2, face="left"))
+    log.run(ChangeDevice(device=log.run(AddDevice(rack=rack, unit=3))["id"], unit=2, face="right"))
     log.expect_refusal("unit-taken", AddDevice(rack=other, unit=13))
     log.expect_refusal("unit-outside", ChangeRack(rack=rack, units=42))
     log.expect_refusal("rack-in-use", RemoveRack(rack=other))

@@ -10,10 +10,10 @@ from girginosvm.features.dcim import fields
 from girginosvm.features.dcim.change import Changed, Done, LayoutChange, with_values
 from girginosvm.features.dcim.layout import Layout
 from girginosvm.features.dcim.names import member_names
-from girginosvm.features.dcim.records import DeviceKind, Face, StoredDevice, clean_text, key_of
+from girginosvm.features.dcim.records import HALF_WIDTHS, DeviceKind, Face, StoredDevice, clean_text, key_of
 
 Kind = Annotated[DeviceKind, field("What it is. A UPS counts as a power strip, and a router as a switch.")]
-Side = Annotated[Face, field("The side of the rack that it takes.")]
+Side = Annotated[Face, field("The side of the rack that it takes; left, right: half of the width, in the whole depth.")]
 _COLUMNS: Final = ("kind", "unit", "height", "face", "manufacturer", "model", "serial", "description")
 
 
@@ -49,7 +49,7 @@ def _store(layout: Layout, device: StoredDevice, event: str) -> Done:
     audit="add device {name} to rack {rack}",
     response=Changed,
     status=201,
-    levels=(3,),
+    levels=(3, 4),
     examples=(
         "girginosvm dcim device add --rack R03 --unit 12 --height 2 --node h1",
         "girginosvm dcim device add --rack R03 --unit 47 --name sw1 --kind switch --face rear",
@@ -75,6 +75,9 @@ class AddDevice(LayoutChange, frozen=True, kw_only=True):
     description: fields.Description = ""
     move_votes: fields.MoveVotes = False
 
+    def needs_version(self) -> int:
+        return 2 if self.face in HALF_WIDTHS else 1
+
     def change(self, layout: Layout) -> Done:
         rack, node = layout.rack(self.rack), _node_name(layout, self.node)
         name = clean_text(self.name) or node or default_name(rack.name, self.unit, self.face)
@@ -88,7 +91,8 @@ class AddDevice(LayoutChange, frozen=True, kw_only=True):
 
 def default_name(rack: str, unit: int, face: str) -> str:
     """Return the name of a device that has none: ``R03-U12``, or ``R03-U12-rear``. Without a unit it is empty."""
-    return f"{rack[:80]}-U{unit}{'-rear' if face == 'rear' else ''}" if unit else ""
+    side = "" if face in ("both", "front") else f"-{face}"
+    return f"{rack[:80]}-U{unit}{side}" if unit else ""
 
 
 @action(
@@ -98,7 +102,7 @@ def default_name(rack: str, unit: int, face: str) -> str:
     summary="Move or change a device",
     audit="change device {device}",
     response=Changed,
-    levels=(3,),
+    levels=(3, 4),
     examples=("girginosvm dcim device set h1 --rack R04 --unit 20",),
 )
 class ChangeDevice(LayoutChange, frozen=True, kw_only=True):
@@ -117,6 +121,9 @@ class ChangeDevice(LayoutChange, frozen=True, kw_only=True):
     serial: fields.Serial | None = None
     description: fields.Description | None = None
     move_votes: fields.MoveVotes = False
+
+    def needs_version(self) -> int:
+        return 2 if self.face in HALF_WIDTHS else 1
 
     def change(self, layout: Layout) -> Done:
         before, values = layout.device(self.device), self.given("rack", "name", *_COLUMNS)

@@ -25,14 +25,14 @@ SITES_SQL: Final = """SELECT site.*, (SELECT count(*) FROM rack WHERE rack.site 
   (SELECT count(*) FROM rack JOIN device d ON d.rack = rack.id WHERE rack.site = site.id) AS devices,
   (SELECT count(*) FROM rack JOIN device d ON d.rack = rack.id WHERE rack.site = site.id AND d.node <> '') AS nodes
 FROM site"""
-# Devices overlap only as one at the front and one at the rear, whose common units would be counted twice.
+# Devices overlap only as front and rear, or as left and right, whose common units would be counted twice.
 RACKS_SQL: Final = """SELECT rack.id, rack.created_index, rack.name, site.name AS site, site.id AS site_id, room, row,
   units, rack.description, (SELECT count(*) FROM device WHERE device.rack = rack.id) AS devices,
   (SELECT count(*) FROM device WHERE device.rack = rack.id AND node <> '') AS nodes,
   units - (SELECT ifnull(sum(height), 0) FROM device WHERE device.rack = rack.id AND unit > 0)
     + (SELECT ifnull(sum(max(0, min(f.unit + f.height, r.unit + r.height) - max(f.unit, r.unit))), 0)
-      FROM device f JOIN device r ON r.rack = f.rack AND r.face = 'rear' AND r.unit > 0
-      WHERE f.rack = rack.id AND f.face = 'front' AND f.unit > 0) AS free_units
+      FROM device f JOIN device r ON r.rack = f.rack AND r.face IN ('rear', 'right') AND r.unit > 0
+      WHERE f.rack = rack.id AND f.face IN ('front', 'left') AND f.unit > 0) AS free_units
 FROM rack JOIN site ON site.id = rack.site"""
 # Its parameter is a JSON list of the nodes whose state this node does not know.
 DEVICES_SQL: Final = f"""SELECT d.id, d.created_index, d.name, d.kind, site.name AS site, site.id AS site_id,

@@ -10,11 +10,12 @@ from girginosvm.core.parsing.text import fold_case
 from girginosvm.state.records import Record
 
 DeviceKind = Literal["server", "switch", "power-strip", "other"]
-Face = Literal["both", "front", "rear"]
+Face = Literal["both", "front", "rear", "left", "right"]
 CableKind = Literal["network", "power", "management"]
 
 DEFAULT_UNITS: Final = 42
 MAX_UNITS: Final = 100
+HALF_WIDTHS: Final = ("left", "right")  # these take the whole depth
 
 
 class Stored(Record, frozen=True, kw_only=True):
@@ -74,7 +75,7 @@ class StoredDevice(Stored, frozen=True, kw_only=True):
     def overlaps(self, other: StoredDevice) -> bool:
         """Return whether two devices of one rack need the same space."""
         shares_units = bool(self.unit) and self.unit <= other.top_unit and other.unit <= self.top_unit
-        return shares_units and {self.face, other.face} != {"front", "rear"}
+        return shares_units and {self.face, other.face} not in ({"front", "rear"}, {"left", "right"})
 
 
 class StoredCable(Stored, frozen=True, kw_only=True):

@@ -89,7 +89,7 @@ async function deviceForm(device = null) {
     kind: { choices: choicesOf("kind", ["server", "switch", "power-strip", "other"]) },
     node: { choices: [["", t("dcim.no-node")], ...sorted(nodes.map((name) => [name, name]))] },
     rack: { choices: sorted(racks.map((rack) => [fullName(rack), fullName(rack)])) },
-    face: { choices: choicesOf("face", ["both", "front", "rear"]) },
+    face: { choices: choicesOf("face", ["both", "front", "rear", "left", "right"]) },
   };
   for (const name of DEVICE_EXTRAS)
     others[name] = { "x-form": { ...overridesOf("device", [name])[name]["x-form"], group: "dcim-details" } };

@@ -7,7 +7,8 @@ import { addDevice } from "./rack_dialogs.js";
 import { deviceAddress, deviceState, mayAdd, nodeMark, unitsText } from "./rack_frame.js";
 
 // Of the grid, whose first column has the numbers of the units.
-const COLUMNS = { both: "2 / 4", front: "2 / 3", rear: "3 / 4" };
+const COLUMNS = { both: "2 / 4", front: "2 / 3", rear: "3 / 4", left: "2 / 3", right: "3 / 4" };
+const OTHER_HALVES = { front: "rear", rear: "front", left: "right", right: "left" };
 
 function placed(element, rack, { unit, height = 1, face }) {
   element.style.setProperty("grid-row", `${rack.units - unit - height + 2} / span ${height}`);
@@ -15,11 +16,11 @@ function placed(element, rack, { unit, height = 1, face }) {
   return element;
 }
 
-/** The side of a unit that no device takes: both, front or rear. Empty if it is full. */
+/** The side of a unit that no device takes: both, or one half. Empty if it is full. */
 function freeFace(devices, unit) {
   const taken = devices.filter((device) => device.unit && device.unit <= unit && unit < device.unit + device.height);
   if (taken.length !== 1) return taken.length ? "" : "both";
-  return { front: "rear", rear: "front" }[taken[0].face] ?? "";
+  return OTHER_HALVES[taken[0].face] ?? "";
 }
 
 /** A click on free space adds a device there. It is no tab stop: the keyboard has the button above the rack. */
@@ -31,6 +32,8 @@ function freeSpace(rack, unit, face) {
 
 function deviceBox(device, isSelected, loss) {
   const state = deviceState(device);
+  // The columns are headed Front and Rear, so a device that takes the left or right half says that.
+  const isHalfWide = device.unit > 0 && ["left", "right"].includes(device.face);
   const isLost = Boolean(loss) && state !== "away"; // what has happened matters more than what could
   return h(
     "a",
@@ -43,7 +46,8 @@ function deviceBox(device, isSelected, loss) {
       "aria-current": isSelected && "true",
     },
     h("b", { class: "strong clip" }, device.name),
-    hidden(` ${unitsText(device)} ${device.unit ? t(`dcim.face.${device.face}`) : ""} `),
+    hidden(` ${unitsText(device)} ${device.unit && !isHalfWide ? t(`dcim.face.${device.face}`) : ""} `),
+    isHalfWide && h("span", { class: "rack-half" }, t(`dcim.face.${device.face}`)),
     isLost
       ? h("span", { class: "state attn" }, shape("attn"), t(`dcim.loss.${loss}`))
       : nodeMark(state) || h("span", { class: "secondary" }, t(`dcim.kind.${device.kind}`)),
@@ -82,7 +86,7 @@ export function rackPicture(rack, devices) {
   const block = (device) =>
     svg("rect", {
       class: device.node ? statusKind(deviceState(device)) : null,
-      x: device.face === "rear" ? 1 : 0,
+      x: ["rear", "right"].includes(device.face) ? 1 : 0,
       y: rack.units - device.unit - device.height + 1.1,
       width: device.face === "both" ? 2 : 1,
       height: device.height - 0.2,

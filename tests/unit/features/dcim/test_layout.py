@@ -3,6 +3,7 @@
 import pytest
 
 from girginosvm.core.errors import Problem
+from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.features.dcim.cable_commands import AddCable, ChangeCable, RemoveCable
 from girginosvm.features.dcim.device_commands import AddDevice, ChangeDevice, RemoveDevice
 from girginosvm.features.dcim.names import find_cable_id, find_device_id, find_rack_id
@@ -69,6 +70,7 @@ def test_name_that_is_blank_or_has_control_characters_is_refused(engine, name):
         ({"unit": 13}, "unit-taken"),
         ({"unit": 5, "height": 20}, "unit-taken"),
         ({"unit": 13, "face": "front"}, "unit-taken"),
+        ({"unit": 13, "face": "right"}, "unit-taken"),
         ({"unit": 42, "height": 2}, "unit-outside"),
         ({}, "body-invalid"),
         ({"node": "nobody"}, "node-missing"),
@@ -89,6 +91,23 @@ def test_front_and_rear_share_units_which_count_once(engine, racks):
     rack = ShowRack(rack=racks.rack("R1")).fetch(engine.reader)
     assert (rack.free, rack.free_units) == (["U1-10", "U15-41"], 37)
     assert [device.name for device in rack.device_list] == ["R1-U42", "R1-U13-rear", "R1-U12", "R1-U11", "pdu"]
+
+
+def test_two_servers_share_a_unit_side_by_side(engine, racks):
+    racks.add("R1", unit=12, height=2, face="left")
+    racks.add("R1", node="first", unit=13, face="right")
+    for face in ("both", "front", "rear", "left"):
+        assert refusal(engine, AddDevice(rack=racks.rack("R1"), unit=12, face=face, name="more")) == "unit-taken"
+    racks.add("R1", unit=12, face="right")
+    rack = ShowRack(rack=racks.rack("R1")).fetch(engine.reader)
+    assert (rack.free, rack.free_units) == (["U1-11", "U14-42"], 40)
+    assert [device.name for device in rack.device_list] == ["first", "R1-U12-left", "R1-U12-right"]
+
+
+@pytest.mark.parametrize("command", [AddDevice(rack="r", face="left"), ChangeDevice(device="d", face="right")])
+def test_half_width_needs_level_4_since_older_releases_cannot_read_it(command):
+    with pytest.raises(Problem, match="requires feature level 4"):
+        encode_for_level(command, 3)
 
 
 def test_device_moves_over_its_own_units_and_keeps_a_rack_from_shrinking(engine, racks):

@@ -113,8 +113,26 @@ def test_inventory_has_all_pages_and_keeps_text_as_text(ansible: Controller, nod
 
 
 @pytest.mark.soak
+def test_inventory_file_takes_its_options_from_lookups(ansible: Controller, node: AutomationNode) -> None:
+    node.create_vm("found", tags=["looked-up"])
+    token = node.change("POST", "/v1/tokens", name="lookup", role="viewer")["token"]
+    options = {"api_url": node.url, "api_token": token, "api_ca": node.ca, "filter": "tags=looked-up"}
+    for name, value in options.items():
+        (ansible.home / name).write_text(f"{value}\n")
+    lookups = {name: f"{{{{ lookup('ansible.builtin.file', '{ansible.home / name}') }}}}" for name in options}
+    listed = ansible.run("ansible-inventory", "--list", "-i", ansible.write("girginosvm.yml", PLUGIN | lookups))
+    assert json.loads(listed)["tag_looked_up"]["hosts"] == list(json.loads(listed)["_meta"]["hostvars"]) == ["found"]
+    assert token not in ansible.output
+
+
+@pytest.mark.soak
 @pytest.mark.parametrize(
-    ("options", "message"), [({"filters": "tags=a"}, "unknown option filters"), ({"filter": "colour=red"}, "colour")]
+    ("options", "message"),
+    [
+        ({"filters": "tags=a"}, "unknown option filters"),
+        ({"filter": "colour=red"}, "colour"),
+        ({"filter": "{{ lookup('ansible.builtin.env', 'UNSET') }}"}, "the template of filter gives no value"),
+    ],
 )
 def test_inventory_with_a_wrong_filter_fails(ansible: Controller, options: dict[str, str], message: str) -> None:
     ansible.run("ansible-inventory", "--list", "-i", ansible.write("girginosvm.yml", PLUGIN | options), fails=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from typing import Any, Final
 
@@ -19,6 +20,7 @@ description:
   - A host is named C(NAME) in the project C(default), and C(NAME.PROJECT) in others.
   - Its groups are C(girginosvm), C(project_NAME), C(node_NAME), C(state_NAME) and C(tag_NAME).
   - Each field of C(girginosvm vm list -f json) is a variable, such as C(girginosvm_memory_mb).
+  - I(api_url), I(api_token), I(api_ca) and I(filter) can be templates, such as a lookup.
 author: girginosvm
 extends_documentation_fragment: constructed
 options:
@@ -57,6 +59,7 @@ keyed_groups:
   - {key: girginosvm_image, prefix: image}
 """
 
+_TEMPLATED_OPTIONS: Final = ("api_url", "api_token", "api_ca", "filter")
 _PLAIN_NAME: Final = re.compile(r"\w[\w.-]*")
 _RESERVED_NAMES: Final = ("localhost", "all", "ungrouped", "girginosvm")
 
@@ -73,9 +76,11 @@ class InventoryModule(BaseInventoryPlugin, Constructable):  # type: ignore[misc]
     def parse(self, inventory: Any, loader: Any, path: str, cache: bool = True) -> None:
         """Add all VMs, or none if a page cannot be read."""
         super().parse(inventory, loader, path, cache)
-        for name in self._read_config_data(path):
+        for name, value in self._read_config_data(path).items():
             if not self.has_option(name):  # A misspelled filter would select every VM.
                 raise AnsibleParserError(f"unknown option {name}; see ansible-doc -t inventory {self.NAME}")
+            if name in _TEMPLATED_OPTIONS and self.templar.is_template(value):
+                self.set_option(name, self._evaluate(name, value))
         try:
             api = Api(self.get_option("api_url"), self.get_option("api_token"), self.get_option("api_ca"))
             vms = list(api.items("/v1/vms", limit=self.get_option("page_size"), filter=self.get_option("filter")))
@@ -84,6 +89,13 @@ class InventoryModule(BaseInventoryPlugin, Constructable):  # type: ignore[misc]
         self.inventory.add_group("girginosvm")
         for vm in vms:
             self._add_vm(vm)
+
+    def _evaluate(self, name: str, template: str) -> str:
+        """Return the value of an option's template. An empty one would select every VM, or trust every public CA."""
+        text = str(self.templar.template(template) or "").strip()
+        if not text:
+            raise AnsibleParserError(f"the template of {name} gives no value; check its lookup, or remove the option")
+        return os.path.expanduser(text) if name == "api_ca" else text
 
     def _add_vm(self, vm: Json) -> None:
         host = self.inventory.add_host(_host_name(vm), group="girginosvm")

@@ -11,6 +11,7 @@ not know is stored in ``extra``:
 * ``sensitive``: a secret that is sent unchanged, such as a join token. The CLI can read it, like fields with
   ``secret``, from a file or from standard input, because other users can see command lines.
 * ``separated``: the entries of this list never contain commas or blanks, so the CLI accepts several in one argument.
+* ``unique``: this list is a set. A repeated entry is dropped before the command enters the log.
 * ``wants``: describes ``pattern`` in error messages: "expected ...". Forms get it as ``x-rule``.
 * ``since``: the version of the command that introduced the field, if it was not the first (``core.feature_levels``).
 * ``form``: ``{"group": ..., "hint": ...}`` for the panel. ``hint``: the panel's text for it, if not by name.
@@ -41,6 +42,7 @@ def field(
     file: str = "",
     sensitive: bool = False,
     separated: bool = False,
+    unique: bool = False,
     pattern_help: str = "",
     since: int = 0,
     form: dict[str, str] | None = None,
@@ -62,6 +64,7 @@ def field(
         "since": since,
         "sensitive": sensitive,
         "separated": separated,
+        "unique": unique,
     }
     extra = {name: value for name, value in metadata.items() if value}
     schema: dict[str, Any] = {

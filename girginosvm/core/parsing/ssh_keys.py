@@ -55,7 +55,7 @@ _QUOTED: Final = re.compile(r'"(?:\\.|[^"\\])*"')
 
 
 def parse_authorized_keys(texts: Iterable[str]) -> tuple[str, ...]:
-    """Return each key as one line, ``[options] type key [comment]``.
+    """Return each key once, as one line: ``[options] type key [comment]``.
 
     A text may be a whole file: comments and empty lines are skipped. Raises Invalid ``body-invalid`` that points to the
     text with an invalid line.
@@ -66,7 +66,7 @@ def parse_authorized_keys(texts: Iterable[str]) -> tuple[str, ...]:
         keys = [_normalize_line(line, index) for line in lines if line and not line.startswith("#")]
         if not keys:
             raise _invalid_key(index, phrase("contains no SSH key"))
-        all_keys += keys
+        all_keys = list(dict.fromkeys(all_keys + keys))
     if len(all_keys) > MAX_KEYS:
         raise _invalid_key(
             0,

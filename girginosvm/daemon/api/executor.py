@@ -256,7 +256,7 @@ class Executor:
     async def _encode(
         self, prepared: _PreparedCommand, actor: Actor, idempotency_key: str, digest: bytes, reason: str
     ) -> bytes:
-        command = prepared.command
+        command = _without_repeats(prepared.command)
         if self._needs_hashing(command):
             command = await self._hashing_limiter.run(self._protect_secrets, command)
         else:
@@ -396,6 +396,13 @@ def _has_nul(value: object) -> bool:
         case msgspec.Struct():
             return any(_has_nul(getattr(value, name)) for name in value.__struct_fields__)
     return False
+
+
+def _without_repeats(command: Command) -> Command:
+    """Return the command with each entry of its sets once, in the order of their first occurrence."""
+    lists = {name: getattr(command, name) for name, _ in fields_with("unique", type(command))}
+    changes = {name: tuple(dict.fromkeys(entries)) for name, entries in lists.items() if entries}
+    return msgspec.structs.replace(command, **changes) if changes else command
 
 
 def protect_secrets(struct: S, methods: Mapping[str, Callable[[str], str]]) -> S:

@@ -104,7 +104,7 @@ class ConvertVm(Command, frozen=True, kw_only=True):
     ] = ()
     addresses: Annotated[
         tuple[Annotated[str, msgspec.Meta(max_length=49)], ...],
-        field("IPv4 and IPv6 addresses that the guest uses.", flag="address", max_length=16),
+        field("IPv4 and IPv6 addresses that the guest uses.", flag="address", max_length=16, unique=True),
     ] = ()
     confirm: Annotated[bool, field("Confirms that the virtual hardware of the VM is replaced.")] = False
 

@@ -108,7 +108,9 @@ class SetFirewall(Command, frozen=True, kw_only=True):
     rules: Rules = None
     groups: Annotated[
         Annotated[tuple[Name, ...], msgspec.Meta(max_length=MAX_GROUPS)] | None,
-        field('Security groups whose rules follow those of the VM; "": none.', flag="group", separated=True),
+        field(
+            'Security groups whose rules follow those of the VM; "": none.', flag="group", separated=True, unique=True
+        ),
     ] = None
     default_in: Annotated[Verdict | None, field("For incoming connections that match no rule.")] = None
     default_out: Annotated[Verdict | None, field("For outgoing connections that match no rule.")] = None

@@ -120,7 +120,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     tpm: Annotated[bool | None, field("Whether it has a virtual TPM 2.0.")] = None
     tags: Annotated[
         Annotated[tuple[Tag, ...], msgspec.Meta(max_length=32)] | None,
-        field('Tags, instead of the present ones; "": none.', flag="tag", separated=True),
+        field('Tags, instead of the present ones; "": none.', flag="tag", separated=True, unique=True),
     ] = None
     notes: Annotated[Annotated[str, msgspec.Meta(max_length=4000)] | None, field("Notes, as free text.")] = None
     external_id: Annotated[

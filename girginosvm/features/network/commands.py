@@ -94,7 +94,7 @@ class AddNetwork(Command, frozen=True, kw_only=True):
     ] = "bridge"
     dns: Annotated[
         Addresses,
-        field("DNS servers for the guests; empty: those of the VM's node.", max_length=4, separated=True),
+        field("DNS servers for the guests; empty: those of the VM's node.", max_length=4, separated=True, unique=True),
     ] = ()
     vlan: Annotated[
         int, field("VLAN on the uplink of the nodes, to which the bridge is connected; 0: none.", ge=0, le=4094)
@@ -214,7 +214,7 @@ class ChangeNetwork(Command, frozen=True, kw_only=True):
     all_nodes: Annotated[bool, field("Let all nodes have a network that was made for one.")] = False
     dns: Annotated[
         Annotated[Addresses, msgspec.Meta(max_length=4)] | None,
-        field('DNS servers, instead of the present ones; "": those of the node.', separated=True, since=2),
+        field('DNS servers, instead of the present ones; "": those of the node.', separated=True, unique=True, since=2),
     ] = None
     range_start: Annotated[
         _RangeLimit | None, field('First address to assign; "": the first of the network.', since=2)

@@ -35,7 +35,9 @@ class CreateVpc(Command, frozen=True, kw_only=True):
     project: Annotated[str, field("Project whose VMs may use it.", min_length=1, max_length=63)] = "default"
     isolated: Annotated[bool, field("No gateway. Otherwise the first address leads outside, with NAT.")] = False
     cidr6: Annotated[str, field("IPv6 network, for use inside the VPC.", max_length=49)] = ""
-    dns: Annotated[Addresses, field("DNS servers; empty: those of the VM's node.", max_length=4, separated=True)] = ()
+    dns: Annotated[
+        Addresses, field("DNS servers; empty: those of the VM's node.", max_length=4, separated=True, unique=True)
+    ] = ()
     mtu: Annotated[int, field("MTU in bytes; at least 50 less than between the nodes.", ge=576, le=9166)] = 1450
     dhcp: Annotated[bool | None, field("The nodes tell VMs their addresses by DHCP. Default: on.", since=2)] = None
 

@@ -217,7 +217,14 @@ class CreateVm(Command, frozen=True, kw_only=True):
     )
     tags: Annotated[
         tuple[Tag, ...],
-        field("Tags for searching and filtering.", max_length=32, flag="tag", separated=True, form={"group": "notes"}),
+        field(
+            "Tags for searching and filtering.",
+            max_length=32,
+            flag="tag",
+            separated=True,
+            unique=True,
+            form={"group": "notes"},
+        ),
     ] = ()
     notes: Annotated[str, field("Notes, as free text.", max_length=4000, form={"group": "notes"})] = ""
     external_id: Annotated[

@@ -110,7 +110,9 @@ def _wanted(task: Task) -> Json:
         return task.given(["preset"])
     if task.params["rules"] is None:
         raise Problem("option-invalid", "the task has neither preset nor rules", "for no rules, write rules: []")
-    return _DEFAULT_POLICY | task.given(_DEFAULT_POLICY) | {"rules": normalize_rules(task.params["rules"])}
+    groups = list(dict.fromkeys(task.params["groups"] or ()))  # the node stores each one once
+    lists = {"rules": normalize_rules(task.params["rules"]), "groups": groups}
+    return _DEFAULT_POLICY | task.given(_DEFAULT_POLICY) | lists
 
 
 def _present(firewall: Json, *, as_preset: bool) -> Json:

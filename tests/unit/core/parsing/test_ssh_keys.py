@@ -30,8 +30,8 @@ def test_key_is_parsed_from_file_content(text: str) -> None:
     assert parse_authorized_keys((text,)) == (KEY,)
 
 
-def test_file_may_contain_several_keys() -> None:
-    assert parse_authorized_keys((f"{KEY}\n{OTHER}\n", KEY)) == (KEY, OTHER, KEY)
+def test_file_may_contain_several_keys_and_each_counts_once() -> None:
+    assert parse_authorized_keys((f"{KEY}\n{OTHER}\n", KEY)) == (KEY, OTHER)
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_key_options_are_kept(options: str) -> None:
         ("---- BEGIN SSH2 PUBLIC KEY ----\nAAAA", "ssh-keygen -i"),
         ("~/.ssh/id_ed25519.pub", "invalid value"),
         ("ssh-rsa AAAA\nssh-rsa B", "incomplete"),
-        ("\n".join([KEY] * 33), "33, at most 32"),
+        ("\n".join(f"{KEY}{n}" for n in range(33)), "33, at most 32"),
         (KEY.split()[1], "the type before the key is missing"),
         (KEY[:60], "incomplete"),  # copied from a terminal with 60 columns
         (KEY.replace("ssh-ed25519", "ssh-rsa"), "incomplete or damaged"),

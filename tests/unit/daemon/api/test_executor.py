@@ -32,8 +32,13 @@ from girginosvm.features.auth.commands import CreateUser, DisableUser
 from girginosvm.features.auth.sessions import RecordSignInAttempt
 from girginosvm.features.auth.token_commands import RecordToken, RevokeToken
 from girginosvm.features.auth.tokens import expected_actor_rows
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.firewall.commands import SetFirewall
+from girginosvm.features.firewall.groups import SetGroup
+from girginosvm.features.firewall.service import get_firewall
+from girginosvm.features.hardware.commands import ChangeVm
+from girginosvm.features.network.commands import AddNetwork, ChangeNetwork, RemoveNetwork
 from girginosvm.features.network.queries import ShowNetwork
+from girginosvm.features.network.vpc import CreateVpc
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.commands import CreateVm
 from girginosvm.state.reader import ReaderPool
@@ -269,3 +274,28 @@ async def test_user_data_of_90_kib_is_stored_although_encryption_makes_it_longer
     (row,) = node.engine.rows("SELECT user_data FROM vm")
     assert len(row["user_data"]) > 96 * 1024
     assert Keyring(bytes(32), random_source=SystemRandomSource()).decrypt(row["user_data"]) == text
+
+
+async def test_repeated_tag_or_security_group_is_stored_once(node: LogNode) -> None:
+    node.engine.furnish()
+    vm = (await node.executor.execute(CreateVm(name="web", image="tiny", tags=("b", "a", "b")), ADMIN)).value["vm"]
+    assert node.engine.rows("SELECT tags FROM vm") == [{"tags": '["b","a"]'}]
+    await node.executor.execute(ChangeVm(vm=vm, tags=("c", "c")), ADMIN)
+    assert node.engine.rows("SELECT tags FROM vm") == [{"tags": '["c"]'}]
+    node.engine.run(SetGroup(name="office", rules=()))
+    await node.executor.execute(SetFirewall(vm=vm, groups=("office", "office")), ADMIN)
+    assert get_firewall(node.engine.reader, vm).policy_at(node.engine.now_ms).groups == ("office",)
+
+
+async def test_repeated_dns_server_is_stored_once(node: LogNode) -> None:
+    node.engine.furnish()
+    dns = ("192.0.2.2", "192.0.2.1", "192.0.2.2")
+    for command in (
+        AddNetwork(name="added", bridge="br1", dns=dns),
+        AddNetwork(name="changed", bridge="br2"),
+        ChangeNetwork(network="changed", dns=dns),
+        CreateVpc(name="vpc", cidr="10.77.0.0/24", dns=dns),
+    ):
+        await node.executor.execute(command, ADMIN)
+    rows = node.engine.rows("SELECT dns FROM network WHERE name IN ('added', 'changed', 'vpc')")
+    assert rows == [{"dns": '["192.0.2.2","192.0.2.1"]'}] * 3

@@ -287,9 +287,14 @@ class Client:
 
 
 def _read_certificates(file: str) -> str:
-    """Return the certificates of a PEM file without comments and byte-order mark, which OpenSSL does not accept."""
+    """Return the certificates of a file in PEM, without comments and byte-order mark, which OpenSSL does not accept."""
+    content = text.read_text(file, text.decode_key_file)
+    if "CERTIFICATE-----" not in content:
+        from girginosvm.core.parsing.pem import to_pem  # slow to import
+
+        content = to_pem(content)
     certificates = re.findall(
-        r"-----BEGIN [^\n]*CERTIFICATE-----.*?-----END [^\n]*CERTIFICATE-----", text.read_text(file), re.DOTALL
+        r"-----BEGIN [^\n]*CERTIFICATE-----.*?-----END [^\n]*CERTIFICATE-----", content, re.DOTALL
     )
     if not certificates:
         raise ValueError("it contains no certificate")

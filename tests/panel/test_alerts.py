@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import ssl
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -204,10 +205,13 @@ def test_mail_channel_keeps_its_password_when_it_is_changed(open_panel: OpenPane
     assert {kind: set(names) for kind, names in forms.items()} == {kind: set(names) for kind, names in FIELDS.items()}
     line = lines_of(page, "Channels")
     with MailServer(tmp_path) as server:
-        fields = {name: str(server.fields[name]) for name in ("sender", "host", "port", "user", "password", "ca_cert")}
+        fields = {name: str(server.fields[name]) for name in ("sender", "host", "port", "user", "password")}
         press(page, "Add channel")
         page.get_by_role("menuitem", name="E-mail…").click()
         page.get_by_text("More options").click()
+        (tmp_path / "ca.cer").write_bytes(ssl.PEM_cert_to_DER_cert(server.fields["ca_cert"]))
+        page.set_input_files("dialog [type=file]", tmp_path / "ca.cer")
+        expect(page.locator("dialog [name=ca_cert]")).not_to_have_value("")
         send_dialog(page, name="ops", to=MARKUP, **fields)
         expect(page.locator("#e-to")).to_contain_text(f"{MARKUP} is not an address")
         expect(page.locator("dialog [name=password]")).to_have_attribute("type", "password")

@@ -2355,7 +2355,7 @@ export default {
   "field.destination-shared_drive": "Shared drive",
   "hint.destination-shared_drive": "Its ID. A service account needs one.",
   "field.destination-ca_cert": "CA certificate",
-  "hint.destination-ca_cert": "PEM. Only if the hosts do not trust the server's CA.",
+  "hint.destination-ca_cert": "PEM, DER or PKCS#7. Only if the hosts do not trust the server's CA.",
   "field.destination-insecure": "Allow connections without TLS",
   "hint.destination-insecure": "Others on the network can then read the credentials.",
   "field.create-marker": "Prepare the directory where it is missing",

@@ -91,7 +91,7 @@ export default {
   "field.provider-scopes": "Scopes",
   "hint.provider-scopes": "Empty: openid, profile, email, and groups if it is offered.",
   "field.provider-ca_cert": "CA certificate",
-  "hint.provider-ca_cert": "PEM. Empty: the CAs that the host trusts.",
+  "hint.provider-ca_cert": "PEM, DER or PKCS#7. Empty: the CAs that the host trusts.",
   "field.provider-base_dn": "Base DN",
   "hint.provider-base_dn": "Users are searched below it, such as dc=example,dc=com.",
   "field.provider-bind_dn": "Bind DN",

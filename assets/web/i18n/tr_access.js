@@ -91,7 +91,7 @@ export default {
   "field.provider-scopes": "Kapsamlar (scope)",
   "hint.provider-scopes": "Boşsa openid, profile, email ve sunuluyorsa groups.",
   "field.provider-ca_cert": "CA sertifikası",
-  "hint.provider-ca_cert": "PEM. Boşsa sunucunun güvendiği CA'lar.",
+  "hint.provider-ca_cert": "PEM, DER ya da PKCS#7. Boşsa sunucunun güvendiği CA'lar.",
   "field.provider-base_dn": "Base DN",
   "hint.provider-base_dn": "Kullanıcılar bunun altında aranır; örneğin dc=example,dc=com.",
   "field.provider-bind_dn": "Bind DN",

@@ -10,12 +10,13 @@ from typing import Any, Final
 
 from girginosvm.cli.commands import CommandField
 from girginosvm.cli.parsing import secret_input
-from girginosvm.core.parsing.text import NotText, parse_choice
+from girginosvm.core.parsing.text import NotText, decode_key_file, parse_choice
 from girginosvm.core.parsing.units import GIB, MIB, parse_duration_s, parse_rate_mib_s, parse_size, parse_whole_number
 
 _UNITS: Final = {"MiB": MIB, "GiB": GIB}
 _MAX_GZIP_BYTES: Final = MIB
 _MAX_IMAGE_BYTES: Final = MIB // 2
+_KEY_FILES: Final = ("ca-cert", "cert", "key", "private-key")
 
 
 def is_secret(field: CommandField) -> bool:
@@ -43,6 +44,8 @@ def _convert(field: CommandField, text: str) -> Any:
     field_type = field.get("item") or field["type"]
     if field.get("file") == "logo":
         return _read_image(text)
+    if field.get("file") == field["flag"] and field["flag"] in _KEY_FILES:
+        return secret_input.read_file(text, decode_key_file)
     if field.get("file") == field["flag"]:
         document = _read_document(text)
         if field["name"] == "user_data" and not document.strip():

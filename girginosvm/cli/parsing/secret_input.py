@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from girginosvm.cli.errors import usage_error
@@ -27,12 +27,12 @@ _SECRET_VARIABLES: Final = ("GIRGINOSVM_API_TOKEN", "GIRGINOSVM_TOKEN", "GIRGINO
 _MIN_HIDDEN_LENGTH: Final = 4  # removing shorter texts would damage unrelated words
 
 
-def read_file(name: str) -> str:
+def read_file(name: str, decode: Callable[[bytes], str] = text.decode_text) -> str:
     """Return the text of a file, or of standard input for ``-``. Raises OSError or ``text.NotText``."""
     if name != "-":
-        return text.read_text(os.path.expanduser(name))
+        return text.read_text(os.path.expanduser(name), decode)
     buffer = getattr(sys.stdin, "buffer", None)
-    return text.decode_text(buffer.read()) if buffer is not None else sys.stdin.read()
+    return decode(buffer.read()) if buffer is not None else sys.stdin.read()
 
 
 def read_lines(name: str, option: str) -> str:

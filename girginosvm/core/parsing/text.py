@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import codecs
 import os
-from collections.abc import Collection
+import re
+from collections.abc import Callable, Collection
 from typing import Final
 
 # Byte order marks (Unicode 15, 23.8). UTF-32 comes before UTF-16, because one of its marks begins with that of UTF-16.
@@ -37,8 +38,24 @@ class NotText(ValueError):
     """The bytes are not text. The message never contains them, because they may be a secret."""
 
 
+def is_der(data: bytes) -> bool:
+    """Return whether the bytes begin as certificates, keys and their containers do in DER (X.690). No text does."""
+    return re.match(rb"0(?:[\x80-\x83]|[\x01-\x7f](?:\x02\x01|0.\x06))", data, re.DOTALL) is not None
+
+
+def decode_key_file(data: bytes) -> str:
+    """Decode a file with certificates or a key. One in DER becomes base64, which ``pem.to_pem`` reads."""
+    if not is_der(data):
+        return decode_text(data)
+    import base64  # rarely needed
+
+    return base64.b64encode(data).decode()
+
+
 def decode_text(data: bytes) -> str:
     """Decode UTF-8, or UTF-16 and UTF-32 with a byte order mark. Line ends become ``\\n``."""
+    if is_der(data):
+        raise NotText("not text, but a certificate or key in the binary format DER")
     mark_length, encoding = next(
         ((len(mark), encoding) for mark, encoding in _BYTE_ORDER_MARKS if data.startswith(mark)), (0, "utf-8")
     )
@@ -52,13 +69,13 @@ def decode_text(data: bytes) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
-def read_text(path: str | os.PathLike[str]) -> str:
+def read_text(path: str | os.PathLike[str], decode: Callable[[bytes], str] = decode_text) -> str:
     """Return the text of a file. Raises OSError if it cannot be read, NotText if it is not text."""
     with open(path, "rb") as file:
         data = file.read(_MAX_FILE_BYTES + 1)
     if len(data) > _MAX_FILE_BYTES:
         raise NotText(f"larger than {_MAX_FILE_BYTES // 1024**2} MiB")
-    return decode_text(data)
+    return decode(data)
 
 
 def fold_case(word: str) -> str:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from girginosvm.core.errors import Conflict, HostError, Invalid, Problem, SafetyCheckFailed
 from girginosvm.core.parsing.host_port import unreachable_host_reason
+from girginosvm.core.parsing.pem import to_pem
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
@@ -214,7 +215,11 @@ def _read_private_key(credentials: Credentials) -> SSHKey:
     import asyncssh
 
     try:
-        return asyncssh.import_private_key(credentials.private_key.strip() + "\n", credentials.passphrase or None)
+        text = to_pem(credentials.private_key)
+    except ValueError as error:
+        raise Invalid("ssh-key-invalid", phrase("{reason}", reason=error)) from None
+    try:
+        return asyncssh.import_private_key(text.strip() + "\n", credentials.passphrase or None)
     except asyncssh.KeyEncryptionError as error:
         raise Invalid(
             "ssh-key-invalid",

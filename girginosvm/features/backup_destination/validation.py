@@ -16,6 +16,7 @@ import msgspec
 from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.parsing.pem import to_pem
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
 
@@ -166,7 +167,7 @@ def _fingerprint(text: str) -> str:
 
 
 def _pem(text: str) -> str:
-    return "".join(f"{line.strip()}\n" for line in text.removeprefix("\ufeff").strip().splitlines())
+    return "".join(f"{line.strip()}\n" for line in to_pem(text).removeprefix("\ufeff").strip().splitlines())
 
 
 def _private_key(text: str) -> str:
@@ -192,7 +193,7 @@ def parse_ca_cert(text: str) -> str:
     try:
         x509.load_pem_x509_certificates(pem.encode())
     except ValueError:
-        raise ValueError(phrase("expected a certificate in the format PEM")) from None
+        raise ValueError(phrase("expected a certificate in the format PEM, DER or PKCS#7")) from None
     return pem
 
 

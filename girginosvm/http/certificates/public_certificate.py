@@ -1,7 +1,7 @@
 """Reads the certificate that users bring for the centers, and serves it to browsers and programs.
 
 The files come as people have them: the chain in any order, with or without its root, key and certificates in one file,
-with the line ends of any editor.
+with the line ends of any editor, in PEM or in what ``pem.to_pem`` reads.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 import ssl
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.parsing import pem
 from girginosvm.core.system.host_ca import host_ca_bundle
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -44,14 +45,14 @@ class PublicCertificate(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read_certificate(certificates: str, key: str, *, now_ms: int = 0) -> PublicCertificate:
-    """Return the certificate in these PEM texts, with its chain in order. Without ``key``, the first text has both.
+    """Return the certificate in these texts, with its chain in order. Without ``key``, the first text has both.
 
     It has to be valid at ``now_ms``. 0 is for one that was issued a moment ago, perhaps by a CA with another clock.
 
     Raises Invalid: ``certificate-key`` if the key does not fit, ``certificate-unsuitable`` if browsers would reject the
     certificate. No error contains a part of the texts, because one of them is a secret.
     """
-    certificate_blocks, key_blocks = _split_blocks(certificates), _split_blocks(key)
+    certificate_blocks, key_blocks = _split_blocks(certificates, _unsuitable), _split_blocks(key, _key_error)
     if _count(certificate_blocks, "KEY") and _count(key_blocks, "CERTIFICATE") and not _count(key_blocks, "KEY"):
         raise _key_error(
             phrase("the files are swapped: the one for the certificate has the key, and the other way round")
@@ -101,8 +102,12 @@ def server_context(chain: str, key: str) -> ssl.SSLContext:
     return context
 
 
-def _split_blocks(text: str) -> list[tuple[str, str]]:
+def _split_blocks(text: str, refuse: Callable[[Message], Invalid]) -> list[tuple[str, str]]:
     """Return the kind and the text of each PEM block. Comments between them, and blanks around lines, are dropped."""
+    try:
+        text = pem.to_pem(text)
+    except ValueError as error:
+        raise refuse(phrase("{reason}", reason=error)) from None
     return [
         (kind, "\n".join([f"-----BEGIN {kind}-----", *body.split(), f"-----END {kind}-----", ""]))
         for kind, body in _PEM_BLOCK.findall(text)

@@ -2,9 +2,11 @@
 import { findText, language, mebibytes, number, t, translateMessage } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
 import { h, icon, shape } from "../dom.js";
+import { keyFileInput } from "./file_text.js";
 
 const REFERENCED_LISTS = { image: "images", network: "networks", pool: "pools", node: "nodes", plan: "plans" };
 const TEXTAREA_MIN_LENGTH = 1000;
+const KEY_FILES = ["ca-cert", "private-key"];
 
 /** Follow `$ref`, and take the only real branch of a union with null. */
 function resolveSchema(schema, root) {
@@ -310,7 +312,8 @@ function controlOf(name, schema, required, update) {
       ? h("textarea", { ...attributes, class: "input mono", rows: schema.rows ?? 3, spellcheck: "false" })
       : h("input", { ...attributes, class: "input", autocomplete: "off", spellcheck: "false" });
   input.value = schema.default ?? "";
-  return { element: input, input, read: () => input.value };
+  const element = KEY_FILES.includes(schema["x-file"]) ? [input, keyFileInput(input)] : input;
+  return { element, input, read: () => input.value };
 }
 
 function selectControl(attributes, schema, entries) {

@@ -3,6 +3,7 @@ import { fact } from "../../components/detail_panel.js";
 import { h, icon } from "../../components/dom.js";
 import { withoutSecrets } from "../../components/forms/cli_and_rest.js";
 import { confirm } from "../../components/forms/dialog.js";
+import { KEY_FILE_TYPES, keyFileText } from "../../components/forms/file_text.js";
 import { menu } from "../../components/menu.js";
 import { operationToast } from "../../components/operation_toast.js";
 import { time } from "../../components/time.js";
@@ -95,7 +96,7 @@ const fileField = (key, name) =>
     "label",
     { class: "field" },
     h("span", {}, t(key)),
-    h("input", { class: "input file", type: "file", name, accept: ".pem,.crt,.cer,.key,.txt" }),
+    h("input", { class: "input file", type: "file", name, accept: KEY_FILE_TYPES }),
   );
 
 function setFromFiles() {
@@ -115,7 +116,7 @@ function setFromFiles() {
       fileField("certificate.key", "key"),
     ],
     async action(form) {
-      const [cert, key] = await Promise.all([form.get("cert").text(), form.get("key").text()]);
+      const [cert, key] = await Promise.all([form.get("cert"), form.get("key")].map(keyFileText));
       const { warning } = await send("POST", PATH, { cert, key });
       toast(warning || t("said.certificate"), warning ? "attn" : "ok");
     },

@@ -3,6 +3,7 @@ import { h } from "../../components/dom.js";
 import { quote } from "../../components/forms/cli_and_rest.js";
 import { confirm } from "../../components/forms/dialog.js";
 import { checkbox, labelled, textInput } from "../../components/forms/fields.js";
+import { KEY_FILE_TYPES, keyFileText } from "../../components/forms/file_text.js";
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { toast } from "../../components/toast.js";
 import { send } from "../../http.js";
@@ -10,7 +11,6 @@ import { t } from "../../i18n.js";
 
 const PATH = "/v1/portal";
 const TEXT_FIELDS = ["name", "colour", "support", "trusted_proxies"];
-const PEM_FILES = ".pem,.crt,.cer,.key,.txt";
 // Enough of a file for the node to say that it is too large.
 const MAX_LOGO_BYTES = 256 * 1024;
 
@@ -88,11 +88,11 @@ export function setCertificate() {
     }),
     body: [
       h("p", {}, t("certificate.set.say")),
-      fileField(t("certificate.file"), "cert", PEM_FILES),
-      fileField(t("certificate.key"), "key", PEM_FILES),
+      fileField(t("certificate.file"), "cert", KEY_FILE_TYPES),
+      fileField(t("certificate.key"), "key", KEY_FILE_TYPES),
     ],
     async action(form) {
-      const [cert, key] = await Promise.all([form.get("cert").text(), form.get("key").text()]);
+      const [cert, key] = await Promise.all([form.get("cert"), form.get("key")].map(keyFileText));
       const { warning } = await send("POST", path, { cert, key });
       toast(warning || t("portal.changed"), warning ? "attn" : "ok");
     },

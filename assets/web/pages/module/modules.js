@@ -1,6 +1,7 @@
 // Modules: their states, and the dialogs that switch them and install licences.
 import { h } from "../../components/dom.js";
 import { confirm } from "../../components/forms/dialog.js";
+import { fileText } from "../../components/forms/file_text.js";
 import { keyedDialog } from "../../components/forms/keyed_dialog.js";
 import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
@@ -29,7 +30,7 @@ function fileDialog(key, words, path, command) {
     }),
     body: [h("p", {}, t(`${key}.say`)), h("label", { class: "field" }, h("span", {}, t("module.file")), input)],
     async action(form) {
-      await send("POST", path, { document: await form.get("file").text() });
+      await send("POST", path, { document: await fileText(form.get("file")) });
       toast(t(`${key}.said`, words));
     },
   });

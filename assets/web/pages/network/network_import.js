@@ -3,6 +3,7 @@ import { h } from "../../components/dom.js";
 import { quote } from "../../components/forms/cli_and_rest.js";
 import { confirm } from "../../components/forms/dialog.js";
 import { labelled } from "../../components/forms/fields.js";
+import { fileText } from "../../components/forms/file_text.js";
 import { toast } from "../../components/toast.js";
 import { send } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
@@ -23,7 +24,7 @@ export function importNetworks() {
   });
   const file = h("input", { class: "input file", type: "file", accept: ".yaml,.yml,.json", onchange: showFile });
   async function showFile() {
-    if (file.files.length) text.value = await file.files[0].text();
+    if (file.files.length) text.value = await fileText(file.files[0]);
     text.dispatchEvent(new Event("input", { bubbles: true }));
   }
   confirm({

@@ -152,10 +152,13 @@ def _tls_context(ca_file: str | None) -> ssl.SSLContext:
     if not ca_file:
         return ssl.create_default_context()
     try:
+        data = Path(ca_file).read_bytes()
+        if re.match(rb"0\x82..0", data, re.DOTALL):  # a certificate in DER
+            return ssl.create_default_context(cadata=data)
         # This drops a byte-order mark and the zero bytes of UTF-16, which OpenSSL does not accept.
-        certificates = Path(ca_file).read_bytes().decode("ascii", errors="ignore").replace("\0", "")
-        if "-----BEGIN" not in certificates:
-            raise ValueError("it contains no certificate")
+        certificates = data.decode("ascii", errors="ignore").replace("\0", "")
+        if "CERTIFICATE-----" not in certificates:
+            raise ValueError("it contains no certificate in PEM or DER; convert PKCS#7 and PKCS#12 with openssl")
         return ssl.create_default_context(cadata=certificates)
     except (OSError, ValueError) as error:
         hint = "copy /var/lib/girginosvm/pki/ca.crt from a node"

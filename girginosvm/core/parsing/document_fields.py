@@ -20,6 +20,22 @@ from girginosvm.core.texts.validation_messages import describe_type, describe_va
 _BOOLEANS: Final = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromkeys(("false", "no", "off", "0"), False)
 
 
+class DocumentObject(dict[str, Any]):
+    """The keys and values of an object. ``nulls`` are the keys whose value was written as null, and not left out."""
+
+    nulls: frozenset[str] = frozenset()
+
+
+def without_nulls(entry: Any, keys: Collection[str]) -> Any:
+    """Leave out those of these keys that were written as null, which is how programs write "none".
+
+    Only keys whose default is "none" belong here. Where it is "all", a null must not come to mean that.
+    """
+    if not isinstance(entry, DocumentObject):
+        return entry
+    return {name: value for name, value in entry.items() if name not in keys or name not in entry.nulls}
+
+
 def read_keys(entry: Any, keys: Collection[str], aliases: Mapping[str, str] | None = None) -> dict[str, Any]:
     """Return an object that has no other keys than these. ``aliases`` has further spellings, with their keys."""
     fields = dict(read_value("", entry, dict[str, Any]))

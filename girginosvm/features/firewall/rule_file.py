@@ -9,7 +9,7 @@ import msgspec
 
 from girginosvm.core.fields import Name
 from girginosvm.core.host.network_types import Verdict
-from girginosvm.core.parsing.document_fields import read_keys, read_value, read_words, without_missing
+from girginosvm.core.parsing.document_fields import read_keys, read_value, read_words, without_missing, without_nulls
 from girginosvm.core.parsing.rule_fields import read_rule
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.firewall.rules import MAX_GROUPS, MAX_RULES, FirewallPolicy, FirewallRule, invalid
@@ -53,7 +53,8 @@ def _policy_in(document: Any) -> Any:
 
 def _read_policy(policy: Any) -> dict[str, Any]:
     """Return the fields of a policy. Its rules are still as they were written."""
-    fields = without_missing(read_keys(policy, _POLICY_TYPES, {"group": "groups"}), ("groups", "default_in"))
+    fields = read_keys(without_nulls(policy, ("rules",)), _POLICY_TYPES, {"group": "groups"})
+    fields = without_missing(fields, ("groups", "default_in"))
     if "groups" in fields:
         fields["groups"] = read_words("groups", fields["groups"])
     fields = {name: read_value(name, value, _POLICY_TYPES[name]) for name, value in fields.items()}

@@ -16,6 +16,7 @@ from girginosvm.core.parsing.document_fields import (
     read_value,
     read_words,
     without_missing,
+    without_nulls,
 )
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
@@ -28,6 +29,8 @@ _TYPES: Final = typing.get_type_hints(AddNetwork, include_extras=True)
 _KEYS: Final = (*AddNetwork.__struct_fields__, "range")
 # What `net show` prints besides the definition.
 _STATE_KEYS: Final = ("id", "ipv6", "leased", "free", "problem")
+_NULL_IS_NONE: Final = ("vlan", "gateway", "cidr", "cidr6", "address", "addresses", "dhcp")
+_RANGE_KEYS: Final = ("range", "range_start", "range_end")
 
 
 def parse_networks(text: str, host_bridges: set[str], node_ids: dict[str, str]) -> list[AddNetwork]:
@@ -71,6 +74,8 @@ def _node_id(text: str, node_ids: dict[str, str]) -> str:
 
 
 def _read_fields(entry: Any) -> dict[str, Any]:
+    has_cidr = isinstance(entry, dict) and entry.get("cidr")  # then a network without a range has all its addresses
+    entry = without_nulls(entry, _NULL_IS_NONE if has_cidr else (*_NULL_IS_NONE, *_RANGE_KEYS))
     fields = read_keys(_without_state(entry), _KEYS, {"address": "addresses"})
     if "range" in fields:
         for name, address in _read_range(fields.pop("range")).items():
@@ -81,7 +86,9 @@ def _read_fields(entry: Any) -> dict[str, Any]:
     for name in ("name", "bridge"):
         if name not in fields:
             raise ValueError(phrase("{name}: {reason}", name=name, reason=message("fault.missing")))
-    fields |= {name: read_words(name, fields[name]) for name in ("dns", "addresses") if name in fields}
+    for name in ("dns", "addresses"):
+        if name in fields:
+            fields[name] = list(dict.fromkeys(read_words(name, fields[name])))
     if fields.get("addresses") == [] and not (fields.get("cidr") or fields.get("cidr6")):
         raise no_value("addresses")
     return {name: read_value(name, value, _TYPES[name]) for name, value in fields.items()}

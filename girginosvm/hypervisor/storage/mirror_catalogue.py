@@ -14,6 +14,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError, Invalid, NotFound, SafetyCheckFailed
 from girginosvm.core.fields import IMAGE_NAME_PATTERN
+from girginosvm.core.parsing.text import is_der
 from girginosvm.core.parsing.units import GIB, parse_size
 from girginosvm.hypervisor.storage.mirror_client import (
     Response,
@@ -55,14 +56,15 @@ class MirrorImage(msgspec.Struct, frozen=True):
 
 
 def is_signed(index: bytes, signature: bytes, key: bytes) -> bool:
-    """Whether ``signature`` (base64) of ``index`` is by ``key`` (PEM, or base64 of the 32 raw bytes)."""
+    """Whether ``signature`` (base64) of ``index`` is by ``key`` (PEM, DER, or base64 of the 32 raw bytes)."""
     from cryptography.exceptions import InvalidSignature
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-    from cryptography.hazmat.primitives.serialization import load_pem_public_key
+    from cryptography.hazmat.primitives.serialization import load_der_public_key, load_pem_public_key
 
     try:
-        if key.lstrip().startswith(b"-----BEGIN"):
-            public = load_pem_public_key(key)
+        is_pem = key.lstrip().startswith(b"-----BEGIN")
+        if is_pem or is_der(key):
+            public = load_pem_public_key(key) if is_pem else load_der_public_key(key)
             if not isinstance(public, Ed25519PublicKey):
                 return False
         else:
@@ -123,11 +125,13 @@ def _decode(data: bytes) -> str:
 
 
 def _normalize(catalogue: Any) -> Any:
-    """Accept sizes with a unit, such as ``10 GB``, and any letter case, since the file is written by hand."""
+    """Accept sizes with a unit, such as ``10 GB``, any letter case, and null for what an image does not have."""
     images = catalogue.get("images") if isinstance(catalogue, dict) else None
     for image in images if isinstance(images, list) else []:
         if not isinstance(image, dict):
             continue
+        for name in [name for name, value in image.items() if value is None]:
+            del image[name]
         for name in ("format", "firmware", "sha256"):
             if isinstance(image.get(name), str):
                 image[name] = image[name].lower()

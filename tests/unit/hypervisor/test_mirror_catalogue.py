@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from girginosvm.core.errors import HostError, Invalid, SafetyCheckFailed
 from girginosvm.hypervisor.storage.mirror_catalogue import find_image, list_images
@@ -29,6 +30,20 @@ async def test_signed_catalogue_is_accepted(tmp_path: Path) -> None:
     trust = published(tmp_path, Ed25519PrivateKey.generate())
     found = await find_image(str(tmp_path), "debian", trust_key=trust, insecure=False)
     assert (found.source, found.signed) == (str(tmp_path / "debian.qcow2"), True)
+
+
+async def test_trust_key_may_be_in_der(tmp_path: Path) -> None:
+    key = Ed25519PrivateKey.generate()
+    trust = published(tmp_path, key)
+    Path(trust).write_bytes(key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
+    assert (await find_image(str(tmp_path), "debian", trust_key=trust, insecure=False)).signed
+
+
+async def test_null_means_that_an_image_has_no_such_value(tmp_path: Path) -> None:
+    nulls = dict.fromkeys(("virtual_size", "version", "format", "min_disk_gb", "firmware"))
+    (tmp_path / "index.json").write_bytes(msgspec.json.encode({"images": [DEBIAN | nulls, DEBIAN]}))
+    with_nulls, without = await list_images(str(tmp_path))
+    assert with_nulls == without
 
 
 async def test_all_images_are_listed(tmp_path: Path) -> None:

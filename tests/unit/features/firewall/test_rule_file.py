@@ -99,6 +99,11 @@ def test_other_missing_values_that_would_open_the_firewall_are_refused(text):
         parse_rule_file(text)
 
 
+@pytest.mark.parametrize("text", ['{"rules": null, "groups": ["web"]}', "rules: ~\ngroups: web"])
+def test_null_for_the_rules_means_none(text):
+    assert parse_rule_file(text) == FirewallPolicy(groups=("web",))
+
+
 def test_json_has_escapes_and_null_where_it_changes_nothing():
     rules = [
         {"protocol": "icmp", "ports": None, "destination": None, "comment": None},

@@ -19,14 +19,35 @@ def read(**fields):
     return network
 
 
+def read_yaml(key, value):
+    others = "".join(f"{name}: {text}\n" for name, text in BASE.items() if name != key)
+    return parse_networks(f"{others}{key}: {value}\n", set(), {})
+
+
 @pytest.mark.parametrize(
     "key", ["vlan", "node", "project", "firewall", "kind", "cidr", "gateway", "range", "range_end"]
 )
-@pytest.mark.parametrize("value", ["", "null", "' '"])
+@pytest.mark.parametrize("value", ["", "' '"])
 def test_key_without_a_value_is_refused(key, value):
-    others = "".join(f"{name}: {text}\n" for name, text in BASE.items() if name != key)
     with pytest.raises(Invalid, match=f"entry 1: {key} has no value"):
-        parse_networks(f"{others}{key}: {value}\n", set(), {})
+        read_yaml(key, value)
+
+
+@pytest.mark.parametrize("key", ["node", "project", "firewall", "kind", "range", "range_end"])
+def test_null_is_refused_where_the_default_is_not_none(key):
+    with pytest.raises(Invalid, match=f"entry 1: {key} has no value"):
+        read_yaml(key, "null")
+
+
+@pytest.mark.parametrize("key", ["vlan", "gateway", "cidr", "cidr6", "gateway6", "address", "dns", "dhcp"])
+def test_null_means_none_in_json_and_yaml(key):
+    expected = AddNetwork(**{name: value for name, value in BASE.items() if name != key})
+    assert [read(**{key: None}), *read_yaml(key, "null"), *read_yaml(key, "~")] == [expected] * 3
+
+
+def test_network_without_addresses_may_have_null_for_all_that_belongs_to_them():
+    keys = ("cidr", "cidr6", "addresses", "gateway", "range", "range_start", "range_end")
+    assert read(**dict.fromkeys(keys)) == AddNetwork(name="pub", bridge="br0")
 
 
 @pytest.mark.parametrize(
@@ -36,6 +57,7 @@ def test_key_without_a_value_is_refused(key, value):
         ({"range": "10.40.0.10 - 10.40.0.20"}, {"range_start": "10.40.0.10", "range_end": "10.40.0.20"}),
         ({"range": {"Start": "10.40.0.10"}}, {"range_start": "10.40.0.10"}),
         ({"dns": ["192.0.2.1;192.0.2.2", "192.0.2.3"]}, {"dns": ("192.0.2.1", "192.0.2.2", "192.0.2.3")}),
+        ({"dns": ["192.0.2.2", "192.0.2.1", "192.0.2.2"]}, {"dns": ("192.0.2.2", "192.0.2.1")}),
         ({"cidr": None, "address": "203.0.113.7"}, {"cidr": "", "addresses": ("203.0.113.7",)}),
         ({"cidr": "", "address": "192.0.2.255-192.0.3.0"}, {"cidr": "", "addresses": ("192.0.2.255", "192.0.3.0")}),
         ({"vlan": "0040", "mtu": 1400, "kind": "BRİDGE"}, {"vlan": 40, "mtu": 1400}),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import ssl
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -69,6 +70,11 @@ def test_wrong_connection_is_named_without_the_token(node: AutomationNode, tmp_p
         with pytest.raises(Problem, match=code) as raised:
             Api(*arguments).get("/v1/vms")
         assert node.token not in str(raised.value)
+
+
+def test_ca_file_may_be_in_der(node: AutomationNode, tmp_path: Path) -> None:
+    (tmp_path / "ca.cer").write_bytes(ssl.PEM_cert_to_DER_cert(Path(node.ca).read_text()))
+    assert "items" in Api(node.url, node.token, str(tmp_path / "ca.cer")).get("/v1/vms")
 
 
 def test_refusal_names_each_wrong_field(node: AutomationNode) -> None:

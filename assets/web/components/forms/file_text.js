@@ -26,6 +26,7 @@ export function keyFileInput(textarea) {
   async function fill({ target }) {
     if (!target.files.length) return;
     textarea.value = await keyFileText(target.files[0]);
+    target.value = ""; // only the text stays, so that emptying it forgets a private key
     for (const type of ["input", "change"]) textarea.dispatchEvent(new Event(type, { bubbles: true }));
   }
   return h("input", { class: "input file", type: "file", "aria-label": t("field.file"), onchange: fill });

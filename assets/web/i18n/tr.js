@@ -2355,7 +2355,7 @@ export default {
   "field.destination-shared_drive": "Ortak Drive",
   "hint.destination-shared_drive": "Kimliği. Hizmet hesabı için gereklidir.",
   "field.destination-ca_cert": "CA sertifikası",
-  "hint.destination-ca_cert": "PEM, DER ya da PKCS#7. Yalnızca düğümler sunucunun CA'test et güvenmiyorsa.",
+  "hint.destination-ca_cert": "PEM, DER ya da PKCS#7. Yalnızca düğümler sunucunun CA sertifikasına güvenmiyorsa.",
   "field.destination-insecure": "TLS olmadan bağlanmaya izin ver",
   "hint.destination-insecure": "Bu durumda ağdaki başkaları kimlik bilgilerini okuyabilir.",
   "field.create-marker": "Eksik olduğu düğümlerde dizini hazırla",

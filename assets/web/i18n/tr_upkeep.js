@@ -153,7 +153,7 @@ export default {
   "field.channel-proxy": "HTTP proxy",
   "hint.channel-proxy": "http://[KULLANICI:PAROLA@]SUNUCU:PORT",
   "field.channel-ca_cert": "CA sertifikası",
-  "hint.channel-ca_cert": "PEM, DER ya da PKCS#7. Yalnızca düğümler sunucunun CA'test et güvenmiyorsa.",
+  "hint.channel-ca_cert": "PEM, DER ya da PKCS#7. Yalnızca düğümler sunucunun CA sertifikasına güvenmiyorsa.",
   "field.channel-insecure": "http:// ile başlayan URL'ye izin ver",
   "hint.channel-insecure": "Bu durumda ağdaki başkaları mesajları okuyabilir.",
   "field.channel-remove-bearer_token": "Saklanan token'ı kaldır",

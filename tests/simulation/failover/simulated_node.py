@@ -183,6 +183,11 @@ class SimulatedNode:
             self._seen_path.unlink(missing_ok=True)
         self._lose_last_commits()
 
+    def write_database_back(self):
+        """Let no power failure take the commits so far."""
+        self.catch_up()
+        self._commits.clear()
+
     def _lose_last_commits(self):
         """Keep what the kernel has written, and what the Raft process applies again at its start."""
         applied, log = self._database.applied_index(), self.cluster.engine.log

@@ -90,6 +90,8 @@ async def cause_random_faults(cluster):
     )
 
     cluster.links[vm].read().marks_failed_copies = True  # see the limits in docs/development/failover.md
+    for node in cluster.nodes:  # lost flushes are harmless only while the database knows of the replication (ADR 0083)
+        node.write_database_back()
 
     def send_request():
         for node in filter(cluster.reaches_leader, cluster.nodes):

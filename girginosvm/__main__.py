@@ -22,7 +22,8 @@ def main() -> int:
         return 0
     if command == "help" and words[1:] in (["agent"], ["raft"], ["guard"], ["worker"], ["selftest"]):
         command, words = words[1], [words[1], "--help"]
-    if command in ("raft", "agent", "guard", "selftest", "__selftest") or (command == "portal" and "--serve" in words):
+    is_daemon = {"portal": "--serve" in words, "selftest": "--cluster" not in words}.get(command)
+    if is_daemon or command in ("raft", "agent", "guard", "__selftest"):
         return _run_daemon(command, words[1:])
     if command == "worker":
         from girginosvm.daemon.worker import main as worker

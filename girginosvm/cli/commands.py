@@ -219,7 +219,7 @@ DAEMONS: Final = (
     ("raft", "Run the Raft service of this node"),
     ("guard", "Run the lease service of this node"),
     ("worker", "Run one backup or restore for the agent"),
-    ("selftest", "Check this installation; --host tries a real VM"),
+    ("selftest", "Check this installation; --host and --cluster try real VMs"),
 )
 
 
@@ -279,6 +279,13 @@ class Invocation:
     @property
     def _path_fields(self) -> list[str]:
         return [name for name in self.command["positionals"] if f"{{{name}}}" in self.command["path"]]
+
+
+def with_cluster_selftest(words: list[str]) -> list[str]:
+    """Return the words with `cluster selftest run` in place of `selftest --cluster`."""
+    if words[:1] != ["selftest"] or "--cluster" not in words:
+        return words
+    return ["cluster", "selftest", "run", *(word for word in words[1:] if word != "--cluster")]
 
 
 def match_command(commands: Sequence[CliCommand], words: Sequence[str]) -> tuple[CliCommand | None, int]:

@@ -61,6 +61,7 @@ class CommandLine:
 
     def _run(self, words: list[str]) -> int:
         global_options, words = command_parser.split_global_options(words)
+        words = commands.with_cluster_selftest(words)
         if words[:1] == ["help"]:
             words = [*words[1:], "--help"]
         elif words[-1:] == ["help"] and commands.match_command(self._commands, words)[0] is None:
@@ -215,6 +216,10 @@ class CommandLine:
             from girginosvm.cli import update  # rarely needed
 
             return update.run(invocation, client, self._console)
+        if command["name"] in ("cluster selftest run", "cluster selftest show", "cluster selftest report"):
+            from girginosvm.cli.diagnostics import cluster_selftest  # rarely needed
+
+            return cluster_selftest.run(invocation, client, self._console)
         if command["kind"] == "stream":
             run = remote.print_stream if command["method"] == "GET" else remote.upload
             return run(invocation, client, self._console)

@@ -65,7 +65,10 @@ simulated VMs; the node and the VMs of this host are not affected.
 
 With --host, the running node tests this host instead: it starts a real VM of
 64 MiB with a filter and a snapshot, and deletes it. SELinux denials are listed.
-This needs root and no quorum; other VMs and other nodes are not affected."""
+This needs root and no quorum; other VMs and other nodes are not affected.
+
+With --cluster, all nodes run the acceptance test. Its options and exit codes:
+girginosvm selftest --cluster --help"""
 _EXIT_CODES: Final = """\
 exit codes:
   0  passed, perhaps with warnings

@@ -93,6 +93,7 @@ FEATURES: Final = (
     "node_log",
     "host_network",
     "comparison",
+    "cluster_selftest",
     "vm_list",  # after every feature whose `after_command` changes VMs
 )
 

@@ -38,6 +38,7 @@ from girginosvm.core.host.tuning_types import HostCapabilities
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.host.warm_standbys import ObservedWarmStandby, WarmStandbySpec
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
+from girginosvm.hypervisor.trial.interface import Trials
 from girginosvm.hypervisor.vm_drivers import (
     Consoles,
     Devices,
@@ -489,6 +490,7 @@ class Host(Protocol):
     usage: Usage
     disks: Disks
     warm_standbys: WarmStandbys
+    trials: Trials
 
     async def close(self) -> None:
         """Close the connections."""

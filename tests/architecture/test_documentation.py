@@ -51,6 +51,7 @@ def test_links_and_commands_are_valid(page: Path) -> None:
     assert [link for link in links if not is_valid_link(page, *link)] == []
     for command in find_commands(text):
         words = shlex.split(command)[1:]
+        words = commands.with_cluster_selftest(words)
         if words[0] == "selftest":  # it has a parser of its own, which raises SystemExit
             selftest.build_parser().parse_args(words[1:])
         else:

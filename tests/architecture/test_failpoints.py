@@ -23,6 +23,7 @@ DRIVER_FILES = (
     "hypervisor/fake/",
     "hypervisor/firmware/",
     "hypervisor/guest_probe/",
+    "hypervisor/trial/",
     "hypervisor/warm_standby/",
     "hypervisor/lease/",
     "hypervisor/migration/conversion.py",

@@ -22,6 +22,7 @@ from girginosvm.features.vm_backup.vm_spec import load_spec
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.recorded_backup_checks import record_backup_checks
+from tests.support.recorded_selftest import record_selftest
 from tests.support.recorded_vm_restores import record_vm_restores
 
 _AWAY = Failure("destination-failed", "the destination is away")
@@ -58,6 +59,7 @@ def record_vm_backups(log: LogRecorder) -> None:
     log.run(ReportVmBackup(**run, result=backup))
     record_backup_checks(log, backup.id)
     log.run(RecordFileDownload(backup=backup.id, filesystem="/dev/sda1", path="/etc/fstab"))
+    record_selftest(log, destination, backup.id)
     begin()
     log.run(DestroyVm(vm=vm, purge=True, force=True))
     log.report_vm(vm, "gone", observed_generation=2)

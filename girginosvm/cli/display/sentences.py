@@ -121,6 +121,8 @@ _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
     "cluster recover": "The recovery of the cluster on {node} has begun.",
     "cluster replace-database": "{node} has a copy of the database of {source}. Its former one is in {archive}.",
     "cluster restored": "The restore is confirmed.[ VMs started: {vms_started}.]",
+    "cluster selftest cancel": "The acceptance test was cancelled. The cluster deletes its VMs.",
+    "cluster selftest run": "The acceptance test was started: girginosvm cluster selftest show",
     "drbd promote": {"status": "{vm} was taken over and {status}.", "": "{vm} was taken over."},
     "drbd recover": {
         "vms": "The copies of replicated disks are being connected again. VMs: {vms}.",

@@ -50,6 +50,16 @@ class DeleteBackups(Job[str], frozen=True, kw_only=True):
     frees_space: bool
 
 
+class DeleteRepository(Job[bool], frozen=True):
+    """Deletes a repository with all its backups, without retries. It fails at a destination that does not answer, also
+    if the repository does not exist. The result says whether it had any file."""
+
+    function = "vm_backups.delete_repository"
+
+    destination: DestinationSpec
+    path: str
+
+
 class ListRepositories(Job[list[str]], frozen=True):
     """Returns the paths of the repositories of VMs at a destination, those of all clusters."""
 

@@ -26,7 +26,8 @@ FROM (SELECT vm.id, vm.created_index, vm.name, vm.project, vm.adopted,
   (SELECT name FROM node WHERE node.id = vm.node) AS node, trim({policies}) AS policies, {is_overdue} AS is_overdue,
   ifnull((SELECT max(taken_at_ms) FROM vm_backup b WHERE b.vm = vm.id AND b.damage = ''), 0) AS last_backup_ms
   FROM vm WHERE vm.doomed = ''
-    AND vm.id NOT IN (SELECT vm FROM vm_task WHERE kind IN ('vm.restore-test', 'vm.import')))"""
+    AND vm.id NOT IN (SELECT vm FROM vm_task WHERE kind IN ('vm.restore-test', 'vm.import'))
+    AND vm.id NOT IN (SELECT id FROM selftest_object))"""
 
 
 class VmBackupStatus(msgspec.Struct, frozen=True, kw_only=True):

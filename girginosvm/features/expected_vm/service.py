@@ -20,7 +20,8 @@ def expect_all(tx: Tx) -> None:
         "generation, vcpu, vm.memory_bytes, doomed <> '', tags, notes, external_id, "
         "ifnull(iif(f.expires_at_ms, f.previous, f.policy), '') "
         "FROM vm LEFT JOIN node ON node.id = vm.node LEFT JOIN firewall f ON f.vm = vm.id "
-        "WHERE vm.id NOT IN (SELECT vm FROM vm_task WHERE kind = 'vm.restore-test') ORDER BY vm.id"
+        "WHERE vm.id NOT IN (SELECT vm FROM vm_task WHERE kind = 'vm.restore-test') "
+        "AND vm.id NOT IN (SELECT id FROM selftest_object) ORDER BY vm.id"
     )
 
 

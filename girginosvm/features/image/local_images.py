@@ -5,9 +5,10 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.image.records import find_image, find_image_by_name
-from girginosvm.features.image.service import UPLOADED, images_being_made
+from girginosvm.features.image.service import BUILT_IN, UPLOADED, images_being_made
 from girginosvm.state.tx import Tx
 
 MAX_NAME_CHARS: Final = 63
@@ -80,6 +81,30 @@ def add_image(
     )
     tx.insert("image_copy", image=file.id, node=node, state="ready", problem_code="", problem="", at_ms=tx.log_time_ms)
     return name
+
+
+def add_guest_of_selftest(tx: Tx, name: str, node: str, *, sha256: str, size_bytes: int) -> str:
+    """Record the image of the acceptance test, and return its ID. No node has a file of it before it needs one."""
+    require_free_name(tx, name)
+    image = tx.new_id()
+    tx.insert(
+        "image",
+        **msgspec.structs.asdict(ImageFile(image, sha256, size_bytes, MIB)),
+        created_index=tx.index,
+        name=name,
+        version="",
+        format="qcow2",
+        min_disk_gb=0,
+        firmware="",
+        signed=0,
+        source=BUILT_IN,
+        node=node,
+        state="ready",
+        problem_code="",
+        problem="",
+        created_at_ms=tx.log_time_ms,
+    )
+    return image
 
 
 def discard_file(tx: Tx, image: str, node: str) -> None:

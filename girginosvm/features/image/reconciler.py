@@ -17,6 +17,7 @@ from girginosvm.features.image.file_users import delete_unused
 from girginosvm.features.image.records import Image
 from girginosvm.features.watches import own_vms
 from girginosvm.features.work_queue import WorkQueue
+from girginosvm.hypervisor.trial.guest_image import image_file
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
@@ -35,6 +36,10 @@ class _WantedImage(Image, frozen=True, kw_only=True):
     reported_problem: str  # why the last attempt failed
     vms: str | None  # the IDs of the VMs that wait for it, separated by spaces
     is_lost: bool  # no node and no mirror has it, and that was reported
+
+
+async def _write_built_in(target: Path, offset: int) -> None:
+    await asyncio.to_thread(target.write_bytes, image_file())
 
 
 class ImageReconciler:
@@ -168,6 +173,10 @@ class ImageReconciler:
         )
 
     async def _from_source(self, image: Image) -> ImageFacts:
+        if image.source == service.BUILT_IN:
+            return await self._context.host.images.receive(
+                _write_built_in, self._target(image), sha256=image.sha256, size_bytes=image.size_bytes
+            )
         self._context.log.info("image.pull", image=image.name, source=image.source)
         return await self._context.host.images.ensure(
             image.source,

@@ -16,6 +16,8 @@ from girginosvm.state.versions import since
 
 # The source of an uploaded image. No mirror has it.
 UPLOADED: Final = "upload"
+# The source of the guest of the acceptance test, which each node can build.
+BUILT_IN: Final = "built-in"
 # The kind of the task that makes an image from a VM.
 IMAGE_TASK: Final = "vm.image"
 

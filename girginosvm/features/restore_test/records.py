@@ -12,8 +12,10 @@ from girginosvm.state.tx import Tx
 KIND: Final = "vm.restore-test"  # of the task and of its operation
 # A scheduled test that has failed, was cancelled or could not begin is tried again after this time.
 RETRY_MS: Final = 24 * 3_600_000
-# The IDs of the temporary VMs, except those that are being deleted.
-TEMPORARY_VMS: Final = f"SELECT vm FROM vm_task WHERE kind = '{KIND}'"
+# The IDs of the VMs of restore tests, except those that are being deleted.
+_TESTING_VMS: Final = f"SELECT vm FROM vm_task WHERE kind = '{KIND}'"
+# The same with the VMs of the acceptance test. They raise no alert, and no policy backs them up.
+TEMPORARY_VMS: Final = f"{_TESTING_VMS} UNION ALL SELECT id FROM selftest_object"
 
 # ``unconfirmed``: the guest runs, but it is not known to have a guest agent, and none has answered.
 Result = Literal["passed", "unconfirmed", "failed"]
@@ -76,7 +78,7 @@ def running_test(db: Database, backup: str) -> str:
 
 def is_any_running(db: Database) -> bool:
     """Whether a test runs on a reachable node."""
-    sql = f"SELECT 1 FROM vm WHERE id IN ({TEMPORARY_VMS}) AND node NOT IN (SELECT node FROM node_away) LIMIT 1"
+    sql = f"SELECT 1 FROM vm WHERE id IN ({_TESTING_VMS}) AND node NOT IN (SELECT node FROM node_away) LIMIT 1"
     return bool(db.value(sql))
 
 

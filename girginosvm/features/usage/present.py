@@ -67,6 +67,8 @@ _COMING_SNAPSHOT: Final = """(t.kind IS 'vm.snapshot' AND (t.task ->> 'keep' = 0
 _PUBLIC_ADDRESSES: Final = """(SELECT count(*) FROM lease JOIN network n ON n.id = lease.network
   WHERE lease.vm = vm.id AND n.kind IN ('bridge', 'routed')
   AND address >> 24 <> 0x0a AND address >> 20 <> 0xac1 AND address >> 16 <> 0xc0a8 AND address >> 22 <> 0x191)"""
+# The acceptance test records its objects in the log entry that creates them, and forgets them when they are gone.
+_OF_SELFTEST: Final = "(SELECT id FROM selftest_object)"
 # A guest keeps its former size until it reboots (``vm_surplus``). The size of a snapshot is known only when it is made,
 # so until then it counts with the most that it can take.
 _VMS: Final = f"""SELECT vm.id AS object, vm.name, vm.project, vm.external_id,
@@ -80,17 +82,19 @@ _VMS: Final = f"""SELECT vm.id AS object, vm.name, vm.project, vm.external_id,
     + iif({_COMING_SNAPSHOT}, {_DISKS} + iif(t.task ->> 'memory_path' = '', 0, vm.memory_bytes), 0) AS snapshot_bytes
   FROM usage_change c CROSS JOIN vm ON vm.id = c.object
   LEFT JOIN vm_surplus s ON s.vm = vm.id LEFT JOIN vm_task t ON t.vm = vm.id
-  WHERE c.kind = 'vm' AND vm.doomed <> 'purge' AND t.kind IS NOT 'vm.restore-test'"""
+  WHERE c.kind = 'vm' AND vm.doomed <> 'purge' AND t.kind IS NOT 'vm.restore-test' AND vm.id NOT IN {_OF_SELFTEST}"""
 _RETAINED_DISKS: Final = """SELECT id AS object, vm_name AS name, project, size_bytes AS disk_bytes
   FROM usage_change c CROSS JOIN disk_kept ON id = c.object WHERE c.kind = 'disk' AND NOT deleting"""
 # A run has the ID of the backup that it makes. Policies are the operator's, and limit the number of their backups.
-_BACKUPS: Final = """SELECT id AS object, vm_name AS name, project, size_bytes AS backup_bytes
+_BACKUPS: Final = f"""SELECT id AS object, vm_name AS name, project, size_bytes AS backup_bytes
   FROM usage_change c CROSS JOIN vm_backup ON id = c.object WHERE c.kind = 'backup' AND policy = '' AND deleter = ''
+  AND vm NOT IN {_OF_SELFTEST}
   UNION ALL SELECT r.id, vm.name, vm.project, 0
   FROM usage_change c CROSS JOIN backup_run r ON r.id = c.object JOIN vm ON vm.id = r.vm
-  WHERE c.kind = 'backup' AND policy = '' AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE id = r.id)"""
-_VPCS: Final = """SELECT id AS object, name, project FROM usage_change c CROSS JOIN network n ON id = c.object
-  WHERE c.kind = 'vpc' AND n.kind = 'vpc'"""
+  WHERE c.kind = 'backup' AND policy = '' AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE id = r.id)
+  AND r.vm NOT IN {_OF_SELFTEST}"""
+_VPCS: Final = f"""SELECT id AS object, name, project FROM usage_change c CROSS JOIN network n ON id = c.object
+  WHERE c.kind = 'vpc' AND n.kind = 'vpc' AND n.id NOT IN {_OF_SELFTEST}"""
 QUERIES: Final = {
     kind: f"SELECT '{kind}' AS kind, *, ifnull((SELECT customer FROM project WHERE name = o.project), '') AS customer "
     f"FROM ({sql}) o ORDER BY object"

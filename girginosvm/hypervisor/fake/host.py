@@ -28,7 +28,6 @@ from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
 from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY, FakeFrameFilter
-from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.overlays import FakeOverlays
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
@@ -39,6 +38,8 @@ from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage.image_store import ImageStore
+from girginosvm.hypervisor.trial.fake import FakeTrials, MigrationsWithMarkers
+from girginosvm.hypervisor.trial.interface import Trials
 from girginosvm.hypervisor.vm_drivers import (
     Consoles,
     Devices,
@@ -59,7 +60,7 @@ class FakeHost:
         self.state = FakeHostState(path)
         domains = FakeDomains(self.state)
         self.domains: Domains = with_failpoints(domains, "domains")
-        self._migrations = FakeMigrations(self.state, domains)
+        self._migrations = MigrationsWithMarkers(self.state, domains)
         self.migrations: Migrations = with_failpoints(self._migrations, "migrations")
         self.volumes: Volumes = with_failpoints(FakeVolumes(self.state), "volumes")
         replicas = FakeReplicas(self.state)
@@ -85,6 +86,7 @@ class FakeHost:
         self.disks: Disks = with_failpoints(FakeDisks(self.state), "disks")
         self.usage: Usage = with_failpoints(FakeUsage(domains), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(FakeWarmStandbys(self.state, domains), "warm_standbys")
+        self.trials: Trials = with_failpoints(FakeTrials(self.state, domains, replicas), "trials")
 
     async def close(self) -> None:
         """Stop listening for migrations."""

@@ -48,6 +48,8 @@ from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbou
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.volumes import HostVolumes
+from girginosvm.hypervisor.trial.driver import HostTrials
+from girginosvm.hypervisor.trial.interface import Trials
 from girginosvm.hypervisor.vm_drivers import (
     Consoles,
     Devices,
@@ -107,6 +109,7 @@ class LibvirtHost:
         self.disks: Disks = with_failpoints(HostDisks(runtime_dir), "disks")
         self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(LibvirtWarmStandbys(self._connection), "warm_standbys")
+        self.trials: Trials = with_failpoints(HostTrials(self.consoles), "trials")
 
     @contextlib.asynccontextmanager
     async def _starting(self, vm: str) -> AsyncIterator[None]:

@@ -33,13 +33,15 @@ class Archive:
         self.repositories = defaultdict(dict)
         self.passwords = {}
         self.duration_s, self.is_away = 4, False
+        self.cut_off_nodes = set()  # the acceptance test asks the destination before it uses it
         self._numbers = itertools.count(1)
 
-    def serve(self, workers):
+    def serve(self, workers, node=""):
         """Let stand-in workers use the archive, and return them."""
         workers.answers |= {
             vm_jobs.WriteBackup: self._write,
             vm_jobs.DeleteBackups: self._delete,
+            vm_jobs.DeleteRepository: partial(self._delete_repository, node),
             vm_jobs.ListRepositories: self._list,
             vm_jobs.ReadRepositories: self._read,
             RestoreDisks: partial(vm_restores.write_disks, self),
@@ -80,6 +82,12 @@ class Archive:
         for snapshot in job.snapshots:
             self.repositories[job.repository.destination.name, job.repository.path].pop(snapshot, None)
         return ""
+
+    async def _delete_repository(self, node, job, progress):
+        await self.connect()
+        if node in self.cut_off_nodes:
+            raise HostError("destination-failed", f"cannot use destination {job.destination.name}: no route to host")
+        return bool(self.repositories.pop((job.destination.name, job.path), None))
 
     async def _list(self, job, progress):
         await self.connect()

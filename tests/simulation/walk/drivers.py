@@ -17,6 +17,7 @@ from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.migration import FakeMigrations
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.vm_drivers import FakeSnapshots
+from girginosvm.hypervisor.trial.fake import FakeTrials
 from tests.simulation.failover.simulated_drivers import MemoryState
 from tests.simulation.walk.loop import require_alive
 
@@ -195,6 +196,20 @@ class Migrations(FakeMigrations):
                 except OSError as error:  # no copy of the new, replicated disk works
                     raise HostError("disk-copy-failed", str(error)) from error
         super()._switch_disks(spec, used)
+
+
+class Trials(FakeTrials):
+    """The guest of the acceptance test uses the disks as the other guests of the walk do."""
+
+    def __init__(self, host):
+        super().__init__(host.state, host.domains, host.replicas)
+        self._host = host
+
+    def _read(self, vm, path):
+        return self._host.read(path)
+
+    def _write(self, vm, path, text):
+        self._host.write(path, text)
 
 
 class Images:

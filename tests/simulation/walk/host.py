@@ -47,6 +47,7 @@ class Host:
         self.disk_exports = FakeDiskExports(state, self.domains, self.replicas)
         self.overlays = FakeOverlays(state)
         self.warm_standbys = FakeWarmStandbys(state, self.domains)
+        self.trials = drivers.Trials(self)
         self.lease_files, self.frame_filter = LeaseFiles(self.settings.path("leases")), FakeFrameFilter(state, world)
         self.open_for_agent()
 

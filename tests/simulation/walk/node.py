@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+
+import msgspec
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Unavailable
 from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
 from girginosvm.daemon.agent.reporter import Reporter
+from girginosvm.features.cluster_selftest.queries import AskSelftestGuest
 from girginosvm.features.context import NodeContext
 from girginosvm.features.registry import REGISTRY
 from girginosvm.hypervisor.lease.guard import Guard
@@ -95,7 +99,20 @@ class Node:
 
     def forward(self, node, request):
         """See ``Peers``."""
+        if request.path.startswith("/v1/selftest/"):
+            return self._ask_guest(node, request)
         return imports.relay_credentials(self.cluster, node, request)
+
+    @contextlib.asynccontextmanager
+    async def _ask_guest(self, node, request):
+        async def chunks(answer):
+            yield msgspec.json.encode(answer)
+
+        peer = next((each for each in self.cluster.nodes if each.id == node and each.context), None)
+        if peer is None:
+            raise Unavailable("node-unreachable", "the node does not answer")
+        question = AskSelftestGuest(id=request.path.rstrip("?").rpartition("/")[2])
+        yield chunks(await REGISTRY.handlers(AskSelftestGuest)[AskSelftestGuest](peer.context, question, request.actor))
 
     def create_context(self, propose):
         return NodeContext(
@@ -108,7 +125,7 @@ class Node:
             propose=propose,
             decrypt=self.cluster.keyring.decrypt,
             clock=self._world,
-            workers=self._world.source_host.serve(self._world.archive.serve(StandInWorkers(self._world))),
+            workers=self._world.source_host.serve(self._world.archive.serve(StandInWorkers(self._world), self.name)),
             log=self._world.log,
             progress={},
             trigger=self.controllers.trigger,

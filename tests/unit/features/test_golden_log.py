@@ -26,6 +26,7 @@ NEVER_DONE = {
     "SetPortalCertificate",
     "OrderCertificate",
     "PrepareVm",
+    "StartClusterSelftest",
     "StartImport",
     "FinishImport",
     "ResumeImport",

@@ -236,5 +236,6 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "storage_health",
             "alert",
             "usage",
+            "cluster_selftest",
         ],
     ]

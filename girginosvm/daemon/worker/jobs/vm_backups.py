@@ -14,6 +14,7 @@ from girginosvm.core.backup.destinations import RecoveryKey, RepositorySpec, Sto
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.backup.vm_jobs import (
     DeleteBackups,
+    DeleteRepository,
     FoundRepository,
     ListRepositories,
     ReadRepositories,
@@ -70,6 +71,15 @@ def _free_space(destination: Destination, spec: RepositorySpec) -> None:
         destination.delete_tree(f"{spec.path}/data")
         store.delete("config", "")
     destination.delete_tree(spec.path)
+
+
+def delete_repository(job: DeleteRepository, progress: ReportProgress) -> bool:
+    """See ``DeleteRepository``."""
+    with open_destination(job.destination, retry_s=0) as destination:
+        has_files = bool(destination.list_files(job.path, recursive=True))
+        if has_files or destination.list_directories(job.path):
+            destination.delete_tree(job.path)
+    return has_files
 
 
 def list_repositories(job: ListRepositories, progress: ReportProgress) -> list[str]:

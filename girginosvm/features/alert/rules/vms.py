@@ -40,15 +40,17 @@ _CRASHED: Final = f"""SELECT vm.id, vm.name, vm.project, vm.node, c.at_ms, f.sta
 FROM vm_crash c CROSS JOIN vm ON vm.id = c.vm JOIN vm_found f ON f.vm = vm.id
 WHERE c.at_ms > ? AND vm.id NOT IN ({TEMPORARY_VMS}) ORDER BY vm.name, vm.id"""
 # DRBD gives a connection up when it finds that both copies were written. ``other`` is the standby node.
-_SPLIT: Final = """SELECT DISTINCT vm.id, vm.name, vm.project, vm.node, r.node AS other
+_SPLIT: Final = f"""SELECT DISTINCT vm.id, vm.name, vm.project, vm.node, r.node AS other
 FROM replica_found f CROSS JOIN vm ON vm.id = f.vm JOIN replica r ON r.vm = vm.id AND r.node <> vm.node
 WHERE f.connection = 'off' AND f.node IN (vm.node, r.node) AND r.removing = 0 AND vm.doomed = ''
+  AND vm.id NOT IN ({TEMPORARY_VMS})
 ORDER BY vm.name, vm.id"""
 _REPLICATED: Final = f"""SELECT *, NOT protected OR held_until_ms > ? OR memory_bytes > free_bytes OR is_degraded
   AS is_suspect
 FROM (SELECT w.*, (SELECT project FROM vm WHERE vm.id = w.id) AS project,
   EXISTS (SELECT 1 FROM replica WHERE replica.vm = w.id AND {IS_NEEDED}) AS is_degraded
-  FROM ({VMS_SQL} WHERE vm.id IN (SELECT vm FROM replica_set)) w WHERE running AND NOT paused)
+  FROM ({VMS_SQL} WHERE vm.id IN (SELECT vm FROM replica_set)) w WHERE running AND NOT paused
+  AND w.id NOT IN ({TEMPORARY_VMS}))
 ORDER BY is_suspect DESC, id"""
 
 

@@ -21,7 +21,7 @@ GLOBAL = ("_format", "_url", "_token_file", "_token", "_ca", "_socket", "_root")
 
 
 def parse_line(line: str | list[str]) -> commands.Invocation:
-    words = line.split() if isinstance(line, str) else line
+    words = commands.with_cluster_selftest(line.split() if isinstance(line, str) else line)
     command, name_length = commands.match_command(ALL, words)
     assert command is not None, line
     return arguments.parse(command, list(words[name_length:]), "girginosvm", argparse.HelpFormatter)

@@ -23,6 +23,8 @@ from girginosvm.features.cluster.commands import RecordRecovery
 from girginosvm.features.cluster.quorum_loss import ReportQuorumLoss
 from girginosvm.features.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
+from girginosvm.features.cluster_selftest import reports as selftest
+from girginosvm.features.cluster_selftest.records import Step
 from girginosvm.features.comparison.commands import RecordNewDatabase, ReportDigests
 from girginosvm.features.console.requests import RecordConsole
 from girginosvm.features.conversion.reports import AdoptedHardware, BookConversion, CommitConversion
@@ -211,6 +213,12 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportNetworkGap": lambda: ReportNetworkGap(node=NODE, silent_node="n2", gap_ms=500),
     "ReportQuorumLoss": lambda: ReportQuorumLoss(node=NODE, since_ms=0, now_ms=60_000, term_began_ms=0),
     "ForgetNetworkGaps": lambda: ForgetNetworkGaps(node=NODE),
+    "CreateSelftestVm": lambda: selftest.CreateSelftestVm(run="r", node=NODE, target=NODE, pool="p", network="n"),
+    "RestoreSelftestBackup": lambda: selftest.RestoreSelftestBackup(run="r", node=NODE, target=NODE, backup="b"),
+    "ReportSelftestStep": lambda: selftest.ReportSelftestStep(
+        run="r", node=NODE, number=0, step=Step(kind="node", state="passed")
+    ),
+    "EndSelftestPart": lambda: selftest.EndSelftestPart(run="r", node=NODE),
     "ReportHaSettings": lambda: ReportHaSettings(node=NODE, policy=Policy(armed=True)),
     "ReportNetworkOpen": lambda: ReportNetworkOpen(vm="v", node=NODE),
     "DecideFailover": lambda: DecideFailover(vm="v", node=NODE, epoch=0, disk="", connected=False, lease_left_ms=0),

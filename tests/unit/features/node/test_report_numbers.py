@@ -49,6 +49,7 @@ UNNUMBERED = {
     "ReportLocalArchives",  # is repeated until the database has it
     "ReportNodeUpdate",  # names its check or its turn
     "ReportDigests",  # names the log index of its comparison
+    "ReportSelftestStep",  # a result is never replaced by the beginning of its step
     "ReportScan",  # names the log index of its request
     "ReportProtected",  # has an epoch
     "ReportUnprotected",  # is always safe

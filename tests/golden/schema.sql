@@ -937,6 +937,19 @@ CREATE TABLE security_group_use (
   name TEXT NOT NULL, vm TEXT NOT NULL, is_member INTEGER NOT NULL, PRIMARY KEY (name, vm)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX security_group_use_vm ON security_group_use (vm);
+CREATE TABLE selftest_object (
+  id TEXT NOT NULL, kind TEXT NOT NULL, run TEXT NOT NULL, name TEXT NOT NULL, node TEXT NOT NULL,
+  destination TEXT NOT NULL, PRIMARY KEY (id, kind)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE selftest_part (node TEXT PRIMARY KEY, heard_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE selftest_run (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, state TEXT NOT NULL, started_ms INTEGER NOT NULL,
+  changed_ms INTEGER NOT NULL, setup TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE selftest_step (
+  run TEXT NOT NULL, node TEXT NOT NULL, n INTEGER NOT NULL, state TEXT NOT NULL, step TEXT NOT NULL,
+  PRIMARY KEY (run, node, n)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE session (
   token_hash TEXT PRIMARY KEY, user TEXT NOT NULL REFERENCES user (id), address TEXT NOT NULL,
   created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER NOT NULL

@@ -10,6 +10,7 @@ const ADMIN_ACTIONS = [
   "membership.leave",
   "membership.remove",
   "cluster.recover",
+  "selftest.read",
   "selftest.run",
   "center.promote",
   "center.demote",

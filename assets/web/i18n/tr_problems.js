@@ -457,6 +457,7 @@ export default {
   "title.second-factor-required": "Önce ikinci faktör kurun",
   "title.secret-shown-once": "Gizli değer yalnızca bir kez gösterilir",
   "title.seed-failed": "cloud-init diski yazılamadı",
+  "title.selftest-running": "Kabul testi zaten sürüyor",
   "title.session-ends": "Oturum yeniden uzatılamaz",
   "title.session-missing": "Oturum bulunamadı",
   "title.settings-invalid": "Yapılandırmada geçersiz değer",

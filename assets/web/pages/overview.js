@@ -13,6 +13,7 @@ import { watchHostLoad, watchLoad } from "../host_load.js";
 import { bytes, number, t } from "../i18n.js";
 import { to } from "../router.js";
 import { loadState, rowsOf, stream, watch, watchStream } from "../store.js";
+import { selftestOffer } from "./cluster/selftest_offer.js";
 import { busiestSection, clusterGraphs, isReachable, nodesSection, sectionHead } from "./overview_load.js";
 
 const RECENT_MS = 3_600_000;
@@ -191,6 +192,7 @@ export function overviewPage() {
   const head = part({ class: "head" });
   const [attention, steps, nodes, busiest, room, events] = Array.from({ length: 6 }, () => part());
   const body = h("div", { class: "stack" }, h("p", { class: "secondary" }, t("loading")));
+  const offer = selftestOffer();
   let [graphs, frame] = [null, 0];
   let vmLoads; // undefined until the first answer
   let isPointing = false;
@@ -206,7 +208,8 @@ export function overviewPage() {
     if (!graphs) {
       graphs = clusterGraphs();
       const halves = h("div", { class: "halves" }, busiest.element, room.element);
-      body.replaceChildren(attention.element, steps.element, graphs.element, nodes.element, halves, events.element);
+      const top = [attention.element, offer.element, steps.element];
+      body.replaceChildren(...top, graphs.element, nodes.element, halves, events.element);
     }
     attention.show(attentionSection());
     steps.show(firstSteps());
@@ -223,6 +226,7 @@ export function overviewPage() {
   busiest.element.addEventListener("pointerover", ({ target }) => (isPointing = Boolean(target.closest(".busiest a"))));
   busiest.element.addEventListener("pointerleave", () => (isPointing = false));
   const stops = [
+    offer.end,
     watchCluster(drawSoon),
     watchHostLoad(drawSoon),
     watchLoad(`/v1/load?count=${BUSIEST_VMS}`, (answer) => {

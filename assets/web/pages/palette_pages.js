@@ -23,6 +23,7 @@ const TABS = [
   ["alerts/channels", "alerts.tab.channels", "e-mail webhook", "channel.read"],
   ["machines/imports", "palette.imports", "vmware proxmox ova"],
   ["replicas", "place.replicas", "protect failover ha drbd replication"],
+  ["cluster/selftest", "selftest.title", "acceptance test", "selftest.read"],
   ["network/groups", "sg.all", "security firewall"],
   ["network/history", "history.title", "addresses"],
   ["storage/health", "palette.disk-health", "disks smart raid"],

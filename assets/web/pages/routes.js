@@ -63,6 +63,7 @@ const allSchedules = lazyPage("vm/across_vms.js", "schedulesPage");
 const imports = lazyPage("import/imports.js", "importsPage");
 const importWizard = lazyPage("import/import_wizard.js", "importWizardPage");
 const install = lazyPage("cluster/install.js", "installPage");
+const selftest = lazyPage("cluster/selftest.js", "selftestPage");
 const join = lazyPage("cluster/join.js", "joinPage");
 
 const BACKUP_PAGES = {
@@ -89,6 +90,7 @@ const ROUTES = {
   nodes: ([name, part]) => (part === "evacuation" ? evacuation(name) : name ? node(name, part) : nodes()),
   cluster([form]) {
     if (form === "install") return install();
+    if (form === "selftest") return selftest();
     return ["join", "witness"].includes(form) ? join(form === "witness") : cluster();
   },
   racks: ([id, part]) => (Object.hasOwn(RACK_PAGES, id) ? RACK_PAGES[id](part) : id ? rack(id, part) : sites()),

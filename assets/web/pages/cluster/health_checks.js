@@ -5,6 +5,8 @@ import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { get } from "../../http.js";
 import { findText, number, t, translate } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
+import { to } from "../../router.js";
 import { bundleButton } from "./support_bundle.js";
 
 const STATES = { ok: "healthy", warn: "attention", fail: "faulty" };
@@ -30,6 +32,9 @@ const checkLine = (check) =>
     ),
   );
 
+const selftestLink = () =>
+  isAllowed("selftest.read") && h("a", { class: "btn compact", href: to("cluster", "selftest") }, t("selftest.title"));
+
 /** The section; it loads its content itself. */
 export function healthChecks() {
   const source = h("span");
@@ -44,7 +49,7 @@ export function healthChecks() {
     { class: "section health-checks" },
     h("div", { class: "section-head" }, h("h2", {}, t("doctor.title")), source, repeatButton),
     body,
-    h("p", { class: "pad btns" }, bundleButton()),
+    h("p", { class: "pad btns" }, bundleButton(), selftestLink()),
   );
   async function runChecks() {
     repeatButton.disabled = true;

@@ -1,0 +1,59 @@
+"""The steps of the acceptance test that need LVM and DRBD, on two hosts that run girginosvm with their own kernel.
+
+The guests are emulated inside of emulated hosts, so these have no firmware for UEFI, which would not boot in time.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.lab import kernel_cluster
+from tests.support.lab.acceptance import lines
+from tests.support.lab.drbd_nodes import PatientNode
+from tests.support.lab.kernel_cluster import KernelCluster
+from tests.support.lab.kernel_host import DATA_DISKS
+
+pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
+
+PATH = "/v1/selftest/cluster"
+POOLS = f"""
+modprobe --all dm_thin_pool vxlan
+vgcreate vg0 {DATA_DISKS[0]}
+vgcreate vg1 {DATA_DISKS[1]}; lvcreate --type thin-pool --size 5g --poolmetadataspare n --name tp0 vg1
+"""
+STEPS = ("create", "console", "flush", "snapshot", "migration", "replication", "handover", "resize", "delete")
+
+
+class NodeWithoutUefi(PatientNode):
+    start_script = "[ ! -d /usr/share/qemu/firmware ] || mount -t tmpfs none /usr/share/qemu/firmware" + (
+        PatientNode.start_script
+    )
+
+
+def test_replication_and_lvm_pass_and_leave_no_volume(monkeypatch: pytest.MonkeyPatch) -> None:
+    with KernelCluster(NodeWithoutUefi) as cluster:
+        for node in cluster.nodes.values():
+            node.host.run("sh", "-ec", POOLS, timeout=240)
+        cluster.api.call("POST", "/v1/pools", {"name": "thick", "volume_group": "vg0"})
+        cluster.api.call("POST", "/v1/pools", {"name": "thin", "volume_group": "vg1", "thin_pool": "tp0"})
+        for pool in ("thick", "thin"):
+            cluster.wait_for(
+                f"/v1/pools/{pool}",
+                lambda found: sum(bool(each["capacity_bytes"]) for each in found["nodes"]) == 2,
+                pool,
+            )
+        monkeypatch.setattr(kernel_cluster, "_TIMEOUT_S", 3600)
+        cluster.api.call("POST", PATH, {})
+        result = cluster.wait_for(PATH, lambda found: found["ended_at"], "the result")
+        print(*lines(result), sep="\n")
+        assert (result["state"], lines(result, "failed", "postponed")) == ("passed", [])
+        passed = {
+            (step["node"], step["subject"], step["step"]) for step in result["steps"] if step["state"] == "passed"
+        }
+        wanted = {
+            (node, pool, step) for node in cluster.nodes for pool in ("default", "thick", "thin") for step in STEPS
+        }
+        assert wanted - passed == {(node, "thick", "snapshot") for node in cluster.nodes}
+        for node in cluster.nodes.values():
+            assert node.host.run("lvs", "--noheadings", "-o", "lv_name", timeout=240).stdout.split() == ["tp0"]
+        assert cluster.api.call("GET", "/v1/replicas")["items"] == []

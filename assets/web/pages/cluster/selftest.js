@@ -1,5 +1,5 @@
 // The page of the acceptance test: starts it, and shows the steps of each node while it runs and afterwards.
-import { replaceKeepingFocus, section } from "../../components/detail_panel.js";
+import { replaceKeepingFocus } from "../../components/detail_panel.js";
 import { withDocumentation } from "../../components/documentation_link.js";
 import { h } from "../../components/dom.js";
 import { confirm, errorBox } from "../../components/forms/dialog.js";
@@ -41,7 +41,7 @@ function start(networks) {
       path: PATH,
       body: { networks: chosen(fields) },
     }),
-    action: (form) => send("POST", PATH, { networks: chosen(new FormData(form)) }),
+    action: (fields) => send("POST", PATH, { networks: chosen(fields) }),
   });
 }
 
@@ -126,7 +126,8 @@ function hostSection(host, steps, openHosts) {
 function sections({ hosts, steps }, openHosts) {
   const group = (key, states) => {
     const lines = steps.filter((step) => states.includes(step.state)).map((step) => stepLine(step, true));
-    return lines.length > 0 && section(t(key), lines);
+    const heading = h("div", { class: "section-head" }, h("h2", {}, t(key)));
+    return lines.length > 0 && h("section", { class: "section" }, heading, h("ul", { class: "lines" }, lines));
   };
   const byNode = Map.groupBy(steps, (step) => step.node);
   return [

@@ -62,6 +62,8 @@ def test_agents_that_are_killed_during_a_migration_leave_nothing(cluster: LabClu
 
 
 def test_five_faults_are_named(cluster: LabCluster, acceptance: Acceptance) -> None:
+    """Fails if a fault has no failed step with its cause, or if the run leaves anything."""
+
     def restart(host: LabHost) -> None:
         cluster.nodes[host.name].kill_all()
         cluster.nodes[host.name].start()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -66,7 +68,7 @@ class FakeTrials:
         """A fake host carries no frames, so it knows only what its own bridge lacks."""
         await self._state.apply_faults("trials.is_echoed")
         if probe.bridge not in self._state.section("bridges"):
-            raise HostError("netlink", f"cannot send through bridge {probe.bridge}: No such device")
+            raise HostError("netlink", f"cannot send through bridge {probe.bridge}: {os.strerror(errno.ENODEV)}")
         largest_bytes: int = self._state.section("trials").get("largest_frames", {}).get(probe.bridge, probe.size_bytes)
         return probe.size_bytes <= largest_bytes and probe.bridge not in self._state.section("lost_uplinks")
 

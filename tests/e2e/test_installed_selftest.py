@@ -50,7 +50,6 @@ def test_installed_product_passes_within_15_minutes_and_names_five_faults(
         host.install(*requirements, package)
         host.start_services({})
     form_cluster(hosts)
-    hosts[0].run("firewall-cmd", "--add-port=8080/tcp")
     acceptance = Acceptance(hosts, lambda _: ("girginosvm",))
     acceptance.set_up()
 

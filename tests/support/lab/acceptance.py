@@ -41,6 +41,7 @@ class Acceptance:
     def set_up(self) -> None:
         host, address = self.hosts[0], f"{self.hosts[0].address}:{_PORT}"
         server = f"rclone serve webdav --addr {address} --config=/dev/null {self._served}"
+        host.run("sh", "-c", f"firewall-cmd --add-port={_PORT}/tcp", check=False)  # not each host has firewalld
         host.run("sh", "-ec", f"mkdir -p {self._served}; setsid {server} >/dev/null 2>&1 </dev/null &")
         wait_until(lambda: host.run("ss", "-Hltn", f"sport = {_PORT}").stdout, 60, "the WebDAV server")
         options = ("--kind", "webdav", "--endpoint", f"http://{address}", "--insecure")

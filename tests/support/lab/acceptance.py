@@ -92,10 +92,8 @@ class Acceptance:
         restart(last)
 
         def has_noticed() -> bool:
-            nodes = self.call("node", "list")["items"]
-            return all(node["heard"] for node in nodes) and bool(
-                self.call("storage", "pool", "show", "second")["problem"]
-            )
+            shares = self.call("storage", "pool", "show", "second")["nodes"]
+            return all(share["heard"] for share in shares) and any(share["problem"] for share in shares)
 
         wait_until(has_noticed, 120, "the restarted node")
 

@@ -22,7 +22,7 @@ _RESET_AT_CLOSE: Final = struct.pack("ii", 1, 0)
 _REJECTED: Final = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EACCES, errno.EPERM)
 _PING_WAIT_S: Final = 0.5
 _PINGS: Final = 10
-_ATTEMPTS: Final = 3  # for each size, so that one lost packet is not taken for a limit
+_ATTEMPTS: Final = 3  # for each size and port, so that one lost packet is not taken for a limit
 _SMALL_BYTES: Final = 64
 _MAX_BYTES: Final = 65535
 _DO_NOT_FRAGMENT: Final = 2
@@ -58,8 +58,11 @@ async def closed_tcp_ports(path: ProbePath, ports: Sequence[int]) -> list[int]:
                     return not isinstance(error, ConnectionError)
                 return False
 
-    results = await asyncio.gather(*map(is_closed, ports))
-    return [port for port, closed in zip(ports, results, strict=True) if closed]
+    closed = list(ports)
+    for _ in range(_ATTEMPTS):  # each from another port: a firewall here may drop the answers to one of them
+        results = await asyncio.gather(*map(is_closed, closed))
+        closed = [port for port, has_failed in zip(closed, results, strict=True) if has_failed]
+    return closed
 
 
 def is_udp_rejected(path: ProbePath, port: int) -> bool:

@@ -111,6 +111,7 @@ class Acceptance:
             assert cause in failed
         assert "connection refused" in failed
         assert f"{first.name} backup dav" not in failed
+        assert f"{second.name} ports" not in failed
 
 
 def lines(result: Any, *states: str) -> list[str]:

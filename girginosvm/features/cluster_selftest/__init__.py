@@ -1,4 +1,4 @@
-"""The acceptance test, `selftest --cluster`: each node tries the ordinary commands on small VMs (ADR 0090)."""
+"""The acceptance test, `selftest --cluster`: each node tries the ordinary commands on small VMs (ADR 0085)."""
 
 from typing import Any, Final
 

@@ -137,11 +137,9 @@ def reachability_changes(
     so these stay unreachable while they are ``unheard``.
     """
     return tuple(
-        sorted(
-            node
-            for node in nodes - (unreachable & set(unheard))
-            if node in silent_ms and (silent_ms[node] >= UNREACHABLE_AFTER_MS) != (node in unreachable)
-        )
+        node
+        for node in sorted(nodes - (unreachable & set(unheard)))
+        if node in silent_ms and (silent_ms[node] >= UNREACHABLE_AFTER_MS) != (node in unreachable)
     )
 
 

@@ -10,11 +10,14 @@ from pathlib import Path
 import pytest
 
 from girginosvm.hypervisor.fake.state import FakeHostState
+from tests.integration.test_replicas import failpoints
 from tests.support.lab.namespaces import wait_until
 from tests.support.node_cluster import StartNode, membership, start_voters
 from tests.support.node_processes import REPO, Node
 
 PATH = "/v1/selftest/cluster"
+_TRIALS = ("ask_guest", "is_echoed", "closed_ports", "measure", "denials")
+TRIAL_FAILPOINTS = failpoints(*(f"trials.{name}" for name in _TRIALS))
 
 
 def start_command(node: Node, *words: str) -> subprocess.Popen[str]:
@@ -96,3 +99,14 @@ def test_killed_command_and_leader_leave_nothing_behind(nodes: dict[str, Node], 
     assert (result["state"], result["leftovers"]) == ("failed", [])
     assert any("the node was interrupted" in each["says"] for each in result["steps"])
     assert remains(nodes, destination) == []
+
+
+@pytest.mark.parametrize("point", TRIAL_FAILPOINTS)
+def test_agent_killed_at_a_trial_leaves_nothing_behind(start_node: StartNode, destination: Path, point: str) -> None:
+    nodes = start_voters(start_node, 2)
+    node, fuse = nodes["n1"], nodes["n1"].root / "fuse"
+    fuse.write_text(point)
+    assert "run" in nodes["n2"].call("POST", PATH, {})
+    node.wait_until(lambda: not fuse.exists(), "the kill")
+    result = wait_until(lambda: (found := nodes["n2"].call("GET", PATH))["ended_at"] and found, 600, "the result")
+    assert (result["state"], result["leftovers"], remains(nodes, destination)) == ("failed", [], [])

@@ -27,6 +27,7 @@ from tests.integration.test_alert_channels import CHANNEL_FAILPOINTS
 from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
 from tests.integration.test_cluster_comparison import REPLACEMENT_FAILPOINTS
+from tests.integration.test_cluster_selftest import TRIAL_FAILPOINTS
 from tests.integration.test_frozen_vms import LEADERLESS_FAILPOINTS
 from tests.integration.test_guest_probe import PROBE_FAILPOINTS
 from tests.integration.test_join import JOIN_FAILPOINTS
@@ -127,6 +128,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *RECOVERY_FAILPOINTS,
         *DATABASE_LOSS_FAILPOINTS,
         *REPLACEMENT_FAILPOINTS,
+        *TRIAL_FAILPOINTS,
     )
     covered = {point.partition("/")[2] for point in (*case_failpoints, *other_failpoints)}
     assert len(named_failpoints()) >= 30

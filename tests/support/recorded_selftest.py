@@ -1,4 +1,4 @@
-"""The part of the recorded log in which the acceptance test runs twice: it fails once, and is cancelled once."""
+"""The part of the recorded log in which the acceptance test fails, is cancelled, and passes."""
 
 from __future__ import annotations
 
@@ -40,6 +40,11 @@ def record_selftest(log: LogRecorder, destination: str, backup: str) -> None:
     log.run(commands.CancelClusterSelftest())
     _clean_up(log)
     assert log.engine.rows("SELECT state FROM selftest_run") == [{"state": "incomplete"}]
+    run = log.run(_BEGIN)["run"]
+    for row in log.engine.rows("SELECT node FROM selftest_part ORDER BY node"):
+        log.run(reports.EndSelftestPart(run=run, **row), node=row["node"])
+    _clean_up(log)
+    assert log.engine.rows("SELECT state FROM selftest_run") == [{"state": "passed"}]
 
 
 def _delete(log: LogRecorder) -> None:

@@ -21,9 +21,19 @@ _BOOLEANS: Final = dict.fromkeys(("true", "yes", "on", "1"), True) | dict.fromke
 
 
 class DocumentObject(dict[str, Any]):
-    """The keys and values of an object. ``nulls`` are the keys whose value was written as null, and not left out."""
+    """An object with keys whose value was written as null, and not left out. ``nulls`` are these keys."""
 
-    nulls: frozenset[str] = frozenset()
+    __slots__ = ("nulls",)
+    nulls: tuple[str, ...]
+
+
+def with_nulls(mapping: dict[str, Any], nulls: tuple[str, ...]) -> dict[str, Any]:
+    """Return an object that remembers these keys. One without any stays as it is, which needs less memory."""
+    if not nulls:
+        return mapping
+    marked = DocumentObject(mapping)
+    marked.nulls = nulls
+    return marked
 
 
 def without_nulls(entry: Any, keys: Collection[str]) -> Any:

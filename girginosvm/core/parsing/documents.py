@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import yaml
 
-from girginosvm.core.parsing.document_fields import DocumentObject
+from girginosvm.core.parsing.document_fields import with_nulls
 from girginosvm.core.parsing.text import fold_case
 from girginosvm.core.texts.phrases import phrase
 
@@ -51,13 +51,12 @@ def _from_json(value: Any, depth: int) -> Any:
         raise _unsupported()
     if isinstance(value, list):
         return [_json_entry(entry, number, depth + 1) for number, entry in enumerate(value, 1)]
-    mapping = DocumentObject()
+    mapping = {}
     for key, member in value:
         if (name := _key(key)) in mapping:
             raise ValueError(phrase("the key {name} occurs twice", name=repr(name[:40])))
         mapping[name] = _from_json(member, depth + 1)
-    mapping.nulls = frozenset(_key(key) for key, member in value if member is None)
-    return mapping
+    return with_nulls(mapping, tuple(_key(key) for key, member in value if member is None))
 
 
 def _json_entry(entry: Any, number: int, depth: int) -> Any:
@@ -111,7 +110,7 @@ def _from_yaml(node: yaml.Node) -> Any:
         return [_from_yaml(item) for item in node.value]
     if isinstance(node, yaml.ScalarNode):
         return None if _is_null(node) else _text(node.value)
-    mapping = DocumentObject()
+    mapping = {}
     for key, value in node.value:
         line = key.start_mark.line + 1
         if not isinstance(key, yaml.ScalarNode):
@@ -119,8 +118,7 @@ def _from_yaml(node: yaml.Node) -> Any:
         if (name := _key(key.value)) in mapping:
             raise ValueError(phrase("line {line} repeats the key {name}", line=line, name=repr(name[:40])))
         mapping[name] = _from_yaml(value)
-    mapping.nulls = frozenset(_key(key.value) for key, value in node.value if _is_null(value) and value.value)
-    return mapping
+    return with_nulls(mapping, tuple(_key(key.value) for key, value in node.value if _is_null(value) and value.value))
 
 
 def _is_null(node: yaml.Node) -> bool:

@@ -94,6 +94,7 @@ class ClusterSelftestReport(msgspec.Struct, frozen=True, kw_only=True):
 class ShowClusterSelftest(Query, frozen=True, kw_only=True):
     """It also says which hosts have changed since the cluster last passed the test."""
 
+    etag_rows = (("selftest_run", "one"),)
     brief: Annotated[bool, field("Leave the steps out.")] = False
 
     def fetch(self, reader: Reader) -> ClusterSelftest:

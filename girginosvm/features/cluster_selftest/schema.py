@@ -1,8 +1,8 @@
 """Tables of the acceptance test.
 
-``selftest_run`` has the last run, and the last one that has passed. ``selftest_part`` has the nodes of a run that have
-not ended their steps. ``selftest_object`` has all that a run has created, from the log entry that creates it until it
-is gone from all hosts; its rows may outlive their run.
+``selftest_run`` has the last run, and the last one that has passed; ``one`` finds both for If-Match.
+``selftest_part`` has the nodes of a run that have not ended their steps. ``selftest_object`` has all that a run has
+created, from the log entry that creates it until it is gone from all hosts; its rows may outlive their run.
 """
 
 from typing import Final
@@ -15,7 +15,7 @@ CHANGES: Final = (
         """
 CREATE TABLE selftest_run (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, state TEXT NOT NULL, started_ms INTEGER NOT NULL,
-  changed_ms INTEGER NOT NULL, setup TEXT NOT NULL
+  changed_ms INTEGER NOT NULL, setup TEXT NOT NULL, one INTEGER NOT NULL DEFAULT 1
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE selftest_part (node TEXT PRIMARY KEY, heard_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE selftest_step (

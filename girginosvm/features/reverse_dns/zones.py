@@ -52,7 +52,7 @@ def zone_warning(network: Network) -> str:
 
 
 def _is_classless(network: Network) -> bool:
-    return network.version == 4 and network.prefixlen > 24
+    return isinstance(network, ipaddress.IPv4Network) and network.prefixlen > 24
 
 
 def _example_zone(network: Network) -> str:

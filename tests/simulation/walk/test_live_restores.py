@@ -30,13 +30,13 @@ class Source:
 def source():
     source, serve, pull = Source(), Archive.serve, overlays.FakeOverlays.pull
 
-    def serve_live(archive, workers):
+    def serve_live(archive, workers, node):
         async def serve_disks(job, progress):
             await archive.connect()
             return dict.fromkeys(job.exports, DataMap.of(1, ()))
 
         workers.answers[ServeDisks] = serve_disks
-        return serve(archive, workers)
+        return serve(archive, workers, node)
 
     async def pull_when_open(*arguments):
         while not source.is_open:  # noqa: ASYNC110 - the time is virtual

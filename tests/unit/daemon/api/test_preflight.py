@@ -38,7 +38,7 @@ async def test_keys_and_user_data_are_normalized() -> None:
     vm = await check_vm(
         ssh_keys=(f"# keys\r\n  {SSH_KEY}\r\n{SSH_KEY}\r\n",), user_data=base64.b64encode(USER_DATA.encode()).decode()
     )
-    assert (vm.ssh_keys, vm.user_data) == ((SSH_KEY, SSH_KEY), USER_DATA)
+    assert (vm.ssh_keys, vm.user_data) == ((SSH_KEY,), USER_DATA)
     assert encode_for_level(vm, 1).version == 1
 
 

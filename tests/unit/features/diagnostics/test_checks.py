@@ -280,7 +280,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
         {"unreachable_nodes": ("n3",)} | third_member(vms=2),
         "nodes",
         "warn",
-        "more than three minutes: n3; VMs there: 2 (n3). Their state is unknown, and they are not started on another",
+        "more than three minutes: n3; VMs there: 2 (n3). Their state is unknown. Only protected VMs are started on",
     ),
     (
         {"releases": facts.Releases({"n1": "0.2.0", "n2": "", "n3": "0.1.0", "n4": "0.2.0"}, 1, LEVEL_WAITS)},

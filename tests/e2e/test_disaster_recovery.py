@@ -129,7 +129,7 @@ def checksum_by_restic(server: Server, key: str, cluster: str, vm: str) -> str:
         "PATH": os.environ["PATH"],
         "RESTIC_REPOSITORY": f"s3:http://127.0.0.1:{server.port}/backups/{cluster}/vm/{vm}",
         "RESTIC_PASSWORD": key.strip(),
-        "AWS_ACCESS_KEY_ID": "AKIAEXAMPLE",
+        "AWS_ACCESS_KEY_ID": server.fields()["access_key"],
         "AWS_SECRET_ACCESS_KEY": server.password,
         "AWS_DEFAULT_REGION": "us-east-1",
     }

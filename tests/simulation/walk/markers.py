@@ -123,7 +123,7 @@ class Markers:
             return []
         if command == "AttachDisk":
             number = min(set(range(len(vm.disks) + 1)) - {disk.number for disk in vm.disks})
-            self._set(vm.id, state | {number: {self._retained.pop((vm.node, fields["retained"].path))}})
+            self._set(vm.id, state | {number: {self._retained.pop(fields["retained"])}})
             return []
         if command == "RestoreBackup":
             saved = fields["disks"].items()

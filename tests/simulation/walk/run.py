@@ -134,7 +134,9 @@ class Run:
             parts = self.cluster.list("ListBatchResults", operation=result["operation"])
             name, vms = command.single.action.name, {part.vm: vms[part.vm] for part in parts if not part.refusal}
         if name == "AttachDisk":
-            fields = fields | {"retained": next(disk for disk in retained_disks if disk.id == fields["disk"])}
+            disk = next(disk for disk in retained_disks if disk.id == fields["disk"])
+            # Right after a join, lists have the ID of the node in place of its name.
+            fields = fields | {"retained": (self.cluster.node(disk.node).name, disk.path)}
         for vm in vms.values():
             later = disks_without_snapshot(self.cluster, vm, fields.get("snapshot"))
             self.markers.note(name, fields | {"later": later}, vm, request, clone=result.get("vm"))

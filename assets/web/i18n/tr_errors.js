@@ -1385,6 +1385,7 @@ export default {
   "choose another node with --target": "--target ile başka bir düğüm seçin",
   "if VM {vm} was on another host that has failed, make sure that this host is off": "{vm} sanal makinesi arızalanan başka bir sunucudaysa o sunucunun kapalı olduğundan emin olun",
   "the copy {backing} is missing; its storage pool may not be mounted": "{backing} kopyası yok; depolama havuzu bağlanmamış olabilir",
+  "node {name} has mounted the directory {path} too, so both copies would be one file; give each node a directory of its own": "{path} dizinini {name} düğümü de bağlamış; iki kopya tek bir dosya olurdu. Her düğüme ayrı bir dizin verin",
   "cannot find the address of {host}: {reason}": "{host} sunucusunun adresi bulunamıyor: {reason}",
   // features/schedule
   "{name}= is not supported; write only the times, in UTC": "{name}= desteklenmiyor; yalnızca zamanları, UTC olarak yazın",

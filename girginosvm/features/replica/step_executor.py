@@ -8,6 +8,7 @@ import ipaddress
 import os
 import socket
 import sys
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -25,11 +26,14 @@ from girginosvm.features.replica import plan as plans
 from girginosvm.features.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplicaRemoved
+from girginosvm.hypervisor.storage import pool_users
 
 # The wait for a power-off is limited: QEMU stops the guest at once, but cannot end while it waits for a suspended disk.
 _POWER_OFF_TIMEOUT_S: Final = 5.0
 _ANY_GENERATION: Final = sys.maxsize  # drivers refuse only a generation that is older than the domain's
 _SOURCE_RETRY_S: Final = 0.3
+_OTHER_HOLDERS: Final = """SELECT node FROM replica WHERE vm = ?1 AND node <> ?2 AND (keeps OR NOT removing)
+UNION SELECT node FROM disk_kept WHERE node <> ?2 AND substr(?3, -length(path)) = path"""
 
 
 async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.Step, state: LocalState) -> None:
@@ -138,6 +142,14 @@ async def _ensure(context: NodeContext, desired: DesiredReplica) -> None:
         if desired.is_known:  # it is smaller than the disk if the host has failed during an enlargement
             continue
         await volumes.ensure_pool(pool)
+        if names := await _nodes_with_same_file(context, spec.vm, disk.backing):
+            detail = phrase(
+                "node {name} has mounted the directory {path} too, so both copies would be one file; "
+                "give each node a directory of its own",
+                name=names[0],
+                path=pool,
+            )
+            raise HostError("replica-refused", detail)
         size_bytes = backing_bytes(disk.size_bytes)
         await volumes.ensure(VolumeSpec(path=disk.backing, format="raw", size_bytes=size_bytes, pool=pool))
     await replicas.ensure(spec)
@@ -149,8 +161,17 @@ async def _remove(context: NodeContext, desired: DesiredReplica) -> None:
     await context.host.leases.remove(vm)
     _announce_opening(context)
     for disk in () if desired.is_kept else desired.spec.disks:
-        await context.host.volumes.remove(disk.backing)
+        if not await _nodes_with_same_file(context, vm, disk.backing):
+            await context.host.volumes.remove(disk.backing)
     await context.propose(ReportReplicaRemoved(vm=vm, node=context.node))
+
+
+async def _nodes_with_same_file(context: NodeContext, vm: str, backing: str) -> tuple[str, ...]:
+    """Return the names of the other nodes whose copy of a disk is this very file, because they share its directory."""
+    holders = await context.read(lambda reader: reader.column(_OTHER_HOLDERS, (vm, context.node, backing)))
+    if context.settings.fake_host or not holders:
+        return ()
+    return await asyncio.to_thread(pool_users.users_among, Path(backing).parent, holders)
 
 
 def _resolve_spec(spec: ReplicaSpec, context: NodeContext) -> ReplicaSpec:

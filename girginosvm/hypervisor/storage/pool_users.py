@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import os
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +37,11 @@ def other_users(directory: Path, node: str, name: str) -> tuple[str, ...]:
     """
     files = set(directory.glob(f"{USER_PREFIX}*")) - {directory / f"{USER_PREFIX}{node}"}
     return tuple(sorted({_user_of(file, _VALID_S) for file in files} - {"", name}))
+
+
+def users_among(directory: Path, nodes: Iterable[str]) -> tuple[str, ...]:
+    """Return the names of those nodes, given by their IDs, that have used a pool within a day."""
+    return tuple(sorted({_user_of(directory / f"{USER_PREFIX}{node}", _VALID_S) for node in nodes} - {""}))
 
 
 def _user_of(file: Path, max_age_s: int) -> str:

@@ -7,10 +7,16 @@ from pathlib import Path
 
 import pytest
 
+from girginosvm.core.errors import HostError
 from girginosvm.daemon.diagnostics.guest_storage_facts import guest_storage_facts
 from girginosvm.features.diagnostics.facts import Facts
 from girginosvm.features.diagnostics.guest_storage_checks import check_guest_storage
+from girginosvm.features.ha.commands import CreateReplicas
+from girginosvm.features.replica import plan
+from girginosvm.features.replica.load_desired import load_replicas
+from girginosvm.features.replica.step_executor import run_step
 from girginosvm.features.storage.reconciler import StorageReconciler
+from girginosvm.features.vm.reports import ReportVm
 from girginosvm.hypervisor.storage.volumes import HostVolumes
 from tests.support.feature_engine import NODE
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
@@ -63,6 +69,35 @@ async def test_agent_deletes_only_the_unfinished_files_of_its_own_vms_at_its_sta
 async def test_doctor_names_the_other_node_on_both(nodes):
     found = [(check.state, check.code, check.values["names"]) for node in nodes for check in await warnings(node)]
     assert found == [("warn", "pool.shared", "n2"), ("warn", "pool.shared", "h1")]
+
+
+def replicate_vm(engine):
+    vm = create_vm(engine, "web", node=NODE)["vm"]
+    engine.run(ReportVm(vm=vm, node=NODE, state="running", observed_generation=1))
+    engine.run(CreateReplicas(vm=vm, target="n2", secret="secret"))
+
+
+async def run_on_copy(context, step):
+    """Return the file of the node's copy."""
+    (desired,) = (await context.read(lambda reader: load_replicas(reader, context))).desired
+    await run_step(context, desired, step, plan.LocalState())
+    return Path(desired.spec.disks[0].backing)
+
+
+async def test_replication_is_refused_on_both_nodes(engine, nodes, share):
+    replicate_vm(engine)
+    files = set(share.iterdir())
+    for context, other in zip(nodes, ("n2", "h1"), strict=True):
+        with pytest.raises(HostError, match=f"node {other} has mounted the directory .* too"):
+            await run_on_copy(context, plan.Ensure())
+    assert set(share.iterdir()) == files
+
+
+async def test_removal_of_a_copy_keeps_the_file_that_is_the_other_copy_too(engine, nodes, share):
+    replicate_vm(engine)
+    file = share / Path(engine.reader.value("SELECT backing FROM replica_disk")).name
+    file.touch()
+    assert (await run_on_copy(nodes[1], plan.Remove())).samefile(file)
 
 
 async def test_node_that_has_given_the_directory_up_ceases_to_count(engine, nodes, share):

@@ -62,7 +62,22 @@ class DiskChangeReconciler:
         parts, disks = await self._context.read(self._load)
         if not parts and not disks:
             return None
-        observed = {replica.vm: replica for replica in await self._context.host.replicas.observe()}
+        try:
+            observed = {replica.vm: replica for replica in await self._context.host.replicas.observe()}
+        except HostError:
+            # Creating a volume needs no DRBD, and the change would wait long for it. The next step times out soon.
+            self._start_due([part for part in parts if part.step in ("create", "creating")], {}, active, queue)
+            raise
+        self._start_due(parts, observed, active, queue)
+        for disk in disks:
+            replica = observed.get(disk.vm)
+            if replica is not None and replica.is_in_sync and _is_small(disk, replica):
+                queue.keep_running(f"{disk.vm} {disk.minor} size", partial(self._catch_up, disk, replica))
+        return _POLL_S if parts else None
+
+    def _start_due(
+        self, parts: list[_Part], observed: dict[str, ObservedReplica], active: frozenset[str], queue: WorkQueue
+    ) -> None:
         for part in parts:
             subject, replica = f"{part.vm} {part.minor}", observed.get(part.vm)
             if subject in active:
@@ -71,11 +86,6 @@ class DiskChangeReconciler:
             elif is_due(part, replica, has_copy=part.has_copy, other_uses_disk=part.other_uses_disk):
                 self._steps[subject] = part.step
                 queue.submit(subject, partial(self._run, part))
-        for disk in disks:
-            replica = observed.get(disk.vm)
-            if replica is not None and replica.is_in_sync and _is_small(disk, replica):
-                queue.keep_running(f"{disk.vm} {disk.minor} size", partial(self._catch_up, disk, replica))
-        return _POLL_S if parts else None
 
     def _load(self, reader: Reader) -> tuple[list[_Part], list[ReplicatedDisk]]:
         node = (self._context.node,)

@@ -159,6 +159,11 @@ def test_one_fault_after_every_eighth_step_loses_nothing(change):
         Interruption(_COMMON_FAULTS[count % len(_COMMON_FAULTS)], step).check(partial(run_change, change))
 
 
+def test_new_disk_is_given_up_soon_if_drbd_fails_on_the_standby_node():
+    """Fails if the operation still runs after 150 s."""
+    Interruption("second-drbd-programs-fail", 1).check(partial(run_change, "add"))
+
+
 @pytest.mark.parametrize(("fault", "code"), [("drbd-link", "replica-not-ready"), ("second-power", "node-unheard")])
 def test_changes_are_refused_while_a_copy_is_away(fault, code):
     async def scenario(cluster):

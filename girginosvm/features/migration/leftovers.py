@@ -13,6 +13,7 @@ from girginosvm.features.migration.reports import ReportLeftover
 from girginosvm.features.settled_domain import settled_domain
 from girginosvm.features.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.on_host import serial_log
+from girginosvm.features.vm.on_host.address_waits import wait_until_unanswered
 from girginosvm.features.vm.on_host.load_desired import desired_generation, desired_vm
 from girginosvm.features.vm.on_host.takeover_files import keep_takeover_files
 from girginosvm.features.vm.records import LeftoverKind
@@ -52,6 +53,8 @@ async def delete_leftover(context: NodeContext, row: Leftover) -> None:
     if kind is LeftoverKind.TAKEN_OVER:
         await host.domains.power_off(vm, generation=row.generation)
         await keep_takeover_files(context, vm, row.generation)
+    if kind is LeftoverKind.MOVED or kind is LeftoverKind.TAKEN_OVER:
+        await wait_until_unanswered(context, vm)
     if kind is not LeftoverKind.DISKS_REPLACED:
         await host.migrations.discard(vm, generation=row.generation, keep_tpm=is_kept)
         await host.seeds.remove(str(context.seed_path(vm)))

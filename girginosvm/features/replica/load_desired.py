@@ -108,6 +108,13 @@ def _can_end_discarding(reader: Reader) -> bool:
     return True
 
 
+def _is_other_alone(reader: Reader, row: _OwnCopy) -> bool:
+    """Return whether the VM's node has reported that it is the primary without this copy. If it is held, it cannot
+    become the primary before a user has chosen a copy."""
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND is_primary AND connection <> 'connected'"
+    return row.is_held or reader.one(sql, (row.vm, row.vm_node)) is not None
+
+
 def _with_port_of(host: str, member_address: str) -> str:
     """Return an address of the replication network with the port of Raft, on which leases are exchanged there too."""
     port = parse_host_port(member_address)[1]
@@ -185,7 +192,7 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
         other_is_behind=other is None or other.detached or (row.wrote_alone and not is_taken_over),
         closes_interfaces=_closes_interfaces(reader),
         is_taken_over=is_taken_over,
-        other_takes_over=row.awaits_promotion and not is_taken_over,
+        other_may_lack_write=row.vm_node != context.node and (row.awaits_promotion or not _is_other_alone(reader, row)),
         stale_after_ms=policy.stale_after_s * 1000,
         can_end_discarding=_can_end_discarding(reader),
         is_held=row.is_held and not row.forced,

@@ -40,7 +40,8 @@ def is_unchanged(before: DesiredReplica, now: DesiredReplica) -> bool:
 def _permissions(desired: DesiredReplica) -> tuple[object, ...]:
     return (
         (desired.has_vm, desired.spec.secret, desired.spec.disks, desired.is_new),
-        (desired.discarded_node, desired.other_takes_over, desired.is_forced, desired.was_detached, desired.is_held),
+        (desired.discarded_node, desired.discarded_node == desired.spec.node and desired.other_may_lack_write),
+        (desired.is_forced, desired.was_detached, desired.is_held),
         (desired.is_removed, desired.is_kept, desired.is_restorable, desired.waits_for_other),
     )
 

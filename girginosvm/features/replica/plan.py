@@ -145,7 +145,8 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     a request. ``waits_for_other`` and ``other_waits``: this copy of a deleted VM, or the other one, may be deleted only
     if the one that is retained has all the data. ``other_is_behind``: the log knows that the other copy lacks writes.
     ``is_taken_over``: a failover has given the VM to this node, which has not reported itself as the primary yet.
-    ``other_takes_over``: the same for the other node. If that has booted, only this copy may have the last write.
+    ``other_may_lack_write``: the other node has the VM, but is not known to have gone on alone as the primary. If its
+    power has failed just when it got the VM, only this copy has the last write.
     ``stale_after_ms``: the longest wait of a lease that this node may have granted before its boot.
     ``is_replaced``: this copy no longer belongs to the others (``replacement.py``). ``is_restorable``: it is kept.
     """
@@ -177,7 +178,7 @@ class DesiredReplica(msgspec.Struct, frozen=True, kw_only=True):
     is_restorable: bool = False
     closes_interfaces: bool = False  # below feature level 3 the whole VM waits for the end of the last grant
     is_taken_over: bool = False
-    other_takes_over: bool = False
+    other_may_lack_write: bool = False
     stale_after_ms: int = 0
     can_end_discarding: bool = False  # from feature level 4, the VM's node can end ``discarded_node``, too
     is_held: bool = False  # the VM has returned after a restore without a guest, so the other copy may be newer
@@ -405,7 +406,7 @@ def _plan_connection(
     others_write = observed.primary and any(peer.primary for peer in observed.peers)
     if desired.has_two_primaries != state.two_primaries and (desired.has_two_primaries or not others_write):
         steps.append(AllowTwoPrimaries(desired.has_two_primaries))
-    discards = desired.discarded_node == desired.spec.node and not (observed.primary or desired.other_takes_over)
+    discards = desired.discarded_node == desired.spec.node and not (observed.primary or desired.other_may_lack_write)
     is_requested = desired.attempt != state.attempt
     has_given_up = any(peer.connection == "off" for peer in observed.peers)
     # DRBD does not always give up on both sides. So once a copy is chosen, both try until they are connected.

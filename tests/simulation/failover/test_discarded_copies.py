@@ -8,6 +8,7 @@ from girginosvm.features.ha.commands import RecoverReplicas
 from girginosvm.features.ha.policy_commands import PauseFailover, ResumeFailover
 from girginosvm.features.migration.commands import CancelMigration, MigrateVm
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.replica.reports import ReportReplica
 from girginosvm.features.vm.commands import DestroyVm
 from girginosvm.features.vm.power import StopVm
 from girginosvm.state import sqlite
@@ -125,6 +126,8 @@ def test_option_is_taken_back_when_the_copy_has_become_the_only_current_one():
     async def scenario(cluster):
         vm = await cluster.create_vm()
         cluster.set_cuts({"drbd", FIRST})  # its writes are suspended, so the copies stay equal
+        last_report = ReportReplica(vm=vm, node=FIRST, is_primary=True, disk="up-to-date", connection="connecting")
+        cluster.run(last_report, FIRST)
         cluster.run(RecoverReplicas(vm=vm, discard=SECOND))
         await cluster.wait_until(lambda: cluster.links[vm].read().copies[SECOND].discards)
         cluster.run(PauseFailover(vm=vm))

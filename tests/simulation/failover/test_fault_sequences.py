@@ -38,7 +38,7 @@ async def create_vm_with_two_interfaces(cluster, *, replicated=True):
 
 
 async def interrupt(procedure, interruption, cluster):
-    """Returns the number of steps."""
+    """Returns the steps."""
     replicated = procedure != "migration"
     vm, _ = await create_vm_with_two_interfaces(cluster, replicated=replicated)
     await cluster.run_for(1)
@@ -55,10 +55,10 @@ async def interrupt(procedure, interruption, cluster):
     else:
         cluster.run(MigrateVm(vm=vm, target=SECOND))
     await cluster.run_for(35)
-    count = len(cluster.steps)
+    steps = list(cluster.steps)
     await check_recovery(cluster, vm, replicated=replicated)
     assert interruption.step or cluster.answering(vm) == [cluster.second], cluster.describe()
-    return count
+    return steps
 
 
 def run_procedure(procedure, interruption):
@@ -66,8 +66,12 @@ def run_procedure(procedure, interruption):
 
 
 @cache
-def count_steps(procedure):
+def steps_of(procedure):
     return run_procedure(procedure, Interruption())
+
+
+def count_steps(procedure):
+    return len(steps_of(procedure))
 
 
 def check_each_step(procedure, fault):
@@ -80,6 +84,16 @@ def test_one_fault_after_each_step_keeps_promises(procedure):
     within 300 s of the repair. A replicated VM must be protected again by then, too."""
     for step in range(1, count_steps(procedure) + 1):
         Interruption(list(FAULTS)[step % len(FAULTS)], step).check(partial(run_procedure, procedure))
+
+
+@pytest.mark.parametrize(
+    ("procedure", "fault"), [("replicated-migration", "second-power"), ("migration", "first-agent-killed")]
+)
+def test_fault_right_after_the_vm_is_given_away_keeps_promises(procedure, fault):
+    """Fails if the source's copy loses the write that the target had only in its cache, or if the source forgets the
+    VM while it still answers for its routed address."""
+    steps = [step.rpartition(" ")[2] for step in steps_of(procedure)]
+    Interruption(fault, steps.index("CompleteMigration") + 1).check(partial(run_procedure, procedure))
 
 
 async def cause_random_faults(cluster):

@@ -56,7 +56,7 @@ _REPORT_VERB: Final = "report"
 # Whether only administrators have a permission, for each permission of a registered action.
 _ADMIN_ONLY: Final[dict[str, bool]] = {}
 # All that a billing system may do, so that a new permission is refused until it is added here. For VMs, operations and
-# projects, ``features/customer/billing.py`` narrows it down further.
+# projects, ``features/access/customer/billing.py`` narrows it down further.
 _BILLING_PERMISSIONS: Final = frozenset(
     f"{resource}.{verb}"
     for resource, verbs in {

@@ -91,7 +91,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     # none for so many seconds.
     center_backup_keep: Annotated[int, msgspec.Meta(ge=0, le=365)] = 14
     center_backup_delay: Annotated[int, msgspec.Meta(ge=0, le=86_400)] = 1800
-    # High availability. A value that is changed on one node becomes the cluster's (``features/ha/policy.py``).
+    # High availability. A value that is changed on one node becomes the cluster's (``features/ha/failover/policy.py``).
     ha_vm_live: bool = False
     stale_after: Annotated[int, msgspec.Meta(ge=10, le=3600)] = 20
     ha_dead_after: str = ""  # such as 800ms, or off; empty: the default of the cluster

@@ -19,7 +19,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path
-from girginosvm.features.context import ReadFn
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.state.reader import Reader
 
 T = TypeVar("T")

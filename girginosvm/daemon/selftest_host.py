@@ -1,6 +1,6 @@
 """``girginosvm selftest --host``: lets the node test its host with a small VM, and adds what SELinux has denied.
 
-The running agent does the work (``features/selftest``), so it meets the restrictions of its service, and the VM is
+The running agent does the work (the feature ``selftest``), so it meets the restrictions of its service, and the VM is
 deleted even if this process is killed.
 """
 
@@ -15,7 +15,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.features.selftest.requests import SelftestReport, SelftestStep
+from girginosvm.features.administration.selftest.requests import SelftestReport, SelftestStep
 from girginosvm.hypervisor import selinux, selinux_denials
 
 _TIMEOUT_S: Final = 900

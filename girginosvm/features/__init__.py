@@ -1,1 +1,1 @@
-"""Features: one package for each resource of the API, each with a manifest in its ``__init__``."""
+"""Features in twelve areas. A feature is a resource of the API, and declares what it has in a manifest."""

@@ -18,7 +18,6 @@ FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 # These run on one node only, because they use the host or its clock.
 SINGLE_NODE_FILES = (
     "address_waits.py",
-    "attachment_handlers.py",
     "attempt.py",
     "bookings.py",
     "bundles.py",
@@ -30,7 +29,6 @@ SINGLE_NODE_FILES = (
     "daily.py",
     "disk_copies.py",
     "downloads.py",
-    "iso_reconciler.py",
     "pieces.py",
     "link_steps.py",
     "live_pull.py",
@@ -41,7 +39,6 @@ SINGLE_NODE_FILES = (
     "examine_adopted.py",
     "file_users.py",
     "firmware.py",
-    "evacuation_reconciler.py",
     "handlers.py",
     "host_state.py",
     "json_client.py",
@@ -63,6 +60,7 @@ SINGLE_NODE_FILES = (
     "readiness.py",
     "reconciler.py",
     "recovery_codes.py",
+    "other_nodes.py",
     "outcome.py",
     "reporting.py",
     "scratch.py",
@@ -89,7 +87,13 @@ SINGLE_NODE_FILES = (
     "trial_vm.py",
     "user_data.py",
 )
-FILES = sorted(file for file in FEATURES.glob("*/**/*.py") if file.name not in SINGLE_NODE_FILES)
+# In a package with several features, the name of a module begins with that of its feature.
+SINGLE_NODE_SUFFIXES = ("_handlers.py", "_reconciler.py")
+FILES = sorted(
+    file
+    for file in FEATURES.glob("*/*/**/*.py")
+    if file.name not in SINGLE_NODE_FILES and not file.name.endswith(SINGLE_NODE_SUFFIXES)
+)
 NONDETERMINISTIC_MODULES = {
     "time",
     "datetime",

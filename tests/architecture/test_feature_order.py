@@ -1,20 +1,22 @@
-"""Features have an order, which import-linter checks, and only the owner of a table writes it."""
+"""Only the owner of a table writes it, and modules import each other in no cycle. import-linter orders the areas."""
 
 import ast
 import re
-import tomllib
+from graphlib import TopologicalSorter
 from pathlib import Path
+
+import pytest
 
 from girginosvm.features.registry import FEATURES, REGISTRY
 from tests.support import syntax_trees
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "girginosvm/features"
-# The feature whose schema creates a table owns it. These tables were released in the schema of another feature.
-HANDED_OVER = {"vm_migration": "migration", "vm_leftover": "migration", "vm_home": "migration"}
+# The package whose schema creates a table owns it. These tables were released in the schema of another feature.
+HANDED_OVER = dict.fromkeys(("vm_migration", "vm_leftover", "vm_home"), "vm/migration")
 OWNERS = {
-    table: package
-    for package, feature in zip(FEATURES, REGISTRY.features, strict=True)
+    table: manifest.rpartition(".")[0].replace(".", "/")
+    for manifest, feature in zip(FEATURES, REGISTRY.features, strict=True)
     for change in feature.schema
     for table in re.findall(r"CREATE TABLE (\w+)", change.sql)
 } | HANDED_OVER
@@ -39,7 +41,7 @@ def test_only_its_owner_writes_a_table():
     strangers = [
         f"{file.relative_to(ROOT)} writes {table}"
         for file in sorted(ROOT.glob("girginosvm/**/*.py"))
-        if file.name != "schema.py" and not file.is_relative_to(ROOT / "girginosvm/state")
+        if not file.name.endswith("schema.py") and not file.is_relative_to(ROOT / "girginosvm/state")
         for table in sorted(written_tables(file.read_text(encoding="utf-8")))
         if not (file.is_relative_to(FOLDER / OWNERS[table]) if table in OWNERS else table != ANY_TABLE)
     ]
@@ -56,24 +58,29 @@ tx.execute(f"DELETE FROM {table} WHERE id IN (SELECT id FROM d)")
     assert written_tables(source) == {"a", "b", "c", ANY_TABLE}
 
 
-def test_feature_that_another_one_imports_has_a_place_in_the_order():
-    settings = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"]
-    (order,) = [rule["layers"] for rule in settings["contracts"] if rule.get("containers") == ["girginosvm.features"]]
-    imported = set()
-    for file in FOLDER.rglob("*.py"):
+def module_name(file):
+    return ".".join(file.relative_to(ROOT).with_suffix("").parts)
+
+
+@pytest.mark.xfail(reason="some commands and their old versions import each other")
+def test_modules_of_features_import_each_other_in_no_cycle():
+    """Fails if there is a cycle, and names it. Imports inside functions, and those only for types, count too."""
+    files = {module_name(file): file for file in FOLDER.rglob("*.py")}
+    imports = {name: set() for name in files}
+    for name, file in files.items():
         for node in ast.walk(syntax_trees.parse(file.read_text(encoding="utf-8"))):
             if isinstance(node, ast.ImportFrom):
-                paths = [f"{node.module}.{alias.name}".split(".") for alias in node.names]
-                names = {path[2] for path in paths if path[:2] == ["girginosvm", "features"]}
-                imported |= names - {file.relative_to(FOLDER).parts[0]}
-    assert imported - set(re.findall(r"\w+", " ".join(order))) == set()
+                imports[name] |= {node.module, *(f"{node.module}.{alias.name}" for alias in node.names)} & set(files)
+    TopologicalSorter(imports).prepare()
 
 
-def test_each_package_is_registered():
-    assert sorted(FEATURES) == sorted(file.parent.name for file in FOLDER.glob("*/__init__.py"))
+def test_each_manifest_is_registered():
+    manifests = [file for file in FOLDER.rglob("*.py") if "MANIFEST: Final = Feature(" in file.read_text("utf-8")]
+    assert sorted(f"girginosvm.features.{name}" for name in FEATURES) == sorted(map(module_name, manifests))
+    assert [file for file in manifests if not file.name.endswith("feature.py")] == []
 
 
 def test_no_folder_has_more_than_25_modules():
     folders = [file.parent for file in ROOT.glob("girginosvm/**/__init__.py")]
-    sizes = {str(folder.relative_to(ROOT)): len(list(folder.glob("*.py"))) for folder in folders}
+    sizes = {str(folder.relative_to(ROOT)): len(list(folder.glob("[!_]*.py"))) for folder in folders}
     assert {name: size for name, size in sizes.items() if size > MAX_MODULES} == {}

@@ -30,7 +30,7 @@ def test_few_comparisons_are_outside_legacy_modules() -> None:
     found = [
         f"{file.relative_to(PACKAGE)}:{line}"
         for file in sorted(PACKAGE.rglob("*.py"))
-        if file.name != "legacy.py"
+        if not file.name.endswith("legacy.py")
         for line in comparisons(file.read_text(encoding="utf-8"))
     ]
     assert len(found) < LIMIT, "\n".join(found)

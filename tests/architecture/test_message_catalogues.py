@@ -15,15 +15,15 @@ from girginosvm.core.texts import messages as core
 from girginosvm.core.texts.sentence_parser import parse_sentence
 from girginosvm.core.texts.stored_messages import decode_text, encode_message
 from girginosvm.core.texts.stored_texts import STORED_TEXTS, as_sentence
-from girginosvm.features.diagnostics import messages as diagnostics
-from girginosvm.features.node.messages import MESSAGES as PLACEMENT_MESSAGES
+from girginosvm.features.cluster.node.messages import MESSAGES as PLACEMENT_MESSAGES
+from girginosvm.features.monitoring.diagnostics import messages as diagnostics
 from girginosvm.features.registry import REGISTRY
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from tests.support import syntax_trees
 
 ROOT = Path(__file__).parents[2]
 PACKAGE = ROOT / "girginosvm"
-CHECK_FILES = tuple((PACKAGE / "features/diagnostics").glob("*_checks.py"))
+CHECK_FILES = tuple((PACKAGE / "features/monitoring/diagnostics").glob("*_checks.py"))
 OWN_CATALOGUES = ("check.", "advice.", "placed.")
 CATALOGUES = {
     "check.": diagnostics.MESSAGES,
@@ -89,7 +89,7 @@ def test_failed_checks_have_advice() -> None:
         for node in ast.walk(syntax_trees.parse(path.read_text(encoding="utf-8")))
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "Check"
     }
-    assert constructors == {"features/diagnostics/messages.py"}
+    assert constructors == {"features/monitoring/diagnostics/messages.py"}
     calls = [
         node
         for path in CHECK_FILES
@@ -110,39 +110,39 @@ def test_failed_checks_have_advice() -> None:
 
 
 MESSAGE_SOURCES = (
-    "features/disk_change/handlers.py",
-    "features/ha/failover.py",
-    "features/liveness/service.py",
-    "features/backup_check/reports.py",
-    "features/restore_test/handlers.py",
-    "features/vm_backup/reports.py",
-    "features/vm_backup/service.py",
-    "features/converter/copying.py",
-    "features/vm_restore/handlers.py",
-    "features/vm_restore/live_pull.py",
-    "features/ha/decision.py",
-    "features/ha/queries.py",
-    "features/drill/prediction.py",
-    "features/drill/queries.py",
-    "features/ha/failed_starts.py",
-    "features/lost_devices/commands.py",
-    "features/uefi/service.py",
-    "features/tpm/service.py",
-    "features/processor/overview.py",
-    "features/replica/replacement.py",
-    "features/migration/start.py",
-    "features/migration/reports.py",
-    "features/migration/target.py",
+    "features/vm/disk_change/handlers.py",
+    "features/ha/failover/failover.py",
+    "features/replication/liveness/service.py",
+    "features/backup/check/reports.py",
+    "features/backup/restore_test/handlers.py",
+    "features/backup/vm_backup/reports.py",
+    "features/backup/vm_backup/service.py",
+    "features/transfer/vm_import/copying.py",
+    "features/backup/vm_restore/handlers.py",
+    "features/backup/vm_restore/live_pull.py",
+    "features/ha/failover/decision.py",
+    "features/ha/failover/queries.py",
+    "features/ha/drill/prediction.py",
+    "features/ha/drill/queries.py",
+    "features/ha/failover/failed_starts.py",
+    "features/ha/planned_move/lost_devices_commands.py",
+    "features/replication/firmware/uefi_service.py",
+    "features/replication/firmware/tpm_service.py",
+    "features/cluster/processor/overview.py",
+    "features/replication/replica/replacement.py",
+    "features/vm/migration/start.py",
+    "features/vm/migration/reports.py",
+    "features/vm/migration/target.py",
     "core/feature_levels.py",
-    "features/vm/service.py",
-    "features/vm/on_host/plan.py",
-    "features/vm/on_host/load_desired.py",
-    "features/vm/on_host/report_diff.py",
-    "features/vm/on_host/task_executor.py",
-    "features/vm/on_host/task_plan.py",
-    "features/vm/tasks.py",
-    "features/hardware/handlers.py",
-    "features/snapshot/handlers.py",
+    "features/vm/vm/service.py",
+    "features/vm/vm/on_host/plan.py",
+    "features/vm/vm/on_host/load_desired.py",
+    "features/vm/vm/on_host/report_diff.py",
+    "features/vm/vm/on_host/task_executor.py",
+    "features/vm/vm/on_host/task_plan.py",
+    "features/vm/vm/tasks.py",
+    "features/vm/hardware/handlers.py",
+    "features/vm/snapshot/handlers.py",
     "hypervisor/libvirt/kvm_probe.py",
     "core/texts/validation_messages.py",
 )

@@ -9,8 +9,8 @@ from pathlib import Path
 from girginosvm.core.host.network_types import VXLAN_PORT
 from girginosvm.core.host.probes import PROBE_PORT
 from girginosvm.core.settings import Settings
-from girginosvm.features.center.commands import PromoteCenter
-from girginosvm.features.replica.service import PORTS as REPLICATION_PORTS
+from girginosvm.features.access.center.commands import PromoteCenter
+from girginosvm.features.replication.replica.service import PORTS as REPLICATION_PORTS
 from girginosvm.hypervisor.migration.channel import PORTS as MIGRATION_PORTS
 
 ROOT = Path(__file__).parents[2]

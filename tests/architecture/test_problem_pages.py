@@ -26,12 +26,12 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ],
     ("cli/signing/catalogue.py", "problem.code"): [],
     ("cli/update.py", "status['code']"): ["update-backup-failed", "update-node-silent", "update-stalled"],
-    ("features/self_service/allowed_commands.py", "f'{resource}-missing'"): [],  # those of the resolvers
-    ("features/self_service/errors.py", "stored_code"): [],
-    ("features/offer/commands.py", "f'{kind}-missing'"): [],  # those of the resolvers
-    ("features/interface/handlers.py", "error.code"): [],
-    ("features/update/bundles.py", "error.code"): [],
-    ("features/disk_change/handlers.py", "row['problem_code']"): [],
+    ("features/tenants/self_service/allowed_commands.py", "f'{resource}-missing'"): [],  # those of the resolvers
+    ("features/tenants/self_service/errors.py", "stored_code"): [],
+    ("features/tenants/self_service/offer_commands.py", "f'{kind}-missing'"): [],  # those of the resolvers
+    ("features/vm/interface/handlers.py", "error.code"): [],
+    ("features/administration/update/bundles.py", "error.code"): [],
+    ("features/vm/disk_change/handlers.py", "row['problem_code']"): [],
     ("daemon/api/executor.py", "f'{resource}-missing'"): [f"{resource}-missing" for resource in REGISTRY.resolvers],
     ("daemon/tenants/backend.py", "f'{resource}-missing'"): [f"{each}-missing" for each in REGISTRY.tenant_resolvers],
     ("hypervisor/converter/disk_server.py", "code"): ["disk-full", "volume-failed"],
@@ -50,11 +50,11 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
         )
     ],
     ("daemon/cluster/recover.py", "verdict.code"): [],  # the same
-    ("features/replica/readiness.py", "row['problem_code']"): [],  # a code that another node has reported
+    ("features/replication/replica/readiness.py", "row['problem_code']"): [],  # a code that another node has reported
     # The calls of `disk_error` contain its other codes.
     ("core/errors.py", "'disk-full' if full else code"): ["disk-full"],
     # The codes of plan.OBSTACLES that its match does not handle.
-    ("features/node/service.py", "code"): [
+    ("features/cluster/node/service.py", "code"): [
         "memory-short",
         "pool-full",
         "node-cordoned",
@@ -68,7 +68,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
     ("http/limits.py", "self._code"): ["too-many-large-requests", "too-many-listeners", "too-many-uploads"],
     # Forwarded from another problem, or injected into the fake host by a test.
     ("core/errors.py", "body.code"): [],
-    ("features/vm_backup/scan.py", "code"): [],
+    ("features/backup/vm_backup/scan.py", "code"): [],
     ("cli/local.py", "problem.code"): [],
     ("cli/display/confirmation.py", "match['code']"): [],
     ("cli/errors.py", "code"): [],

@@ -15,7 +15,7 @@ import apsw
 import pytest
 
 from girginosvm.core.registry import Backfill, SchemaChange
-from girginosvm.features.cluster.backfills import ContinueBackfill
+from girginosvm.features.administration.cluster.backfills import ContinueBackfill
 from girginosvm.features.registry import REGISTRY
 from girginosvm.state.schema import BOOTSTRAP
 

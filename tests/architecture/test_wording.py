@@ -11,8 +11,8 @@ import pytest
 
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.core.texts import messages
-from girginosvm.features.diagnostics import messages as diagnostics
-from girginosvm.features.node.messages import MESSAGES as PLACEMENT_MESSAGES
+from girginosvm.features.cluster.node.messages import MESSAGES as PLACEMENT_MESSAGES
+from girginosvm.features.monitoring.diagnostics import messages as diagnostics
 from tests.architecture.test_message_catalogues import catalogue
 
 ROOT = Path(__file__).parents[2]

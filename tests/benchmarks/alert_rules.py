@@ -11,10 +11,10 @@ import time
 import apsw
 import msgspec
 
-from girginosvm.features.alert.evaluation import evaluate
-from girginosvm.features.alert.reconciler import AlertReconciler
-from girginosvm.features.alert.rules import RULES
-from girginosvm.features.alert.rules.rule import Situation
+from girginosvm.features.monitoring.alert.evaluation import evaluate
+from girginosvm.features.monitoring.alert.reconciler import AlertReconciler
+from girginosvm.features.monitoring.alert.rules import RULES
+from girginosvm.features.monitoring.alert.rules.rule import Situation
 from girginosvm.state import sqlite
 from tests.benchmarks.result_table import print_row
 from tests.support.feature_engine import Engine

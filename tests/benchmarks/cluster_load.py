@@ -22,7 +22,7 @@ from girginosvm.core.clock import SystemClock, SystemRandomSource, new_request_i
 from girginosvm.core.codec import Envelope
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED, encode_for_level
 from girginosvm.core.logger import Logger
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.subscriptions import TablesChanged

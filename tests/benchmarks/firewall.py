@@ -7,9 +7,9 @@ import socket
 import time
 from contextlib import ExitStack
 
-from girginosvm.features.firewall.commands import SetFirewall, SetPreset
-from girginosvm.features.firewall.rules import FirewallRule
-from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.network.firewall.rules import FirewallRule
+from girginosvm.features.network.network.commands import AddNetwork
 from tests.benchmarks import security_group
 from tests.benchmarks.result_table import format_range, print_row
 from tests.support.feature_reconciler import run_round

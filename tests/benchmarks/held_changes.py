@@ -14,11 +14,11 @@ from functools import partial
 
 from girginosvm import __version__
 from girginosvm.core.registry import Backfill, Feature, Registry, SchemaChange
-from girginosvm.features.cluster.backfills import ContinueBackfill, unfinished_backfills
-from girginosvm.features.cluster.commands import RaiseFeatureLevel
-from girginosvm.features.node.commands import ReportNode, ReportRelease
+from girginosvm.features.administration.cluster.backfills import ContinueBackfill, unfinished_backfills
+from girginosvm.features.administration.cluster.commands import RaiseFeatureLevel
+from girginosvm.features.cluster.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.state.fingerprint import HeldState
 from tests.benchmarks.large_database import VM_COUNT, copy_rows_in
 from tests.benchmarks.result_table import print_row

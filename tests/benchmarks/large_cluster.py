@@ -21,9 +21,9 @@ from girginosvm import __version__
 from girginosvm.core import codec
 from girginosvm.core.clock import SystemClock, SystemRandomSource, new_request_id
 from girginosvm.core.feature_levels import encode_for_level
-from girginosvm.features.membership.commands import ReportMember
-from girginosvm.features.membership.requests import RequestJoin
-from girginosvm.features.node.commands import ReportNode, ReportRelease
+from girginosvm.features.cluster.membership.commands import ReportMember
+from girginosvm.features.cluster.membership.requests import RequestJoin
+from girginosvm.features.cluster.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http.certificates import tls
 from girginosvm.raft.ipc.client import fetch_status

@@ -19,7 +19,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.state import sqlite
 from tests.benchmarks.process_usage import CpuTimeMeter, cpu_percentages, resident_mib

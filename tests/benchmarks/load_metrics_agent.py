@@ -74,7 +74,7 @@ def _work_like_real_drivers() -> None:
 
 
 def _disable_sampler() -> None:
-    from girginosvm.features.metrics.sampler import Sampler
+    from girginosvm.features.monitoring.metrics.sampler import Sampler
 
     async def skip(self, queue):
         return None

@@ -19,13 +19,13 @@ from girginosvm.core.host.host_types import Acceleration, HostFacts
 from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import GIB, TIB
-from girginosvm.features.cluster.commands import InitCluster
-from girginosvm.features.image.commands import RecordImage
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.node.commands import ReportNode, SetFailureDomain
+from girginosvm.features.administration.cluster.commands import InitCluster
+from girginosvm.features.cluster.node.commands import ReportNode, SetFailureDomain
+from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.storage.commands import ReportPool
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.storage.image.commands import RecordImage
+from girginosvm.features.storage.pool.commands import ReportPool
+from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.state.state_machine import SqliteStateMachine
 from tests.benchmarks.result_table import print_row
 

@@ -15,9 +15,9 @@ from contextlib import ExitStack, contextmanager
 from girginosvm.core.errors import HostError
 from girginosvm.core.host import leases
 from girginosvm.core.settings import Settings
-from girginosvm.features.firewall.commands import SetFirewall, SetPreset
-from girginosvm.features.firewall.groups import SetGroup
-from girginosvm.features.firewall.rules import FirewallRule
+from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.network.firewall.groups import SetGroup
+from girginosvm.features.network.firewall.rules import FirewallRule
 from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
 from girginosvm.hypervisor.net.nftables import chain
 from tests.benchmarks.result_table import format_range, print_row

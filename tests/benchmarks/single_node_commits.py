@@ -17,7 +17,7 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.clock import SystemClock
 from girginosvm.core.codec import Envelope
 from girginosvm.core.logger import Logger
-from girginosvm.features.auth.token_commands import RecordToken
+from girginosvm.features.access.auth.token_commands import RecordToken
 from girginosvm.features.registry import REGISTRY
 from girginosvm.raft.log.disk import DirectoryDisk
 from girginosvm.raft.log.journal import SEGMENT_BYTES, Journal

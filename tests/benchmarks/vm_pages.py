@@ -16,8 +16,8 @@ import apsw
 import msgspec
 
 from girginosvm.core.access import Role
-from girginosvm.features.vm.queries import COLUMNS, ListVms
-from girginosvm.features.vm_list.search import FIELDS
+from girginosvm.features.vm.vm.queries import COLUMNS, ListVms
+from girginosvm.features.vm.vm_list.search import FIELDS
 from girginosvm.state import pagination, sqlite
 from girginosvm.state.reader import Reader, Viewpoint
 from tests.benchmarks.result_table import print_row

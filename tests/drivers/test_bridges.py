@@ -11,7 +11,7 @@ import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, RoutingSpec
-from girginosvm.features.network.plan import EnsureBridge, RemoveBridge, plan
+from girginosvm.features.network.network.plan import EnsureBridge, RemoveBridge, plan
 from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.net import bridges as net

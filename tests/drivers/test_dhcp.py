@@ -9,13 +9,13 @@ import sys
 
 import pytest
 
-from girginosvm.features.firewall.commands import SetFirewall, SetPreset
-from girginosvm.features.firewall.rules import PRESETS
-from girginosvm.features.interface.commands import ChangeInterface, CommitInterfaceChange
-from girginosvm.features.network.commands import AddNetwork, ChangeNetwork
-from girginosvm.features.network.vpc import CreateVpc
-from girginosvm.features.vm.reports import ReportVm
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.network.firewall.rules import PRESETS
+from girginosvm.features.network.network.commands import AddNetwork, ChangeNetwork
+from girginosvm.features.network.network.vpc import CreateVpc
+from girginosvm.features.vm.interface.commands import ChangeInterface, CommitInterfaceChange
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support import dhcp_messages as messages
 from tests.support.dhcp_lab import Clients, has_received_dhcp, program, start_servers
 from tests.support.lab.kernel_host import KernelHosts

@@ -13,7 +13,7 @@ import pytest
 
 from girginosvm.core.errors import HostError, PreconditionFailed
 from girginosvm.core.host.host_types import Firmware, ObservedNic, PowerState
-from girginosvm.features.vm.on_host import serial_log
+from girginosvm.features.vm.vm.on_host import serial_log
 from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, LibvirtTestDriver, QemuDriver, wait_until
 
 DRIVERS = (FakeDriver, LibvirtTestDriver, QemuDriver)

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.host.host_types import SeedSpec
-from girginosvm.features.vm.desired_state import DesiredNic
-from girginosvm.features.vm.on_host.cloud_init import fragile_routes
+from girginosvm.features.vm.vm.desired_state import DesiredNic
+from girginosvm.features.vm.vm.on_host.cloud_init import fragile_routes
 from girginosvm.hypervisor.boot_hooks import vendor_hook
 from tests.support.network_lab import Namespace
 

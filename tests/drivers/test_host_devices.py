@@ -13,9 +13,9 @@ import pytest
 from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.agent.controllers import Controller
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.reconciler import NetworkReconciler
-from girginosvm.features.network.vpc import CreateVpc
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.reconciler import NetworkReconciler
+from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
 from girginosvm.hypervisor.process import run_checked
 from tests.support.feature_reconciler import run_round

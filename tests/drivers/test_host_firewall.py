@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
-from girginosvm.features.network.vpc import CreateVpc
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.hypervisor.net.borrowed_parameters import BorrowedParameters
 from girginosvm.hypervisor.net.iproute import get_parameter, set_parameter
 from tests.support.network_lab import OUTSIDE, OUTSIDE6

@@ -6,15 +6,20 @@ import json
 
 import pytest
 
-from girginosvm.features.interface.commands import AddVmAddress, ChangeInterface, CommitInterfaceChange, RemoveVmAddress
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.ipv6 import guest_address
-from girginosvm.features.network.records import MAX_SECONDARY_ADDRESSES
-from girginosvm.features.network.vpc import CreateVpc
-from girginosvm.features.vm.on_host.cloud_init import network_config
-from girginosvm.features.vm.on_host.load_desired import desired_vm
-from girginosvm.features.vm.reports import ReportVm
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.ipv6 import guest_address
+from girginosvm.features.network.network.records import MAX_SECONDARY_ADDRESSES
+from girginosvm.features.network.network.vpc import CreateVpc
+from girginosvm.features.vm.interface.commands import (
+    AddVmAddress,
+    ChangeInterface,
+    CommitInterfaceChange,
+    RemoveVmAddress,
+)
+from girginosvm.features.vm.vm.on_host.cloud_init import network_config
+from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.network_lab import OUTSIDE, OUTSIDE6, Guest
 from tests.support.network_scenarios import DUAL_STACK, add_routed_subnet, assert_carries
 

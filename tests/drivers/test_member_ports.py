@@ -8,8 +8,8 @@ import socket
 import msgspec
 import pytest
 
-from girginosvm.features.center.commands import PromoteCenter
-from girginosvm.features.node.commands import ReportNode
+from girginosvm.features.access.center.commands import PromoteCenter
+from girginosvm.features.cluster.node.commands import ReportNode
 from girginosvm.hypervisor.libvirt.facts import _addresses
 from tests.support.feature_engine import FACTS
 from tests.support.isolation_scenarios import default_network, received, udp

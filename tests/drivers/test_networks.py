@@ -11,12 +11,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.arpguard.commands import PinGateway, UnpinGateway
-from girginosvm.features.arpguard.queries import ListPins
-from girginosvm.features.ipam.announcements import AnnounceVm
-from girginosvm.features.ipam.sync import SyncAddresses
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.vpc import CreateVpc
+from girginosvm.features.network.arpguard.commands import PinGateway, UnpinGateway
+from girginosvm.features.network.arpguard.queries import ListPins
+from girginosvm.features.network.ipam.announcements import AnnounceVm
+from girginosvm.features.network.ipam.sync import SyncAddresses
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
 from girginosvm.hypervisor.net import frames, routing
 from tests.support import network_scenarios, spoofed_frames
@@ -77,7 +77,7 @@ def test_no_spoofed_frame_passes_during_migration(new_lab, monkeypatch):
     lab, stop = new_lab(2), threading.Event()
     vpc = lab.run(CreateVpc(name="lan", **DUAL_STACK))
     with monkeypatch.context() as patch:
-        patch.setattr("girginosvm.features.network.service.generate_mac", lambda *_: spoofed_frames.MAC)
+        patch.setattr("girginosvm.features.network.network.service.generate_mac", lambda *_: spoofed_frames.MAC)
         guest = lab.create_guest(vpc, address=spoofed_frames.IP, firewall="web")
     victim = lab.create_guest(vpc)
     sender, receiver = guest.frames("eth0", 0), victim.frames("eth0")

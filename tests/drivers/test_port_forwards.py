@@ -6,9 +6,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from girginosvm.features.ha.commands import PromoteReplica
-from girginosvm.features.network.vpc import CreateVpc
-from girginosvm.features.node.commands import ReportReachability
+from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.network.network.vpc import CreateVpc
 from tests.support import forwarding_scenarios as scenarios
 from tests.support.forwarding_scenarios import assert_reaches, has_data, udp_socket
 from tests.support.network_lab import OUTSIDE, Guest, NetworkLab

@@ -3,7 +3,7 @@
 import pytest
 
 from girginosvm.core.host.probes import ProbePath
-from girginosvm.features.replication_network.commands import ReportReplicationAddress
+from girginosvm.features.replication.replication_network.commands import ReportReplicationAddress
 from tests.drivers.test_probes import is_answered
 from tests.support.connection_scenarios import tracked
 

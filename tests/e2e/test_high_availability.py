@@ -9,7 +9,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.hypervisor.lease.frame_filter import TABLE
 from tests.support.lab.counting_vm import CountingVm
 from tests.support.lab.drbd_nodes import DrbdNode, EmulatedNode, SplitNode

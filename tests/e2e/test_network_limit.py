@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.vm.desired_state import tap_name
 from tests.support.lab.drbd_nodes import EmulatedNode
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.lab.lab_node import CHECKOUT

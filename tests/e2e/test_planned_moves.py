@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from girginosvm.features.vm.on_host.serial_log import moved_path
+from girginosvm.features.vm.vm.on_host.serial_log import moved_path
 from tests.support.lab.counting_vm import CountingVm, shown_counts
 from tests.support.lab.drbd_nodes import DrbdNode, SplitNode
 from tests.support.lab.kernel_cluster import KernelCluster

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.host.selftest_names import SELFTEST_VM
-from girginosvm.features.selftest.trial_vm import QEMU_LOG, uses_vhost
+from girginosvm.features.administration.selftest.trial_vm import QEMU_LOG, uses_vhost
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, NETWORK_OPTIONS, LabNode

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from girginosvm.features.firewall.rules import FirewallRule, normalize
+from girginosvm.features.network.firewall.rules import FirewallRule, normalize
 from integrations.ansible.plugins.module_utils.api import Api, Problem
 from integrations.ansible.plugins.module_utils.rules import normalize_rules, without_empty_fields
 from tests.support.automation_node import AutomationNode, run_automation_node

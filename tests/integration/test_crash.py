@@ -60,7 +60,7 @@ from tests.support.crash_cases import (
     restart_agent,
 )
 from tests.support.node_processes import REPO, Node, create_qcow2
-from tests.unit.features.image.test_iso_files import ISO_FAILPOINTS
+from tests.unit.features.storage.image.test_iso_files import ISO_FAILPOINTS
 
 # Segments and compaction limits so small that a few entries fill several segments.
 SMALL_JOURNAL = {"GIRGINOSVM_JOURNAL_SEGMENT_BYTES": "16384", "GIRGINOSVM_JOURNAL_COMPACT_ENTRIES": "20"}

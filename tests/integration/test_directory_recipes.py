@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.auth.commands import CreateUser, UnlockUser
-from girginosvm.features.auth.sessions import Login
-from girginosvm.features.auth.sign_in_attempts import MAX_ATTEMPTS
+from girginosvm.features.access.auth.commands import CreateUser, UnlockUser
+from girginosvm.features.access.auth.sessions import Login
+from girginosvm.features.access.auth.sign_in_attempts import MAX_ATTEMPTS
 from tests.support.alert_receivers import server_tls
 from tests.support.feature_engine import Engine
 from tests.support.identity_servers import BASE_DN, SEARCH_PASSWORD, USER_PASSWORD, Directory

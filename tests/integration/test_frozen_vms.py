@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from girginosvm.features.cluster.quorum_loss import MIN_LOSS_MS
-from girginosvm.features.timestamps import parse_time_ms
+from girginosvm.features.administration.cluster.quorum_loss import MIN_LOSS_MS
+from girginosvm.features.shared.timestamps import parse_time_ms
 from tests.integration.test_center_certificate import run_cli
 from tests.integration.test_replicas import count_reported_voters, resource_of
 from tests.support.node_cluster import StartNode, start_voters

@@ -13,8 +13,8 @@ import pytest
 
 from girginosvm import __version__
 from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
-from girginosvm.features.inventory import queries
-from girginosvm.features.inventory.responses import Inventory
+from girginosvm.features.administration.dcim import inventory_queries
+from girginosvm.features.administration.dcim.inventory_responses import Inventory
 from girginosvm.http.pages.static import SECURITY_HEADERS
 from girginosvm.state.reader import ReaderPool
 from tests.support.node_processes import UnixConnection
@@ -81,10 +81,10 @@ def test_size_of_the_pages_and_a_change_between_them_do_not_show(node, monkeypat
     readers = ReaderPool(node.root / "var/lib/girginosvm/db/state.db")
 
     def fetch(reader):
-        whole = fetch_as_gzip(queries.ShowInventory(), reader)
+        whole = fetch_as_gzip(inventory_queries.ShowInventory(), reader)
         assert "code" not in node.call("POST", "/v1/networks", {"name": "late", "bridge": "br1"})
-        monkeypatch.setattr(queries, "PAGE_ROWS", 1)
-        return whole, fetch_as_gzip(queries.ShowInventory(), reader)
+        monkeypatch.setattr(inventory_queries, "PAGE_ROWS", 1)
+        return whole, fetch_as_gzip(inventory_queries.ShowInventory(), reader)
 
     try:
         whole, paged = asyncio.run(readers.read(fetch, deadline_s=90))

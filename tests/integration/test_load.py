@@ -4,8 +4,8 @@ import time
 
 import pytest
 
-from girginosvm.features.metrics import history_files
-from girginosvm.features.metrics.requests import Load
+from girginosvm.features.monitoring.metrics import history_files
+from girginosvm.features.monitoring.metrics.requests import Load
 from tests.support.crash_cases import run_operation
 from tests.support.node_cluster import join, run_nodes
 from tests.support.node_processes import create_qcow2

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.reverse_dns.commands import SetReverseName
-from girginosvm.features.reverse_dns.queries import ShowReverseZone
-from girginosvm.features.reverse_dns.service import names_of
+from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
+from girginosvm.features.network.ipam.reverse_dns_queries import ShowReverseZone
+from girginosvm.features.network.ipam.reverse_dns_service import names_of
+from girginosvm.features.network.network.commands import AddNetwork
 from tests.support.feature_engine import Engine
 from tests.support.node_records import create_vm
 

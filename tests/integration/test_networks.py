@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.features.vm.desired_state import tap_name
+from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.hypervisor.fake.state import FakeHostState
 from tests.support.node_cluster import join, run_nodes
 from tests.support.node_processes import create_qcow2

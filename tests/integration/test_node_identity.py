@@ -17,7 +17,7 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.ids import member_uri
-from girginosvm.features.vm.on_host import serial_log
+from girginosvm.features.vm.vm.on_host import serial_log
 from girginosvm.raft.messages import ForwardedBatch
 from tests.support.certificates import Authority
 from tests.support.feature_engine import FACTS

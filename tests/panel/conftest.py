@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from aiohttp import web
 
-from girginosvm.features.metrics.requests import LoadHistory
+from girginosvm.features.monitoring.metrics.requests import LoadHistory
 from tests.support import fake_daemon
 from tests.support.browser_contexts import new_context
 from tests.support.lab.prerequisites import BROWSER

@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
 from girginosvm.core.host.disk_types import ScannedDisk, SmartValues
-from girginosvm.features.alert_channel.validation import FIELDS
+from girginosvm.features.monitoring.alert_channel.validation import FIELDS
 from girginosvm.hypervisor.fake.disks import FakeDisks
 from girginosvm.hypervisor.fake.state import FakeHostState
 from tests.panel.test_three_nodes import go

@@ -13,8 +13,8 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 from girginosvm.core.backup.guest_files import GuestFilesystem
-from girginosvm.features.backup_destination import validation
-from girginosvm.features.backup_files.responses import BackupFile, BackupFiles
+from girginosvm.features.backup.destination import validation
+from girginosvm.features.backup.files.responses import BackupFile, BackupFiles
 from tests.integration.test_vm_backups import BackupNode
 from tests.panel.test_three_nodes import go
 from tests.support import center_archives

@@ -7,7 +7,7 @@ import time
 import pytest
 from playwright.sync_api import expect
 
-from girginosvm.features.auth.second_factor import totp
+from girginosvm.features.access.auth.second_factor import totp
 from tests.support.accessibility import LOOKS, check
 from tests.support.panel_sessions import add_users, choose, panel_sessions, press, send_dialog, submit
 from tests.support.portal import run_portal

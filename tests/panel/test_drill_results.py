@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import expect
 
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.proof.responses import Proof
+from girginosvm.features.ha.drill.proof_responses import Proof
 from tests.panel.test_failover import one_protected_vm
 from tests.panel.test_replicas import ON_N3
 from tests.support.fake_daemon_failover import NOW, protection_row

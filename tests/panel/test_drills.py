@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
-from girginosvm.features.drill.queries import DrillOutage, ListOutages
-from girginosvm.features.membership.votes import ReportVoters
-from girginosvm.features.node.commands import SetFailureDomain
-from girginosvm.features.reserve.commands import SetReserve
-from girginosvm.features.reserve.queries import ListReserves
+from girginosvm.features.cluster.membership.votes import ReportVoters
+from girginosvm.features.cluster.node.commands import SetFailureDomain
+from girginosvm.features.ha.drill.queries import DrillOutage, ListOutages
+from girginosvm.features.replication.reserve.commands import SetReserve
+from girginosvm.features.replication.reserve.queries import ListReserves
 from tests.panel.test_replicas import last_command
 from tests.support import accessibility
 from tests.support.feature_engine import Engine

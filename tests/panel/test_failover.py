@@ -11,7 +11,7 @@ import pytest
 from playwright.sync_api import expect
 
 from girginosvm.core.texts.messages import Message, message
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.shared.timestamps import rfc3339
 from tests.panel.test_replicas import ON_N1, ON_N2, ON_N3, last_command, line, replicate
 from tests.support.fake_daemon_failover import decision_row, protection_row
 from tests.support.fake_daemon_rows import MARKUP, replica_row

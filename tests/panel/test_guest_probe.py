@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from playwright.sync_api import expect
 
-from girginosvm.features.guest_probe.queries import GuestProbe, Screenshot
+from girginosvm.features.ha.guest_probe.queries import GuestProbe, Screenshot
 from girginosvm.hypervisor.guest_probe.png import as_png
 from tests.panel.test_replicas import ON_N3, last_command
 from tests.support.fake_daemon_members import NOW

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 import pytest
 from playwright.sync_api import expect
 
-from girginosvm.features.metrics.requests import LoadHistory
+from girginosvm.features.monitoring.metrics.requests import LoadHistory
 from tests.support.accessibility import LOOKS, check
 from tests.support.lab.namespaces import wait_until
 

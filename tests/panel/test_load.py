@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, expect
 
-from girginosvm.features.metrics import history_files
-from girginosvm.features.metrics.requests import Load
+from girginosvm.features.monitoring.metrics import history_files
+from girginosvm.features.monitoring.metrics.requests import Load
 from tests.support.accessibility import LOOKS, check
 from tests.support.crash_cases import run_operation
 from tests.support.journal_file import kernel, service, write_journal

@@ -11,7 +11,7 @@ import msgspec
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from girginosvm.features.firewall.rules import PRESETS
+from girginosvm.features.network.firewall.rules import PRESETS
 from tests.support.accessibility import check
 from tests.support.fake_daemon_rows import MARKUP
 from tests.support.node_processes import Node, create_qcow2

@@ -11,7 +11,7 @@ import pytest
 import segno
 from playwright.sync_api import Browser, Page, expect
 
-from girginosvm.features.auth.second_factor import totp
+from girginosvm.features.access.auth.second_factor import totp
 from tests.support.panel_sessions import choose, press
 from tests.support.portal import PortalNode, run_portal
 from tests.support.portal_pages import (

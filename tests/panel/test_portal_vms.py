@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from girginosvm.features.metrics import history_files
-from girginosvm.features.metrics.requests import Load
+from girginosvm.features.monitoring.metrics import history_files
+from girginosvm.features.monitoring.metrics.requests import Load
 from tests.support.node_processes import create_qcow2
 from tests.support.panel_sessions import choose, press
 from tests.support.portal import PortalNode, run_portal

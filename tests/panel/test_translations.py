@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-CHECKS = tuple((Path(__file__).resolve().parents[2] / "girginosvm/features/diagnostics").glob("*_checks.py"))
+CHECKS = tuple((Path(__file__).resolve().parents[2] / "girginosvm/features/monitoring/diagnostics").glob("*_checks.py"))
 WEB = Path(__file__).resolve().parents[2] / "assets" / "web"
 _LINE = re.compile(r'^  ("(?:[^"\\]|\\.)+"): ("(?:[^"\\]|\\.)*"),$', re.M)
 _STRING = re.compile(r'"([a-z][a-z0-9-]*(?:\.[A-Za-z0-9_-]+)*)"')

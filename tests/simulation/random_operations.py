@@ -17,11 +17,11 @@ from random import Random
 from typing import Any
 
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
-from girginosvm.features.storage.commands import AddPool, RemovePool
-from girginosvm.features.vm.adoption import AdoptVm
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.storage.pool.commands import AddPool, RemovePool
+from girginosvm.features.vm.vm.adoption import AdoptVm
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.hypervisor.drivers import Domains, Volumes
 from girginosvm.hypervisor.failpoints import failpoint_names
 from girginosvm.hypervisor.fake.domains import FakeDomains

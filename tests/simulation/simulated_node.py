@@ -19,14 +19,14 @@ from girginosvm.core.errors import OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.controllers import Controller
-from girginosvm.features.context import NodeContext
-from girginosvm.features.firewall.reconciler import FirewallReconciler
-from girginosvm.features.image.reconciler import ImageReconciler
-from girginosvm.features.network.reconciler import NetworkReconciler
-from girginosvm.features.node.reconciler import NodeReconciler
+from girginosvm.features.cluster.node.reconciler import NodeReconciler
+from girginosvm.features.network.firewall.reconciler import FirewallReconciler
+from girginosvm.features.network.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.storage.reconciler import StorageReconciler
-from girginosvm.features.vm.on_host.reconciler import VmReconciler
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image.reconciler import ImageReconciler
+from girginosvm.features.storage.pool.reconciler import StorageReconciler
+from girginosvm.features.vm.vm.on_host.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support import node_audit
 from tests.support.feature_engine import NODE, START_MS, Engine

@@ -6,11 +6,16 @@ from collections.abc import Sequence
 from typing import Any
 
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.alert.lifecycle import Cause, RuleSettings
-from girginosvm.features.alert.reports import MAX_CHANGES, ReportCauses
-from girginosvm.features.alert_channel.commands import StoreAlertChannel
-from girginosvm.features.alert_channel.records import ChannelSettings, OpenChannel, StoredChannel, get_channel
-from girginosvm.features.alert_channel.validation import with_changes
+from girginosvm.features.monitoring.alert.lifecycle import Cause, RuleSettings
+from girginosvm.features.monitoring.alert.reports import MAX_CHANGES, ReportCauses
+from girginosvm.features.monitoring.alert_channel.commands import StoreAlertChannel
+from girginosvm.features.monitoring.alert_channel.records import (
+    ChannelSettings,
+    OpenChannel,
+    StoredChannel,
+    get_channel,
+)
+from girginosvm.features.monitoring.alert_channel.validation import with_changes
 from tests.support.feature_engine import Engine
 
 WEBHOOK = {"kind": "webhook", "url": "https://receiver.example.org/alerts"}

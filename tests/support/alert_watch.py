@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Any
 
 from girginosvm.core.action import Command
-from girginosvm.features.alert.queries import ListAlerts
-from girginosvm.features.alert.reconciler import AlertReconciler
-from girginosvm.features.alert.responses import Alert
-from girginosvm.features.alert.service import notices_after
-from girginosvm.features.node.commands import ReportNode, ReportReachability
+from girginosvm.features.cluster.node.commands import ReportNode, ReportReachability
+from girginosvm.features.monitoring.alert.queries import ListAlerts
+from girginosvm.features.monitoring.alert.reconciler import AlertReconciler
+from girginosvm.features.monitoring.alert.responses import Alert
+from girginosvm.features.monitoring.alert.service import notices_after
 from tests.support.feature_engine import FACTS, NODE, START_MS, Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 

@@ -28,7 +28,7 @@ from typing import Any
 
 from girginosvm.backup.stores.directory import create_marker
 from girginosvm.core.backup.destinations import MARKER_NAME, DestinationSpec
-from girginosvm.features.backup_destination.validation import SECRETS, fingerprint_of
+from girginosvm.features.backup.destination.validation import SECRETS, fingerprint_of
 from tests.support.certificates import Authority
 from tests.support.polling import poll_interval_s
 from tests.support.ports import free_port

@@ -9,7 +9,7 @@ from typing import Any
 from girginosvm.backup.archive.archive import write_archive
 from girginosvm.core.backup.archives import ArchiveManifest, NodeFiles
 from girginosvm.core.backup.recovery_keys import key_from_bytes, key_id
-from girginosvm.features.center_backup.reports import ArchiveFacts
+from girginosvm.features.backup.center_backup.reports import ArchiveFacts
 from tests.support.node_processes import Node
 
 # The content of the archives in tests/golden/center-archives.

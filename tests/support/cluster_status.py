@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.daemon.cluster.identity import NodeAddresses
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot, create_snapshot
-from girginosvm.features.membership.records import MemberRow
+from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.raft.status import Status
 
 ROWS = tuple(

@@ -13,7 +13,7 @@ from girginosvm.core import codec
 from girginosvm.core.clock import SystemClock, SystemRandomSource, new_request_id
 from girginosvm.core.errors import Problem
 from girginosvm.core.logger import Logger
-from girginosvm.features.comparison.commands import StartComparison
+from girginosvm.features.administration.cluster.comparison_commands import StartComparison
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.state import sqlite
 from tests.support.node_processes import Node

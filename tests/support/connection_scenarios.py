@@ -9,11 +9,11 @@ from pathlib import Path
 
 import msgspec
 
-from girginosvm.features.center.commands import PromoteCenter
-from girginosvm.features.firewall.commands import ApplyFirewall, SetFirewall, SetPreset
-from girginosvm.features.firewall.handlers import show_firewall
-from girginosvm.features.firewall.queries import ShowFirewall
-from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.access.center.commands import PromoteCenter
+from girginosvm.features.network.firewall.commands import ApplyFirewall, SetFirewall, SetPreset
+from girginosvm.features.network.firewall.handlers import show_firewall
+from girginosvm.features.network.firewall.queries import ShowFirewall
+from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.hypervisor.net import frames
 from tests.support.isolation_scenarios import TCP_REPAIR, add_routed_network, add_vpc, default_network, received, udp
 from tests.support.lab.namespaces import wait_until

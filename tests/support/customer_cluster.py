@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from girginosvm.features.customer.commands import CreateCustomer
-from girginosvm.features.vm.commands import CreateVm
-from girginosvm.features.vm.queries import ShowVm
+from girginosvm.features.access.customer.commands import CreateCustomer
+from girginosvm.features.vm.vm.commands import CreateVm
+from girginosvm.features.vm.vm.queries import ShowVm
 from tests.support.feature_engine import Engine
 from tests.support.log_recorder import LogRecorder
 

@@ -2,7 +2,7 @@
 
 from contextlib import ExitStack
 
-from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.network.network.commands import AddNetwork
 from tests.support.dhcp_lab import Clients, has_received_dhcp, start_servers
 from tests.support.network_lab import OUTSIDE, NetworkLab
 

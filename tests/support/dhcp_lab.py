@@ -15,7 +15,7 @@ import tempfile
 import threading
 from pathlib import Path
 
-from girginosvm.features.network.dhcp.reconciler import DhcpReconciler
+from girginosvm.features.network.network.dhcp.reconciler import DhcpReconciler
 from girginosvm.hypervisor.dhcp.rules import LOG_GROUP
 from tests.support.lab.namespaces import wait_until
 

@@ -16,11 +16,11 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from girginosvm.core.host.disk_types import ScannedArray, ScannedDisk, ScannedPlace, SmartValues
-from girginosvm.features.storage.commands import AddPool
-from girginosvm.features.storage_health.handlers import show_health
-from girginosvm.features.storage_health.reconciler import StorageHealthReconciler
-from girginosvm.features.storage_health.requests import ShowStorageHealth
-from girginosvm.features.storage_health.responses import PartHealth, StorageHealth
+from girginosvm.features.storage.health.handlers import show_health
+from girginosvm.features.storage.health.reconciler import StorageHealthReconciler
+from girginosvm.features.storage.health.requests import ShowStorageHealth
+from girginosvm.features.storage.health.responses import PartHealth, StorageHealth
+from girginosvm.features.storage.pool.commands import AddPool
 from girginosvm.hypervisor.drivers import Disks
 from girginosvm.hypervisor.fake.disks import FakeDisks
 from girginosvm.hypervisor.fake.state import FakeHostState

@@ -12,7 +12,7 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.texts.messages import message
-from girginosvm.features.cluster_restore.responses import RestoreStatus
+from girginosvm.features.backup.cluster_restore.responses import RestoreStatus
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http import openapi
 from girginosvm.http.pages import static

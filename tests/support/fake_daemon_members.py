@@ -11,7 +11,7 @@ import msgspec
 from aiohttp import web
 
 from girginosvm.core.texts.messages import message
-from girginosvm.features.node.messages import MESSAGES
+from girginosvm.features.cluster.node.messages import MESSAGES
 
 NOW = (datetime.now(UTC) - timedelta(seconds=95)).isoformat()
 LEVEL_REASON = message("level.waits", level=2, names=[message("level.supports", name="n3", release="0.1.0", level=1)])

@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgspec
 from aiohttp import web
 
-from girginosvm.features.firewall.queries import Firewall
-from girginosvm.features.firewall.rules import OPEN
-from girginosvm.features.metrics.requests import LoadHistory
+from girginosvm.features.monitoring.metrics.requests import LoadHistory
+from girginosvm.features.network.firewall.queries import Firewall
+from girginosvm.features.network.firewall.rules import OPEN
 
 
 async def _no_items(_: web.Request) -> web.Response:

@@ -7,7 +7,12 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from girginosvm.features.installation.responses import STEPS, Installation, InstallationError, Step
+from girginosvm.features.administration.cluster.installation_responses import (
+    STEPS,
+    Installation,
+    InstallationError,
+    Step,
+)
 from tests.support.fake_daemon_members import NOW, problem
 
 FINGERPRINT = "SHA256:DL8hBRca0wUT2zpCDM3fCoqAsWjpSLgZj7HaOYO+5M4"

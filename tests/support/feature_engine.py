@@ -24,11 +24,11 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.registry import Registry
 from girginosvm.core.texts.stored_messages import decode_text
-from girginosvm.features.cluster.commands import InitCluster, RaiseFeatureLevel
-from girginosvm.features.image.commands import RecordImage
-from girginosvm.features.node.commands import ReportNode, ReportRelease
+from girginosvm.features.administration.cluster.commands import InitCluster, RaiseFeatureLevel
+from girginosvm.features.cluster.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.storage.commands import ReportPool
+from girginosvm.features.storage.image.commands import RecordImage
+from girginosvm.features.storage.pool.commands import ReportPool
 from girginosvm.state import sqlite as dbs
 from girginosvm.state.reader import Reader
 from girginosvm.state.state_machine import SqliteStateMachine

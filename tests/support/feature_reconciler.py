@@ -14,9 +14,9 @@ from girginosvm.core.action import Command
 from girginosvm.core.logger import Logger
 from girginosvm.core.peers import Peers
 from girginosvm.daemon.agent.controllers import Controller, Reconciler
-from girginosvm.features.context import NodeContext
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.watches import EVERYTHING
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.watches import EVERYTHING
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support.feature_engine import NODE, Engine

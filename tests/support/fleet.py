@@ -16,8 +16,8 @@ import apsw
 from girginosvm.core.codec import Envelope
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.vm_list.refresh import refresh_changed_vms
-from girginosvm.features.vm_list.source import compute_rows, stored_rows
+from girginosvm.features.vm.vm_list.refresh import refresh_changed_vms
+from girginosvm.features.vm.vm_list.source import compute_rows, stored_rows
 from girginosvm.state import sqlite
 from girginosvm.state.later_tables import NO_LATER_TABLES
 from girginosvm.state.records import Database

@@ -5,10 +5,10 @@ from __future__ import annotations
 import select
 import socket
 
-from girginosvm.features.firewall.commands import ApplyFirewall, SetFirewall
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.vpc import CreateVpc
-from girginosvm.features.port_forward.commands import AddForward, ChangeForward, RemoveForward
+from girginosvm.features.network.firewall.commands import ApplyFirewall, SetFirewall
+from girginosvm.features.network.ipam.port_forward_commands import AddForward, ChangeForward, RemoveForward
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.vpc import CreateVpc
 from tests.support.network_lab import OUTSIDE
 from tests.support.network_scenarios import assert_carries
 

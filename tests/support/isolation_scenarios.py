@@ -13,14 +13,14 @@ from ipaddress import IPv6Address
 
 import msgspec
 
-from girginosvm.features.customer.commands import CreateCustomer
-from girginosvm.features.customer.project_commands import ChangeProject
-from girginosvm.features.firewall.api_access import AllowApiAccess
-from girginosvm.features.firewall.commands import SetFirewall
-from girginosvm.features.membership.commands import ReportMember
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.vpc import CreateVpc
-from girginosvm.features.node.commands import ReportNode
+from girginosvm.features.access.customer.commands import CreateCustomer
+from girginosvm.features.access.customer.project_commands import ChangeProject
+from girginosvm.features.cluster.membership.commands import ReportMember
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.network.firewall.api_access import AllowApiAccess
+from girginosvm.features.network.firewall.commands import SetFirewall
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.hypervisor.libvirt.facts import _addresses
 from girginosvm.hypervisor.net.frames import _icmpv6
 from tests.support.feature_engine import FACTS

@@ -9,7 +9,7 @@ import pytest
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Problem
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.vm.vm.reports import ReportVm
 from tests.support.feature_engine import NODE, Engine
 
 ADA = Actor(kind="session", id="ada", name="ada@example.org", role=Role.ADMIN, address="192.0.2.7")

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.join.commands import JoinVm
-from girginosvm.features.membership.commands import ReportMember
-from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.vm.desired_state import ImportedDisk, ImportedNic
+from girginosvm.features.administration.join.commands import JoinVm
+from girginosvm.features.cluster.membership.commands import ReportMember
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.vm.vm.desired_state import ImportedDisk, ImportedNic
 from tests.support.feature_engine import FACTS, Engine
 
 FIRST, SECOND, THIRD = (f"{digit * 8}-2222-7333-8444-555555555555" for digit in "123")

@@ -22,17 +22,17 @@ from pathlib import Path
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
 from girginosvm.core.host.host_types import ObservedDomain, ObservedNic, PowerState
-from girginosvm.features.arpguard.reconciler import ArpGuardReconciler
-from girginosvm.features.firewall.reconciler import FirewallReconciler
-from girginosvm.features.ipam.reconciler import AnnouncementReconciler
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
-from girginosvm.features.network.reconciler import NetworkReconciler
+from girginosvm.features.network.arpguard.reconciler import ArpGuardReconciler
+from girginosvm.features.network.firewall.reconciler import FirewallReconciler
+from girginosvm.features.network.ipam.reconciler import AnnouncementReconciler
+from girginosvm.features.network.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.on_host.cloud_init import network_config
-from girginosvm.features.vm.on_host.load_desired import desired_vms
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.on_host.cloud_init import network_config
+from girginosvm.features.vm.vm.on_host.load_desired import desired_vms
+from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
 from girginosvm.hypervisor.net.neighbours import HostNeighbours

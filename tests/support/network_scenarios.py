@@ -9,12 +9,12 @@ import socket
 import sys
 from contextlib import ExitStack
 
-from girginosvm.features.firewall.commands import SetFirewall, SetPreset
-from girginosvm.features.firewall.groups import SetGroup
-from girginosvm.features.firewall.handlers import show_firewall
-from girginosvm.features.firewall.queries import CheckPacket, ShowFirewall
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
-from girginosvm.features.network.vpc import CreateVpc
+from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.network.firewall.groups import SetGroup
+from girginosvm.features.network.firewall.handlers import show_firewall
+from girginosvm.features.network.firewall.queries import CheckPacket, ShowFirewall
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.network.network.vpc import CreateVpc
 from tests.support.lab.namespaces import wait_until
 from tests.support.network_lab import ADMIN, OUTSIDE, OUTSIDE6, NetworkLab
 

@@ -20,7 +20,7 @@ from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.fields import field
 from girginosvm.core.registry import Feature, Registry, SchemaChange
 from girginosvm.features import registry
-from girginosvm.features.node import commands
+from girginosvm.features.cluster.node import commands
 from girginosvm.state.tx import Tx
 from tests.support import short_absence_release
 

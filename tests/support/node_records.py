@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.storage.commands import ReportPool
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.storage.pool.commands import ReportPool
+from girginosvm.features.vm.vm.commands import CreateVm
 from tests.support.feature_engine import FACTS, NODE, Engine
 
 

@@ -13,7 +13,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.holdings import Block, Copy, Delete, Follow, Holding
 from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.vm.service import get_vm
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 LEVEL: Final = feature_levels.HIGHEST_SUPPORTED

@@ -6,7 +6,7 @@ from typing import Any
 
 from girginosvm.core.host.tuning_types import HostCapabilities, NumaNode
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.node.capabilities import NodeCapabilities
+from girginosvm.features.cluster.node.capabilities import NodeCapabilities
 
 
 def capabilities(

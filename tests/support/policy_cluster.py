@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 from girginosvm.core.backup.destinations import DestinationSettings
-from girginosvm.features.backup_destination.commands import StoreDestination
-from girginosvm.features.backup_policy.commands import SetBackupPolicy
-from girginosvm.features.backup_policy.plan import Step, active_policies, plan_steps
-from girginosvm.features.center_backup.reports import ArchiveFacts, ReportCenterBackup
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.reports import ReportVm
-from girginosvm.features.vm.service import get_vm
-from girginosvm.features.vm_backup import reports
-from girginosvm.features.vm_backup.vm_spec import load_spec
+from girginosvm.features.backup.center_backup.reports import ArchiveFacts, ReportCenterBackup
+from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.policy.commands import SetBackupPolicy
+from girginosvm.features.backup.policy.plan import Step, active_policies, plan_steps
+from girginosvm.features.backup.vm_backup import reports
+from girginosvm.features.backup.vm_backup.vm_spec import load_spec
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.service import get_vm
 from tests.support.feature_engine import NODE, START_MS, Engine
 
 MINUTE_MS = 60_000

@@ -5,13 +5,13 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from girginosvm.core.host.processor_types import CpuModel, GuestProcessor, HostProcessor
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
-from girginosvm.features.node.processors import host_processor
-from girginosvm.features.processor import service
-from girginosvm.features.processor.commands import ReportProcessor
-from girginosvm.features.vm.reports import ReportVm
-from girginosvm.features.vm.service import get_vm
+from girginosvm.features.cluster.node.processors import host_processor
+from girginosvm.features.cluster.processor import service
+from girginosvm.features.cluster.processor.commands import ReportProcessor
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.feature_engine import Engine
 from tests.support.node_records import create_vm

@@ -9,8 +9,8 @@ from girginosvm.__main__ import main
 
 if __name__ == "__main__":
     if sys.argv[1] == "agent":
-        from girginosvm.features.usage import reconciler
-        from girginosvm.features.usage.meter import TrafficMeter
+        from girginosvm.features.tenants.usage import reconciler
+        from girginosvm.features.tenants.usage.meter import TrafficMeter
 
         add = TrafficMeter.add
         TrafficMeter.add = lambda meter, vm, received, sent: add(meter, vm, received << 20, sent << 20)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from girginosvm.features.dcim.cable_commands import AddCable
-from girginosvm.features.dcim.device_commands import AddDevice
-from girginosvm.features.dcim.names import find_device_id, find_rack_id
-from girginosvm.features.dcim.rack_commands import AddRack
+from girginosvm.features.administration.dcim.cable_commands import AddCable
+from girginosvm.features.administration.dcim.device_commands import AddDevice
+from girginosvm.features.administration.dcim.names import find_device_id, find_rack_id
+from girginosvm.features.administration.dcim.rack_commands import AddRack
 from tests.support.feature_engine import Engine
 
 

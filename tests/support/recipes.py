@@ -28,10 +28,10 @@ from girginosvm.daemon.api.sign_in.context import SignInContext
 from girginosvm.daemon.api.sign_in.password_sign_in import PasswordSignIn
 from girginosvm.daemon.api.sign_in.providers import ProviderSignIn
 from girginosvm.daemon.secrets import HashingLimiter
-from girginosvm.features.alert_channel import handlers as channels
-from girginosvm.features.center.commands import PromoteCenter
-from girginosvm.features.identity_provider import handlers as providers
-from girginosvm.features.user_commands import handling_request
+from girginosvm.features.access.center.commands import PromoteCenter
+from girginosvm.features.access.identity_provider import handlers as providers
+from girginosvm.features.monitoring.alert_channel import handlers as channels
+from girginosvm.features.shared.user_commands import handling_request
 from girginosvm.http.backend import Result
 from tests.support.feature_engine import ADMIN, Engine
 from tests.support.feature_reconciler import Clock, ReconcilerHarness

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.alert_channel import deliveries
-from girginosvm.features.alert_channel.commands import RemoveAlertChannel, StoreAlertChannel
-from girginosvm.features.alert_channel.deliveries import Attempt, QueueAlertDelivery, ReportAlertDelivery
-from girginosvm.features.alert_channel.records import ChannelSettings, Topic, get_channel
+from girginosvm.features.monitoring.alert_channel import deliveries
+from girginosvm.features.monitoring.alert_channel.commands import RemoveAlertChannel, StoreAlertChannel
+from girginosvm.features.monitoring.alert_channel.deliveries import Attempt, QueueAlertDelivery, ReportAlertDelivery
+from girginosvm.features.monitoring.alert_channel.records import ChannelSettings, Topic, get_channel
 from tests.support.log_recorder import LogRecorder
 
 _ERROR = phrase("{text}", text="no route")

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.alert.commands import AcknowledgeAlert, ChangeAlertRule, EndSilence, SilenceAlerts
-from girginosvm.features.alert.lifecycle import Cause, RuleSettings
-from girginosvm.features.alert.reports import DoctorFinding, ReportCauses, ReportFindings, TidyAlerts
+from girginosvm.features.monitoring.alert.commands import AcknowledgeAlert, ChangeAlertRule, EndSilence, SilenceAlerts
+from girginosvm.features.monitoring.alert.lifecycle import Cause, RuleSettings
+from girginosvm.features.monitoring.alert.reports import DoctorFinding, ReportCauses, ReportFindings, TidyAlerts
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import ADA, LogRecorder
 

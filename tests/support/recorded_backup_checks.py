@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from girginosvm.features.backup_check.commands import VerifyVmBackup
-from girginosvm.features.backup_check.records import site_of
-from girginosvm.features.backup_check.reports import RETRY_MS, BeginCheckStage, ReportBackupCheck, StartWeeklyCheck
-from girginosvm.features.vm_backup.records import get_backup
-from girginosvm.features.vm_backup.reports import Failure
+from girginosvm.features.backup.check.commands import VerifyVmBackup
+from girginosvm.features.backup.check.records import site_of
+from girginosvm.features.backup.check.reports import RETRY_MS, BeginCheckStage, ReportBackupCheck, StartWeeklyCheck
+from girginosvm.features.backup.vm_backup.records import get_backup
+from girginosvm.features.backup.vm_backup.reports import Failure
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

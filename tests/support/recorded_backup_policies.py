@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from girginosvm.features.backup_policy.commands import RemoveBackupPolicy, RunBackupPolicy, SetBackupPolicy
-from girginosvm.features.vm.commands import DestroyVm
+from girginosvm.features.backup.policy.commands import RemoveBackupPolicy, RunBackupPolicy, SetBackupPolicy
+from girginosvm.features.vm.vm.commands import DestroyVm
 from tests.support.log_recorder import LogRecorder
 from tests.support.policy_cluster import DAY_MS, MINUTE_MS, PolicyCluster
 from tests.support.recorded_restore_tests import record_restore_tests

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from girginosvm.features.center_backup.commands import BackUpCenter, RemoveCenterBackup
-from girginosvm.features.center_backup.reports import RecordRestore, ReportCenterBackup, ReportLocalArchives
+from girginosvm.features.backup.center_backup.commands import BackUpCenter, RemoveCenterBackup
+from girginosvm.features.backup.center_backup.reports import RecordRestore, ReportCenterBackup, ReportLocalArchives
 from tests.support.center_archives import archive_facts
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from girginosvm.features.auth.token_commands import RecordToken
-from girginosvm.features.customer.commands import ChangeCustomer, CreateCustomer, RemoveCustomer
-from girginosvm.features.customer.project_commands import ChangeProject, CreateProject, RemoveProject
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.storage.commands import ReportDisk
-from girginosvm.features.storage.expiry import ExpireDisks
-from girginosvm.features.suspension.commands import SuspendCustomer, SuspendVm, UnsuspendCustomer, UnsuspendVm
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.power import StartVm
+from girginosvm.features.access.auth.token_commands import RecordToken
+from girginosvm.features.access.customer.commands import ChangeCustomer, CreateCustomer, RemoveCustomer
+from girginosvm.features.access.customer.project_commands import ChangeProject, CreateProject, RemoveProject
+from girginosvm.features.storage.pool.commands import ReportDisk
+from girginosvm.features.storage.pool.expiry import ExpireDisks
+from girginosvm.features.tenants.suspension.commands import SuspendCustomer, SuspendVm, UnsuspendCustomer, UnsuspendVm
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.power import StartVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

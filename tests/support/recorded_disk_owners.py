@@ -4,17 +4,22 @@ from __future__ import annotations
 
 from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
 from girginosvm.core.parsing.units import GIB, MIB
-from girginosvm.features.clone_move.commands import AdvanceClone
-from girginosvm.features.conversion.commands import ConvertVm
-from girginosvm.features.conversion.reports import AdoptedHardware, BookConversion, CommitConversion, OriginalDisk
-from girginosvm.features.hardware.attachment import AttachDisk, ReportDiskCopied
-from girginosvm.features.hardware.disks import AddDisk, DetachDisk
-from girginosvm.features.migration.reports import EndMigration, ReportLeftover
-from girginosvm.features.snapshot.clone import CloneVm
-from girginosvm.features.storage.commands import DeleteDisk, ForgetDisk, ReportDisk
-from girginosvm.features.vm.adoption import AdoptVm
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.reports import ReportUnmanagedVms
+from girginosvm.features.storage.pool.commands import DeleteDisk, ForgetDisk, ReportDisk
+from girginosvm.features.transfer.adopted_conversion.commands import ConvertVm
+from girginosvm.features.transfer.adopted_conversion.reports import (
+    AdoptedHardware,
+    BookConversion,
+    CommitConversion,
+    OriginalDisk,
+)
+from girginosvm.features.vm.hardware.attachment import AttachDisk, ReportDiskCopied
+from girginosvm.features.vm.hardware.disks import AddDisk, DetachDisk
+from girginosvm.features.vm.migration.reports import EndMigration, ReportLeftover
+from girginosvm.features.vm.snapshot.clone import CloneVm
+from girginosvm.features.vm.snapshot.clone_move_commands import AdvanceClone
+from girginosvm.features.vm.vm.adoption import AdoptVm
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.reports import ReportUnmanagedVms
 from tests.support.log_recorder import LogRecorder
 from tests.support.recorded_vm_changes import NODE, end_task, settle
 

@@ -1,11 +1,11 @@
 """The part of the recorded log with images and exports of a VM, and files in the iso directory."""
 
-from girginosvm.features.image.iso_files import ReportIsoFile
-from girginosvm.features.image.local_images import ImageFile
-from girginosvm.features.image.ownership import ChangeImage
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.tasks import ReportTask
-from girginosvm.features.vm_export import commands
+from girginosvm.features.storage.image.iso_files import ReportIsoFile
+from girginosvm.features.storage.image.local_images import ImageFile
+from girginosvm.features.storage.image.ownership import ChangeImage
+from girginosvm.features.transfer.vm_export import commands
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

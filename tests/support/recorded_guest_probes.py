@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from girginosvm.features.guest_probe.commands import ReportGuestProbe, ResetHungGuest
-from girginosvm.features.ha.policy_commands import EndHold
-from girginosvm.features.ha_settings.commands import ChangeHaSettings
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.ha.failover.policy_commands import EndHold
+from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
+from girginosvm.features.ha.guest_probe.commands import ReportGuestProbe, ResetHungGuest
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

@@ -3,12 +3,12 @@
 from girginosvm.core.converter.file_jobs import DriverResult
 from girginosvm.core.converter.source import SourceDisk, SourceNic, SourceVm
 from girginosvm.core.errors import ErrorInfo
-from girginosvm.features.converter import commands
-from girginosvm.features.converter.fields import ImportChoices
-from girginosvm.features.converter.reports import ContinueImport, CreateImport, ReportImport
-from girginosvm.features.converter.task import ImportOrigin
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.transfer.vm_import import commands
+from girginosvm.features.transfer.vm_import.fields import ImportChoices
+from girginosvm.features.transfer.vm_import.reports import ContinueImport, CreateImport, ReportImport
+from girginosvm.features.transfer.vm_import.task import ImportOrigin
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

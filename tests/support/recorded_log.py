@@ -15,26 +15,15 @@ from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import message
-from girginosvm.features.auth import commands as auth
-from girginosvm.features.auth import sessions as auth_sessions
-from girginosvm.features.auth import token_commands as auth_tokens
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.batch.commands import MigrateVms
-from girginosvm.features.cluster.backfills import ContinueBackfill
-from girginosvm.features.cluster.commands import InitCluster, RaiseFeatureLevel, StoreKeyFingerprint
-from girginosvm.features.event.commands import PruneHistory, SetRetention
-from girginosvm.features.image.commands import PullImage, RecordImage, RemoveImage, ReportImage
-from girginosvm.features.migration.commands import CancelMigration, MigrateVm
-from girginosvm.features.migration.evacuation import BringVmBack, MoveVmAway
-from girginosvm.features.migration.reports import (
-    CompleteMigration,
-    EndMigration,
-    ReportLeftover,
-    ReportMigrationStep,
-    ReportTargetReady,
-)
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork, ReportNetwork
-from girginosvm.features.node.commands import (
+from girginosvm.features.access.auth import commands as auth
+from girginosvm.features.access.auth import sessions as auth_sessions
+from girginosvm.features.access.auth import token_commands as auth_tokens
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.administration.batch.commands import MigrateVms
+from girginosvm.features.administration.cluster.backfills import ContinueBackfill
+from girginosvm.features.administration.cluster.commands import InitCluster, RaiseFeatureLevel, StoreKeyFingerprint
+from girginosvm.features.administration.event.commands import PruneHistory, SetRetention
+from girginosvm.features.cluster.node.commands import (
     BeginMaintenance,
     CordonNode,
     EndMaintenance,
@@ -44,9 +33,11 @@ from girginosvm.features.node.commands import (
     SetFailureDomain,
     UncordonNode,
 )
-from girginosvm.features.operation.commands import FailOperation
-from girginosvm.features.storage.acceptance import AcceptPool, ReportAcceptance
-from girginosvm.features.storage.commands import (
+from girginosvm.features.cluster.operation.commands import FailOperation
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork, ReportNetwork
+from girginosvm.features.storage.image.commands import PullImage, RecordImage, RemoveImage, ReportImage
+from girginosvm.features.storage.pool.acceptance import AcceptPool, ReportAcceptance
+from girginosvm.features.storage.pool.commands import (
     AddPool,
     DeleteDisk,
     ForgetDisk,
@@ -55,14 +46,23 @@ from girginosvm.features.storage.commands import (
     ReportDisk,
     ReportPool,
 )
-from girginosvm.features.vm.adopted_disks import AdoptedDisk, ReportAdoptedVm
-from girginosvm.features.vm.adoption import AdoptVm
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.desired_state import REQUEST_TIMEOUT_MS
-from girginosvm.features.vm.options import VmOptions
-from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
-from girginosvm.features.vm.queries import ShowVm
-from girginosvm.features.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
+from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
+from girginosvm.features.vm.migration.evacuation import BringVmBack, MoveVmAway
+from girginosvm.features.vm.migration.reports import (
+    CompleteMigration,
+    EndMigration,
+    ReportLeftover,
+    ReportMigrationStep,
+    ReportTargetReady,
+)
+from girginosvm.features.vm.vm.adopted_disks import AdoptedDisk, ReportAdoptedVm
+from girginosvm.features.vm.vm.adoption import AdoptVm
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.desired_state import REQUEST_TIMEOUT_MS
+from girginosvm.features.vm.vm.options import VmOptions
+from girginosvm.features.vm.vm.power import RebootVm, StartVm, StopVm
+from girginosvm.features.vm.vm.queries import ShowVm
+from girginosvm.features.vm.vm.reports import ExpireRequest, ReportDiskSizes, ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import ADMIN, FACTS, NODE, Engine
 from tests.support.log_recorder import ADA, HASH, LogRecorder
 from tests.support.recorded_alert_channels import record_alert_channels

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
-from girginosvm.features.center.acme_commands import (
+from girginosvm.features.access.center.acme_commands import (
     ChallengeAnswer,
     OrderCertificate,
     PublishChallenges,
@@ -16,29 +16,33 @@ from girginosvm.features.center.acme_commands import (
     StartAcmeOrder,
     StoreAcmeAccount,
 )
-from girginosvm.features.center.certificate_commands import (
+from girginosvm.features.access.center.certificate_commands import (
     RemindOfCertificate,
     RemoveCertificate,
     SetCertificate,
     StoreCertificate,
 )
-from girginosvm.features.center.commands import DemoteCenter, PromoteCenter, ReportCenter
-from girginosvm.features.cluster.commands import RecordRecovery
-from girginosvm.features.cluster.responses import LostMember
-from girginosvm.features.comparison.commands import RecordNewDatabase, ReportDigests, StartComparison
-from girginosvm.features.ha.policy_commands import ArmHa
-from girginosvm.features.installation.commands import ReportInstallation
-from girginosvm.features.join.admission import AdmitMember
-from girginosvm.features.membership.ca_rotation import AdvanceCaRotation, OfferCa, ReportCaTrust, StoreCa
-from girginosvm.features.membership.commands import (
+from girginosvm.features.access.center.commands import DemoteCenter, PromoteCenter, ReportCenter
+from girginosvm.features.administration.cluster.commands import RecordRecovery
+from girginosvm.features.administration.cluster.comparison_commands import (
+    RecordNewDatabase,
+    ReportDigests,
+    StartComparison,
+)
+from girginosvm.features.administration.cluster.installation_commands import ReportInstallation
+from girginosvm.features.administration.cluster.responses import LostMember
+from girginosvm.features.administration.join.admission import AdmitMember
+from girginosvm.features.cluster.membership.ca_rotation import AdvanceCaRotation, OfferCa, ReportCaTrust, StoreCa
+from girginosvm.features.cluster.membership.commands import (
     DrainMember,
     ReportMember,
     SetLeaderPreference,
     UndrainMember,
 )
-from girginosvm.features.membership.join_tokens import RecordJoinToken, RevokeJoinToken
-from girginosvm.features.membership.removal import RemoveMember
-from girginosvm.features.membership.votes import ReportVoters
+from girginosvm.features.cluster.membership.join_tokens import RecordJoinToken, RevokeJoinToken
+from girginosvm.features.cluster.membership.removal import RemoveMember
+from girginosvm.features.cluster.membership.votes import ReportVoters
+from girginosvm.features.ha.failover.policy_commands import ArmHa
 from girginosvm.state.row_copies import BroughtRow
 from tests.support.feature_engine import ADMIN
 from tests.support.log_recorder import ADA, HASH, LogRecorder

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from girginosvm.core.host.network_types import PinViolation
-from girginosvm.features.arpguard.commands import PinGateway, ReportViolations, UnpinGateway
-from girginosvm.features.firewall.commands import (
+from girginosvm.features.network.arpguard.commands import PinGateway, ReportViolations, UnpinGateway
+from girginosvm.features.network.firewall.commands import (
     ApplyFirewall,
     ConfirmFirewall,
     FirewallReport,
@@ -12,15 +12,15 @@ from girginosvm.features.firewall.commands import (
     SetFirewall,
     SetPreset,
 )
-from girginosvm.features.firewall.groups import RemoveGroup, SetGroup
-from girginosvm.features.firewall.rules import FirewallRule
-from girginosvm.features.ipam.announcements import AnnounceVm, ReportAnnouncement
-from girginosvm.features.ipam.differences import SeenAddress
-from girginosvm.features.ipam.reservations import ReleaseAddress, ReserveAddress
-from girginosvm.features.ipam.sync import CompareAddresses, RepairAddresses, SyncAddresses
-from girginosvm.features.network.commands import AddNetwork, ChangeNetwork, ImportNetworks, RemoveNetwork
-from girginosvm.features.network.vpc import CreateVpc, RemoveVpc
-from girginosvm.features.vm.commands import DestroyVm
+from girginosvm.features.network.firewall.groups import RemoveGroup, SetGroup
+from girginosvm.features.network.firewall.rules import FirewallRule
+from girginosvm.features.network.ipam.announcements import AnnounceVm, ReportAnnouncement
+from girginosvm.features.network.ipam.differences import SeenAddress
+from girginosvm.features.network.ipam.reservations import ReleaseAddress, ReserveAddress
+from girginosvm.features.network.ipam.sync import CompareAddresses, RepairAddresses, SyncAddresses
+from girginosvm.features.network.network.commands import AddNetwork, ChangeNetwork, ImportNetworks, RemoveNetwork
+from girginosvm.features.network.network.vpc import CreateVpc, RemoveVpc
+from girginosvm.features.vm.vm.commands import DestroyVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.node_records import create_vm

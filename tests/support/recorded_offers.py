@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from girginosvm.features.customer.commands import CreateCustomer, RemoveCustomer
-from girginosvm.features.firewall.enforcement import EnforceGroup, ReleaseGroup
-from girginosvm.features.firewall.groups import RemoveGroup, SetGroup
-from girginosvm.features.module import commands as modules
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.offer.commands import AddOffers, RemoveOffers
-from girginosvm.features.reverse_dns.commands import SetReverseName
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.access.customer.commands import CreateCustomer, RemoveCustomer
+from girginosvm.features.administration.licence import commands as modules
+from girginosvm.features.network.firewall.enforcement import EnforceGroup, ReleaseGroup
+from girginosvm.features.network.firewall.groups import RemoveGroup, SetGroup
+from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.tenants.self_service.offer_commands import AddOffers, RemoveOffers
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from tests.support.feature_engine import NODE
 from tests.support.licences import PUBLIC_KEY, licence_file
 from tests.support.log_recorder import LogRecorder

@@ -3,11 +3,18 @@
 from __future__ import annotations
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.batch.commands import DeleteVms, MigrateVms, RebootVms, SnapshotVms, StartVms, StopVms
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.vm.commands import CreateVm
-from girginosvm.features.vm_plan.commands import AddPlan, ChangePlan, RemovePlan
+from girginosvm.features.administration.batch.commands import (
+    DeleteVms,
+    MigrateVms,
+    RebootVms,
+    SnapshotVms,
+    StartVms,
+    StopVms,
+)
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.hardware.plan_commands import AddPlan, ChangePlan, RemovePlan
+from girginosvm.features.vm.vm.commands import CreateVm
 from tests.support.feature_engine import FACTS, NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.numa_records import capabilities

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from girginosvm.features.port_forward.commands import AddForward, ChangeForward, RemoveForward
-from girginosvm.features.vm.commands import DestroyVm
+from girginosvm.features.network.ipam.port_forward_commands import AddForward, ChangeForward, RemoveForward
+from girginosvm.features.vm.vm.commands import DestroyVm
 from tests.support.log_recorder import LogRecorder
 from tests.support.node_records import create_vm
 

@@ -6,14 +6,14 @@ import base64
 
 import msgspec
 
-from girginosvm.features.firewall.api_access import AllowApiAccess, DenyApiAccess
-from girginosvm.features.portal.certificate_commands import (
+from girginosvm.features.access.portal.certificate_commands import (
     RemovePortalCertificate,
     SetPortalCertificate,
     StorePortalCertificate,
 )
-from girginosvm.features.portal.commands import ChangePortal, DisablePortal, EnablePortal, ReportPortal
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.access.portal.commands import ChangePortal, DisablePortal, EnablePortal, ReportPortal
+from girginosvm.features.network.firewall.api_access import AllowApiAccess, DenyApiAccess
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from girginosvm.core.host.processor_types import GuestProcessor
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.processor.commands import ReportProcessor, ResetDefaultCpuModel, SetDefaultCpuModel
-from girginosvm.features.snapshot.commands import CreateSnapshot, RevertSnapshot
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.cluster.processor.commands import ReportProcessor, ResetDefaultCpuModel, SetDefaultCpuModel
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.snapshot.commands import CreateSnapshot, RevertSnapshot
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.processor_records import NEW, OLD

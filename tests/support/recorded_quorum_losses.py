@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.features.cluster.quorum_loss import ReportQuorumLoss
+from girginosvm.features.administration.cluster.quorum_loss import ReportQuorumLoss
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

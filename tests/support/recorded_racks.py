@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from girginosvm.features.dcim.cable_commands import AddCable, ChangeCable, RemoveCable
-from girginosvm.features.dcim.device_commands import AddDevice, ChangeDevice, RemoveDevice
-from girginosvm.features.dcim.rack_commands import AddRack, ChangeRack, RemoveRack
-from girginosvm.features.dcim.site_commands import AddSite, ChangeSite, RemoveSite
+from girginosvm.features.administration.dcim.cable_commands import AddCable, ChangeCable, RemoveCable
+from girginosvm.features.administration.dcim.device_commands import AddDevice, ChangeDevice, RemoveDevice
+from girginosvm.features.administration.dcim.rack_commands import AddRack, ChangeRack, RemoveRack
+from girginosvm.features.administration.dcim.site_commands import AddSite, ChangeSite, RemoveSite
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from girginosvm.core.backup.destinations import DestinationSettings
-from girginosvm.features.backup_destination import key_commands as keys
-from girginosvm.features.backup_destination.commands import RemoveDestination, StoreDestination
+from girginosvm.features.backup.destination import key_commands as keys
+from girginosvm.features.backup.destination.commands import RemoveDestination, StoreDestination
 from tests.support.log_recorder import LogRecorder
 
 

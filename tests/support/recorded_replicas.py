@@ -6,13 +6,18 @@ from functools import partial
 from typing import Any
 
 from girginosvm.core.action import Command
-from girginosvm.features.disk_change.reports import CommitDiskChange, ReportDiskChange
-from girginosvm.features.drill.commands import BeginComparison, MoveForDrill, ReportDrill, StartDrill
-from girginosvm.features.failback.commands import FailBack, FailBackAutomatically
-from girginosvm.features.ha.commands import CreateReplicas, PrepareVm, PromoteReplica, RecoverReplicas, UnprepareVm
-from girginosvm.features.ha.failed_starts import MoveAfterFailedStart
-from girginosvm.features.ha.failover import DecideFailover, ReportNetworkOpen
-from girginosvm.features.ha.policy_commands import (
+from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.ha.drill.commands import BeginComparison, MoveForDrill, ReportDrill, StartDrill
+from girginosvm.features.ha.failover.commands import (
+    CreateReplicas,
+    PrepareVm,
+    PromoteReplica,
+    RecoverReplicas,
+    UnprepareVm,
+)
+from girginosvm.features.ha.failover.failed_starts import MoveAfterFailedStart
+from girginosvm.features.ha.failover.failover import DecideFailover, ReportNetworkOpen
+from girginosvm.features.ha.failover.policy_commands import (
     ArmHa,
     DisarmHa,
     EndHold,
@@ -20,28 +25,33 @@ from girginosvm.features.ha.policy_commands import (
     ReportHaSettings,
     ResumeFailover,
 )
-from girginosvm.features.ha_settings.commands import ChangeHaSettings
-from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
-from girginosvm.features.host_shutdown.commands import BeginHostShutdown, EndHostShutdown, MoveBeforeShutdown
-from girginosvm.features.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
-from girginosvm.features.lost_devices.commands import MoveAfterLostDevice, ReportLostUplinks
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.evacuation import BringVmBack
-from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
-from girginosvm.features.node.commands import ReportReachability
-from girginosvm.features.replica.failover_policy import Policy
-from girginosvm.features.replica.protection import ReportProtected, ReportUnprotected
-from girginosvm.features.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
-from girginosvm.features.replication_network.commands import ReportReplicationAddress
-from girginosvm.features.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
-from girginosvm.features.reserve.commands import SetReserve
-from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot
-from girginosvm.features.snapshot.standby import AskStandbyForSnapshot, ReportStandbySnapshot
-from girginosvm.features.storage.commands import ReportDisk
-from girginosvm.features.tpm.commands import ReportTpm
-from girginosvm.features.uefi.commands import ReportUefiVariables
-from girginosvm.features.vm.reports import ReportVm
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
+from girginosvm.features.ha.planned_move.failback_commands import FailBack, FailBackAutomatically
+from girginosvm.features.ha.planned_move.host_shutdown_commands import (
+    BeginHostShutdown,
+    EndHostShutdown,
+    MoveBeforeShutdown,
+)
+from girginosvm.features.ha.planned_move.lost_devices_commands import MoveAfterLostDevice, ReportLostUplinks
+from girginosvm.features.ha.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
+from girginosvm.features.replication.firmware.tpm_commands import ReportTpm
+from girginosvm.features.replication.firmware.uefi_commands import ReportUefiVariables
+from girginosvm.features.replication.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
+from girginosvm.features.replication.replica.failover_policy import Policy
+from girginosvm.features.replication.replica.protection import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
+from girginosvm.features.replication.replication_network.commands import ReportReplicationAddress
+from girginosvm.features.replication.reserve.commands import SetReserve
+from girginosvm.features.storage.pool.commands import ReportDisk
+from girginosvm.features.vm.disk_change.reports import CommitDiskChange, ReportDiskChange
+from girginosvm.features.vm.hardware.disks import AddDisk, DetachDisk, GrowDisk
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.evacuation import BringVmBack
+from girginosvm.features.vm.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
+from girginosvm.features.vm.snapshot.commands import CreateSnapshot, DeleteSnapshot
+from girginosvm.features.vm.snapshot.standby import AskStandbyForSnapshot, ReportStandbySnapshot
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import ADA, LogRecorder
 

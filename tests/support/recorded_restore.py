@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from girginosvm.features.cluster_restore.arrival import Return
-from girginosvm.features.cluster_restore.commands import RestoreCluster
-from girginosvm.features.cluster_restore.confirmation import ConfirmRestore
-from girginosvm.features.cluster_restore.copies import ReportCopyEnded, ReturnCopy
-from girginosvm.features.firewall.rules import FirewallRule
-from girginosvm.features.join.returning_settings import ReturningGroup, ReturnSettings
-from girginosvm.features.replica.returning_copies import CopiedDisk, ReturningCopy
+from girginosvm.features.administration.join.returning_settings import ReturningGroup, ReturnSettings
+from girginosvm.features.backup.cluster_restore.arrival import Return
+from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
+from girginosvm.features.backup.cluster_restore.copies import ReportCopyEnded, ReturnCopy
+from girginosvm.features.network.firewall.rules import FirewallRule
+from girginosvm.features.replication.replica.returning_copies import CopiedDisk, ReturningCopy
 from tests.support.log_recorder import ADA, LogRecorder
 from tests.support.member_records import VM_ID, add_member, import_vm
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from girginosvm.features.backup_check.commands import VerifyVmBackup
-from girginosvm.features.backup_policy.restore_tests import next_test
-from girginosvm.features.vm.reports import ReportVm
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.backup.check.commands import VerifyVmBackup
+from girginosvm.features.backup.policy.restore_tests import next_test
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.policy_cluster import MINUTE_MS, PolicyCluster
 

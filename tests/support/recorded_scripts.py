@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.features.guest.uefi_reset import ResetUefi
-from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.script.commands import RecordScriptRun
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.power import StopVm
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.administration.event.script_commands import RecordScriptRun
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.vm.repair.uefi_reset import ResetUefi
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.power import StopVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import FACTS, NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.node_records import create_vm

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from girginosvm.features.cluster_selftest import commands, reports
-from girginosvm.features.cluster_selftest.leftovers import deletions
-from girginosvm.features.cluster_selftest.progress import CLEANING_MS, SILENCE_MS
-from girginosvm.features.cluster_selftest.records import Step
-from girginosvm.features.image.commands import ReportImage
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.administration.cluster_selftest import commands, reports
+from girginosvm.features.administration.cluster_selftest.leftovers import deletions
+from girginosvm.features.administration.cluster_selftest.progress import CLEANING_MS, SILENCE_MS
+from girginosvm.features.administration.cluster_selftest.records import Step
+from girginosvm.features.storage.image.commands import ReportImage
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

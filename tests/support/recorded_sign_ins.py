@@ -5,15 +5,15 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.access import Role
-from girginosvm.features.auth import sessions
-from girginosvm.features.auth.commands import CreateUser
-from girginosvm.features.auth.second_factor import commands as factors
-from girginosvm.features.auth.second_factor.service import MAX_FAILURES
-from girginosvm.features.auth.sign_in_settings import SetSignInSettings
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.auth.user_changes import ChangeUser, RemoveUser
-from girginosvm.features.identity_provider import commands as providers
-from girginosvm.features.identity_provider.records import GroupRole, ProviderSettings
+from girginosvm.features.access.auth import sessions
+from girginosvm.features.access.auth.commands import CreateUser
+from girginosvm.features.access.auth.second_factor import commands as factors
+from girginosvm.features.access.auth.second_factor.service import MAX_FAILURES
+from girginosvm.features.access.auth.sign_in_settings import SetSignInSettings
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.auth.user_changes import ChangeUser, RemoveUser
+from girginosvm.features.access.identity_provider import commands as providers
+from girginosvm.features.access.identity_provider.records import GroupRole, ProviderSettings
 from tests.support.log_recorder import LogRecorder
 
 _HASH = "$argon2id$v=19$m=64,t=1,p=1$c2FsdHNhbHQ$c2Vjb25kZmFjdG9y"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from girginosvm.core.headroom import headroom_for
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.overcommit.commands import SetMemoryOvercommit, SetPoolOvercommit
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.storage.pool.overcommit_commands import SetMemoryOvercommit, SetPoolOvercommit
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.reports import ReportVm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from girginosvm.features.storage_health.commands import ReportStorageHealth
-from girginosvm.features.storage_health.records import StoragePart
+from girginosvm.features.storage.health.commands import ReportStorageHealth
+from girginosvm.features.storage.health.records import StoragePart
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from girginosvm.features.auth.sign_in_attempts import MAX_ATTEMPTS
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.customer.commands import CreateCustomer
-from girginosvm.features.tenant import second_factor_commands as factors
-from girginosvm.features.tenant import session_commands as sessions
-from girginosvm.features.tenant.user_commands import RecordSignInLink, RecordTenant, RecordTenantChange, RemoveTenant
+from girginosvm.features.access.auth.sign_in_attempts import MAX_ATTEMPTS
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.customer.commands import CreateCustomer
+from girginosvm.features.tenants.tenant import second_factor_commands as factors
+from girginosvm.features.tenants.tenant import session_commands as sessions
+from girginosvm.features.tenants.tenant.user_commands import (
+    RecordSignInLink,
+    RecordTenant,
+    RecordTenantChange,
+    RemoveTenant,
+)
 from tests.support.log_recorder import LogRecorder
 
 

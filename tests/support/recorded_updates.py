@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from girginosvm.features.center_backup.reports import ReportCenterBackup
-from girginosvm.features.update import commands
-from girginosvm.features.update.records import node_updates
+from girginosvm.features.administration.update import commands
+from girginosvm.features.administration.update.records import node_updates
+from girginosvm.features.backup.center_backup.reports import ReportCenterBackup
 from tests.support.center_archives import archive_facts
 from tests.support.log_recorder import LogRecorder
 from tests.support.update_records import OLD, START, advance, pass_checks, report, take_turns

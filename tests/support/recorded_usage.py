@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.customer.commands import CreateCustomer, RemoveCustomer
-from girginosvm.features.hardware.disks import AddDisk
-from girginosvm.features.quota.commands import SetCustomerQuota, SetQuota
-from girginosvm.features.usage.commands import AdjustThrottle, RemoveTrafficVolume, ReportTraffic, SetTrafficVolume
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.tasks import ReportTask
-from girginosvm.features.vm_plan.commands import AddPlan, RemovePlan
+from girginosvm.features.access.customer.commands import CreateCustomer, RemoveCustomer
+from girginosvm.features.access.quota.commands import SetCustomerQuota, SetQuota
+from girginosvm.features.tenants.usage.commands import (
+    AdjustThrottle,
+    RemoveTrafficVolume,
+    ReportTraffic,
+    SetTrafficVolume,
+)
+from girginosvm.features.vm.hardware.disks import AddDisk
+from girginosvm.features.vm.hardware.plan_commands import AddPlan, RemovePlan
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.node_records import create_vm

@@ -5,20 +5,20 @@ from __future__ import annotations
 from typing import Any
 
 from girginosvm.core.backup.destinations import DestinationSettings
-from girginosvm.features.backup_destination.commands import RemoveDestination, StoreDestination
-from girginosvm.features.backup_files.reports import RecordFileDownload
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.service import get_vm
-from girginosvm.features.vm_backup.commands import CancelVmBackup, ProtectVmBackup, RemoveVmBackup, RunVmBackup
-from girginosvm.features.vm_backup.reports import (
+from girginosvm.features.backup.destination.commands import RemoveDestination, StoreDestination
+from girginosvm.features.backup.files.reports import RecordFileDownload
+from girginosvm.features.backup.vm_backup.commands import CancelVmBackup, ProtectVmBackup, RemoveVmBackup, RunVmBackup
+from girginosvm.features.backup.vm_backup.reports import (
     BeginVmBackup,
     CompleteBackup,
     Failure,
     ReportVmBackup,
     ReportVmBackupDeletion,
 )
-from girginosvm.features.vm_backup.scan_commands import ReportScan, ScanDestination
-from girginosvm.features.vm_backup.vm_spec import load_spec
+from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
+from girginosvm.features.backup.vm_backup.vm_spec import load_spec
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.service import get_vm
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.recorded_backup_checks import record_backup_checks

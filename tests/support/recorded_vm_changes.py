@@ -6,26 +6,31 @@ from typing import Any
 
 from girginosvm.core.action import Command
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.batch.cancellation import CancelOperation
-from girginosvm.features.console.requests import RecordConsole
-from girginosvm.features.guest.access import AddSshKeys, SetGuestPassword
-from girginosvm.features.guest.cloud_init import SetUserData
-from girginosvm.features.guest.network_reset import ResetNetwork
-from girginosvm.features.guest.rebuild import RebuildVm
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
-from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
-from girginosvm.features.image.commands import RecordImage, RemoveImage
-from girginosvm.features.interface.commands import AddVmAddress, ChangeInterface, CommitInterfaceChange, RemoveVmAddress
-from girginosvm.features.migration.commands import MoveDisk
-from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover
-from girginosvm.features.schedule.commands import AddSchedule, RemoveSchedule, RunSchedule
-from girginosvm.features.snapshot.clone import CloneVm
-from girginosvm.features.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
-from girginosvm.features.storage.commands import ReportDisk
-from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.administration.batch.cancellation import CancelOperation
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.storage.image.commands import RecordImage, RemoveImage
+from girginosvm.features.storage.pool.commands import ReportDisk
+from girginosvm.features.vm.console.requests import RecordConsole
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.hardware.disks import AddDisk, DetachDisk, GrowDisk
+from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.vm.interface.commands import (
+    AddVmAddress,
+    ChangeInterface,
+    CommitInterfaceChange,
+    RemoveVmAddress,
+)
+from girginosvm.features.vm.migration.commands import MoveDisk
+from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover
+from girginosvm.features.vm.repair.access import AddSshKeys, SetGuestPassword
+from girginosvm.features.vm.repair.cloud_init import SetUserData
+from girginosvm.features.vm.repair.network_reset import ResetNetwork
+from girginosvm.features.vm.repair.rebuild import RebuildVm
+from girginosvm.features.vm.schedule.commands import AddSchedule, RemoveSchedule, RunSchedule
+from girginosvm.features.vm.snapshot.clone import CloneVm
+from girginosvm.features.vm.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

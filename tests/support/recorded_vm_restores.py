@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.service import get_vm
-from girginosvm.features.vm.tasks import ReportTask
-from girginosvm.features.vm_restore.commands import ReportRestoredDisks, RestoreBackup
-from girginosvm.features.vm_restore.replication import ReplicateRestoredVm
+from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks, RestoreBackup
+from girginosvm.features.backup.vm_restore.replication import ReplicateRestoredVm
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 

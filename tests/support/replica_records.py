@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from girginosvm.features.ha.commands import CreateReplicas
-from girginosvm.features.ha.policy_commands import ArmHa
-from girginosvm.features.migration.reports import CompleteMigration, ReportLeftover
-from girginosvm.features.replica.protection import ReportProtected
-from girginosvm.features.replica.reports import ReportReplica
-from girginosvm.features.replica.service import other_node
-from girginosvm.features.vm.reports import ReportVm
-from girginosvm.features.vm.service import get_vm
+from girginosvm.features.ha.failover.commands import CreateReplicas
+from girginosvm.features.ha.failover.policy_commands import ArmHa
+from girginosvm.features.replication.replica.protection import ReportProtected
+from girginosvm.features.replication.replica.reports import ReportReplica
+from girginosvm.features.replication.replica.service import other_node
+from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.service import get_vm
 from tests.support.feature_engine import Engine
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member
 from tests.support.node_records import add_pool, create_vm

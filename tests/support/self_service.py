@@ -14,23 +14,23 @@ from girginosvm.core.action import Command
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.tenants import Tenant, TenantRole
-from girginosvm.features.backup_destination.commands import StoreDestination
-from girginosvm.features.customer.commands import ChangeCustomer
-from girginosvm.features.image.commands import RecordImage
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.vpc import CreateVpc
-from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.offer.commands import AddOffers
-from girginosvm.features.portal.commands import EnablePortal
-from girginosvm.features.self_service.ownership import stored_vpc_name
-from girginosvm.features.snapshot.commands import CreateSnapshot
-from girginosvm.features.tenant.session_commands import RecordTenantToken
-from girginosvm.features.vm.service import get_vm
-from girginosvm.features.vm.tasks import ReportTask
-from girginosvm.features.vm_backup.commands import RunVmBackup
-from girginosvm.features.vm_backup.reports import BeginVmBackup, CompleteBackup, ReportVmBackup
-from girginosvm.features.vm_backup.vm_spec import load_spec
-from girginosvm.features.vm_plan.commands import AddPlan
+from girginosvm.features.access.customer.commands import ChangeCustomer
+from girginosvm.features.access.portal.commands import EnablePortal
+from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.vm_backup.commands import RunVmBackup
+from girginosvm.features.backup.vm_backup.reports import BeginVmBackup, CompleteBackup, ReportVmBackup
+from girginosvm.features.backup.vm_backup.vm_spec import load_spec
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.vpc import CreateVpc
+from girginosvm.features.storage.image.commands import RecordImage
+from girginosvm.features.tenants.self_service.offer_commands import AddOffers
+from girginosvm.features.tenants.self_service.ownership import stored_vpc_name
+from girginosvm.features.tenants.tenant.session_commands import RecordTenantToken
+from girginosvm.features.vm.hardware.plan_commands import AddPlan
+from girginosvm.features.vm.snapshot.commands import CreateSnapshot
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.customer_cluster import CustomerCluster
 from tests.support.feature_engine import ADMIN, FACTS, NODE
 from tests.support.tenant_api import ORIGIN, Portal, TenantClient, serve_tenants

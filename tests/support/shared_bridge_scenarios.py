@@ -2,8 +2,8 @@
 
 from contextlib import ExitStack
 
-from girginosvm.features.firewall.commands import SetPreset
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.network.firewall.commands import SetPreset
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
 from tests.support.network_lab import OUTSIDE, NetworkLab
 
 

@@ -27,11 +27,11 @@ from girginosvm.daemon.api.backend import ApiBackend, Services
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.secrets import Keyring
 from girginosvm.daemon.tenants.call import AgentAccess
-from girginosvm.features.auth.tokens import digest
+from girginosvm.features.access.auth.tokens import digest
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.tenant.records import get_user
-from girginosvm.features.tenant.session_commands import OpenTenantSession, RecordTenantToken
-from girginosvm.features.tenant.user_commands import RecordSignInLink, RecordTenant
+from girginosvm.features.tenants.tenant.records import get_user
+from girginosvm.features.tenants.tenant.session_commands import OpenTenantSession, RecordTenantToken
+from girginosvm.features.tenants.tenant.user_commands import RecordSignInLink, RecordTenant
 from girginosvm.http.backend import Caller
 from girginosvm.http.listener import HttpListener
 from girginosvm.http.tenants.app import create_tenant_app

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.features.tenant.requests import AddTenant
+from girginosvm.features.tenants.tenant.requests import AddTenant
 from tests.support.tenant_api import Answer, Portal, TenantClient
 
 EMAIL = "ada@example.org"

@@ -16,16 +16,16 @@ from girginosvm.core.errors import Unavailable
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.daemon.agent.controllers import Controller
-from girginosvm.features.cluster.commands import InitCluster
-from girginosvm.features.firewall.reconciler import FirewallReconciler
-from girginosvm.features.image.commands import RecordImage
-from girginosvm.features.image.reconciler import ImageReconciler
-from girginosvm.features.image.service import file_name
-from girginosvm.features.network.reconciler import NetworkReconciler
-from girginosvm.features.node.reconciler import NodeReconciler
-from girginosvm.features.storage.reconciler import StorageReconciler
-from girginosvm.features.vm.commands import CreateVm
-from girginosvm.features.vm.on_host.reconciler import VmReconciler
+from girginosvm.features.administration.cluster.commands import InitCluster
+from girginosvm.features.cluster.node.reconciler import NodeReconciler
+from girginosvm.features.network.firewall.reconciler import FirewallReconciler
+from girginosvm.features.network.network.reconciler import NetworkReconciler
+from girginosvm.features.storage.image.commands import RecordImage
+from girginosvm.features.storage.image.reconciler import ImageReconciler
+from girginosvm.features.storage.image.service import file_name
+from girginosvm.features.storage.pool.reconciler import StorageReconciler
+from girginosvm.features.vm.vm.commands import CreateVm
+from girginosvm.features.vm.vm.on_host.reconciler import VmReconciler
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.update.records import NodeUpdate, Update, find_node_update, node_updates
-from girginosvm.features.update.reports import AdvanceUpdate, ReportNodeUpdate, StartUpdate
-from girginosvm.features.update.service import require_last_update
+from girginosvm.features.administration.update.records import NodeUpdate, Update, find_node_update, node_updates
+from girginosvm.features.administration.update.reports import AdvanceUpdate, ReportNodeUpdate, StartUpdate
+from girginosvm.features.administration.update.service import require_last_update
 from tests.support.feature_engine import Engine
 
 OLD, NEW = "1.0.0", "1.1.0"

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from girginosvm.features.customer.commands import CreateCustomer
-from girginosvm.features.quota.commands import SetQuota
-from girginosvm.features.quota.service import customer_quota
-from girginosvm.features.usage import present
-from girginosvm.features.usage.intervals import OPEN_MS
-from girginosvm.features.usage.present import Use
+from girginosvm.features.access.customer.commands import CreateCustomer
+from girginosvm.features.access.quota.commands import SetQuota
+from girginosvm.features.access.quota.service import customer_quota
+from girginosvm.features.tenants.usage import present
+from girginosvm.features.tenants.usage.intervals import OPEN_MS
+from girginosvm.features.tenants.usage.present import Use
 from girginosvm.state.reader import Reader
 from tests.support.feature_engine import Engine
 

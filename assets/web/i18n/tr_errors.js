@@ -777,7 +777,7 @@ export default {
   "cannot use the cluster key {path}: {reason}": "küme anahtarı {path} kullanılamıyor: {reason}",
   "restore the file from a backup or from another node": "dosyayı yedekten ya da başka bir düğümden geri yükleyin",
   "too many sign-ins at once: {max_waiting} are waiting": "aynı anda çok fazla oturum açma isteği var: {max_waiting} istek bekliyor",
-  // features/arpguard
+  // features/network/arpguard
   "{value} is not an IP address": "{value} bir IP adresi değil",
   "network {network} has no gateway; use --ip": "{network} ağının ağ geçidi yok; --ip kullanın",
   "{address} is not pinned on {bridge}": "{address}, {bridge} üzerinde sabitlenmemiş",
@@ -785,7 +785,7 @@ export default {
   "does not answer": "yanıt vermiyor",
   "nothing was pinned: {address} {found} on bridge {bridge} of node {node}": "hiçbir şey sabitlenmedi: {node} düğümünün {bridge} köprüsünde {address} {found}",
   "a wrong pin disconnects every VM on the bridge; if you are sure, use --mac with --force": "yanlış bir sabitleme köprüdeki tüm sanal makinelerin bağlantısını keser; eminseniz --mac ile --force kullanın",
-  // features/auth
+  // features/access/auth
   "cannot create user {email}: a user with this e-mail address exists": "{email} kullanıcısı oluşturulamıyor: bu e-posta adresiyle bir kullanıcı zaten var",
   "cannot create the first administrator: the cluster has users already": "ilk yönetici oluşturulamıyor: kümede zaten kullanıcılar var",
   "cannot change the role of {email}: the identity provider {provider} sets it at each sign-in": "{email} kullanıcısının rolü değiştirilemez: rolü her oturum açışta {provider} kimlik sağlayıcısı belirler",
@@ -815,10 +815,10 @@ export default {
   "the name {name} is reserved: the event log uses it for the system or a node": "{name} adı ayrılmış: olay günlüğü onu sistem ya da bir düğüm için kullanıyor",
   "the token {actor} cannot unlock {email}: this user created it": "{actor} token'ı {email} kullanıcısının kilidini açamaz: token'ı bu kullanıcı oluşturdu",
   "ask another administrator, or run the command as root on a node": "başka bir yöneticiden isteyin ya da komutu bir düğümde root olarak çalıştırın",
-  // features/batch
+  // features/administration/batch
   "at most {max_migrations} VMs can be migrated in one batch, not {count}": "tek seferde en çok {max_migrations} sanal makine taşınabilir, {count} değil",
   "operation {operation} is not one for several VMs": "{operation} işlemi birden çok sanal makineye yönelik bir işlem değil",
-  // features/center
+  // features/access/center
   "the CA was not asked for its terms before the command was proposed": "komut önerilmeden önce CA'dan hizmet koşulları sorulmadı",
   "no certificate is to be ordered now": "şu anda sipariş edilecek bir sertifika yok",
   "order {order} was replaced or cancelled": "{order} numaralı siparişin yerini yenisi aldı ya da sipariş iptal edildi",
@@ -844,11 +844,11 @@ export default {
   "node {name} is not a center": "{name} düğümü bir merkez değil",
   "node {name} is still a center: closing its address needs confirmation": "{name} düğümü hâlâ merkez: adresinin kapatılması onay gerektiriyor",
   "node {node} is not a member of the cluster yet: it has no address that other nodes can reach": "{node} düğümü henüz kümenin üyesi değil: başka düğümlerin erişebileceği bir adresi yok",
-  // features/cluster
+  // features/administration/cluster
   "the cluster already exists": "küme zaten var",
   "the secrets of this cluster are encrypted with another cluster key than this node's": "bu kümenin gizli değerleri, bu düğümdekinden farklı bir küme anahtarıyla şifrelenmiş",
   "the cluster already has feature level {level}": "kümenin özellik düzeyi zaten {level}",
-  // features/dcim
+  // features/administration/dcim
   "a device without a unit and without a node needs a name": "birimi ve düğümü olmayan bir cihaza ad verilmelidir",
   "all nodes in rack {name} are unreachable: {names}": "{name} kabinetindeki hiçbir düğüme erişilemiyor: {names}",
   "both ends of the cable are at {name}": "kablonun iki ucu da {name} cihazında",
@@ -882,11 +882,11 @@ export default {
   "{name} is node {node}, so it must be a server": "{name}, {node} düğümü olduğu için türü sunucu olmalıdır",
   "{name} needs {units}, but rack {rack} ends at U{last}": "{name} için {units} gerekiyor, ancak {rack} kabinetinin son birimi U{last}",
   "{text} is no end of a cable: write DEVICE:PORT, such as h1:eth0": "{text} bir kablo ucu değil: CİHAZ:PORT biçiminde yazın, örneğin h1:eth0",
-  // features/event
+  // features/administration/event
   "the event log was altered: events from log entry {broken_at} on do not match their hashes": "olay günlüğü değiştirilmiş: {broken_at} numaralı günlük kaydından sonraki olaylar özet değerleriyle uyuşmuyor",
   "{event_count} events before that are unchanged": "ondan önceki {event_count} olay değişmemiş",
   "invalid value of `after`: use the `next` of the previous answer": "`after` değeri geçersiz: önceki yanıttaki `next` değerini kullanın",
-  // features/firewall
+  // features/network/firewall
   "security group {name} would have {size} addresses and ports, and the limit is {limit}; combine addresses into networks, or remove rules": "{name} güvenlik grubunda {size} adres ve port olurdu, sınır ise {limit}; adresleri ağlarda birleştirin ya da kural silin",
   "the firewall of VM {name} would have {size} addresses and ports with its groups, and the limit is {limit}; combine addresses into networks, or remove rules": "{name} sanal makinesinin güvenlik duvarında gruplarıyla birlikte {size} adres ve port olurdu, sınır ise {limit}; adresleri ağlarda birleştirin ya da kural silin",
   "the time to confirm must be from 1s to 24h": "onay süresi 1s ile 24h arasında olmalı",
@@ -914,7 +914,7 @@ export default {
   "there is no security group {name}": "{name} güvenlik grubu yok",
   "VMs in network {network} get the firewall {firewall}, but VM {vm} has none": "{network} ağındaki sanal makineler {firewall} güvenlik duvarını alır, ancak {vm} sanal makinesinin güvenlik duvarı yok",
   "choose one first, which may be open: girginosvm fw preset {vm} --name PRESET": "önce birini seçin, open da olabilir: girginosvm fw preset {vm} --name HAZIR_AYAR",
-  // features/guest
+  // features/vm/repair
   "start the VM, and install qemu-guest-agent in it: girginosvm vm console {name}": "sanal makineyi başlatın ve içine qemu-guest-agent kurun: girginosvm vm console {name}",
   "no guest agent runs in VM {name}": "{name} sanal makinesinde konuk aracısı çalışmıyor",
   "there is no SSH key": "SSH anahtarı yok",
@@ -924,7 +924,7 @@ export default {
   "cannot overcommit pool {name}: disks in a volume group take their full size; use a thin pool": "{name} havuzunda aşırı tahsis yapılamaz: birim grubundaki diskler tam boyutları kadar yer kaplar; thin havuz kullanın",
   "be rebuilt": "yeniden kurulamaz",
   "this replaces the system of VM {name}": "bu işlem {name} sanal makinesinin işletim sistemini yenisiyle değiştirir",
-  // features/ha
+  // features/ha/failover
   "the secret of the connection was not created before the command was proposed": "komut önerilmeden önce bağlantının gizli değeri oluşturulmadı",
   "cannot replicate VM {name}: after a failover it would lack the keys in its TPM": "{name} sanal makinesi replike edilemiyor: yük devretmeden sonra TPM'sindeki anahtarlar eksik kalırdı",
   "the TPM cannot follow the VM: {reason}": "TPM, sanal makineyle birlikte taşınamıyor: {reason}",
@@ -965,7 +965,7 @@ export default {
   "add nodes; the third one can be a witness without VMs: girginosvm explain ha-few-nodes": "düğüm ekleyin; üçüncüsü sanal makine çalıştırmayan bir tanık olabilir: girginosvm explain ha-few-nodes",
   "replicate them first: girginosvm ha prepare {name}": "önce diskleri replike edin: girginosvm ha prepare {name}",
   "no VM has replicated disks before all nodes are upgraded": "tüm düğümler yükseltilmeden hiçbir sanal makinenin diski replike edilemez",
-  // features/hardware
+  // features/vm/hardware
   "nothing to change": "değiştirilecek bir şey yok",
   "girginosvm vm set --help lists the settings": "girginosvm vm set --help ayarları listeler",
   "girginosvm ha set --help lists the settings": "girginosvm ha set --help ayarları listeler",
@@ -1047,7 +1047,7 @@ export default {
   "the interface was changed, but does not work yet: {reason}. Correct that, and reboot the VM": "ağ arayüzü değiştirildi, ancak henüz çalışmıyor: {reason}. Sorunu giderip sanal makineyi yeniden başlatın",
   "change an interface of {name}": "ağ arayüzünü değiştirme: {name}",
   "an interface of VM {name} was changed": "{name} sanal makinesinin bir ağ arayüzü değiştirildi",
-  // features/image
+  // features/storage/image
   "the image was not looked up in the catalogue before the command was proposed": "komut önerilmeden önce imaj katalogda aranmadı",
   "an image named {name} already exists (state: {state})": "{name} adlı bir imaj zaten var (durumu: {state})",
   "cannot delete image {name}: {reason}": "{name} imajı silinemiyor: {reason}",
@@ -1080,7 +1080,7 @@ export default {
   "image {name} is a disk image, not an ISO image": "{name} bir disk imajı, ISO imajı değil",
   "choose another one with --image, or boot from it: girginosvm vm set VM --iso {name} --boot iso": "--image ile başka bir imaj seçin ya da bundan önyükleme yapın: girginosvm vm set VM --iso {name} --boot iso",
   "image {name} is an ISO image, not a disk image": "{name} bir ISO imajı, disk imajı değil",
-  // features/ipam
+  // features/network/ipam
   "cannot announce VM {name}: it is not running": "{name} sanal makinesi ağa duyurulamıyor: çalışmıyor",
   "cannot announce VM {name}: it is in no network of girginosvm": "{name} sanal makinesi ağa duyurulamıyor: girginosvm'in hiçbir ağında değil",
   "{address} is not an IP address": "{address} bir IP adresi değil",
@@ -1089,12 +1089,12 @@ export default {
   "{value} is already assigned to VM {vm}": "{value} zaten {vm} sanal makinesine atanmış",
   "{address} is not reserved in network {network}": "{address}, {network} ağında rezerve edilmemiş",
   "the node that receives this request has to ask the hosts first": "bu isteği alan düğümün önce sunuculara sorması gerekiyor",
-  // features/join
+  // features/administration/join
   "member ID {member} was removed; {name} must join under a new one": "{member} üye kimliği kümeden çıkarıldı; {name} yeni bir kimlikle katılmalı",
   "VM {name} is already in the cluster": "{name} sanal makinesi zaten kümede",
   "VM {name} was deleted while its node was not in the cluster": "{name} sanal makinesi, düğümü kümede değilken silindi",
   "VM {name} has too much data to bring it along: {tables}": "{name} sanal makinesinin verisi kümeye getirilemeyecek kadar büyük: {tables}",
-  // features/membership
+  // features/cluster/membership
   "the cluster already has a CA": "kümenin zaten bir CA'sı var",
   "node {member} is not a member of the cluster": "{member} düğümü kümenin üyesi değil",
   "no node was removed since the last CA rotation": "son CA yenilemesinden beri hiçbir düğüm çıkarılmadı",
@@ -1115,10 +1115,10 @@ export default {
   "create a new one on a node of the cluster: girginosvm membership token create": "kümenin bir düğümünde yenisini oluşturun: girginosvm membership token create",
   "{address} is not an IP address with port (examples: 192.0.2.1:1995, [2001:db8::1]:1995)": "{address} portlu bir IP adresi değil (örnekler: 192.0.2.1:1995, [2001:db8::1]:1995)",
   "on the node that joins, set address in girginosvm.toml": "katılan düğümde girginosvm.toml dosyasındaki address ayarını belirleyin",
-  // features/node_log
+  // features/monitoring/metrics
   "node {name} has no log to show: its host has no journal of systemd": "{name} düğümünün gösterilecek günlüğü yok: sunucusunda systemd günlüğü (journal) bulunmuyor",
   "a node that was started by hand, such as with --dev, writes its log to its terminal": "elle, örneğin --dev ile başlatılan bir düğüm günlüğünü kendi terminaline yazar",
-  // features/metrics
+  // features/monitoring/metrics
   "cannot probe a TCP port of VM {name}: it has no network interface": "{name} sanal makinesinin TCP portu yoklanamıyor: ağ arayüzü yok",
   "cannot read the screenshot: node {name}, which has it, is unreachable": "ekran görüntüsü okunamıyor: görüntünün bulunduğu {name} düğümüne erişilemiyor",
   "there is no screenshot of VM {name}: its node could not save one": "{name} sanal makinesinin ekran görüntüsü yok: düğümü görüntüyü kaydedemedi",
@@ -1133,7 +1133,7 @@ export default {
   "{value} is neither off nor a duration from 1m to 365d, such as 30d": "{value} geçersiz: off ya da 1m ile 365d arasında bir süre (örneğin 30d) olmalı",
   "{probe} is not a valid probe: use tcp:PORT with a port from 1 to 65535, agent or off": "{probe} geçerli bir yoklama değil: 1 ile 65535 arasında bir portla tcp:PORT, agent ya da off kullanın",
   "cannot read the load: node {name}, which measures it, is unreachable": "yük okunamıyor: ölçümü yapan {name} düğümüne erişilemiyor",
-  // features/migration
+  // features/vm/migration
   "cannot open the connection for a migration: {detail}": "taşıma bağlantısı açılamıyor: {detail}",
   "cannot move the disks of VM {name}: they are replicated on two nodes": "{name} sanal makinesinin diskleri taşınamıyor: iki düğümde replike ediliyor",
   "girginosvm ha unprepare {name} ends that": "girginosvm ha unprepare {name} replikasyonu sonlandırır",
@@ -1191,7 +1191,7 @@ export default {
   "start it first: girginosvm vm start {name}": "önce başlatın: girginosvm vm start {name}",
   "cannot migrate VM {name} yet: its last request has not been carried out": "{name} sanal makinesi henüz taşınamıyor: son isteği daha yerine getirilmedi",
   "cannot migrate VM {name}: its node {node} is unreachable": "{name} sanal makinesi taşınamıyor: bulunduğu {node} düğümüne erişilemiyor",
-  // features/network
+  // features/network/network
   "the name of a project must not contain a line break, a tab or another control character": "proje adı satır sonu, sekme ya da başka bir kontrol karakteri içeremez",
   "network {network} does not consist of single addresses": "{network} ağı tekil adreslerden oluşmuyor",
   "cannot delete network {name}: {reason}": "{name} ağı silinemiyor: {reason}",
@@ -1257,7 +1257,7 @@ export default {
   "the VM's address {number} is outside network {network} ({cidr})": "sanal makinenin {number} adresi {network} ağının ({cidr}) dışında",
   "{number} is already assigned to VM {taken} ({id})": "{number} zaten {taken} sanal makinesine ({id}) atanmış",
   "no free MAC address was found in 256 attempts": "256 denemede boş bir MAC adresi bulunamadı",
-  // features/node
+  // features/cluster/node
   "another node ({other}) already has the name {name}": "{name} adını başka bir düğüm ({other}) zaten kullanıyor",
   "node {node} was removed from this cluster": "{node} düğümü bu kümeden çıkarıldı",
   "node {node} said of itself that it is away": "{node} düğümü kendisine erişilemediğini bildirdi",
@@ -1342,7 +1342,7 @@ export default {
   "no node is ready for VMs yet; try again in a few seconds": "henüz hiçbir düğüm sanal makineler için hazır değil; birkaç saniye sonra yeniden deneyin",
   "the cluster has no other node for VMs": "kümede sanal makine çalıştırabilecek başka düğüm yok",
   "choose a model that all nodes offer (girginosvm cpu-model list); a guest gets it with a reboot": "tüm düğümlerin desteklediği bir model seçin (girginosvm cpu-model list); konuk yeni modeli yeniden başlatılınca alır",
-  // features/operation
+  // features/cluster/operation
   "there is no operation {operation}": "{operation} işlemi yok",
   "marked as failed by {user}": "{user} tarafından başarısız olarak işaretlendi",
   "replaced by a newer request: {kind}": "yerini daha yeni bir istek aldı: {kind}",
@@ -1350,7 +1350,7 @@ export default {
   "the VM was deleted": "sanal makine silindi",
   // features/other_nodes
   "node {name} did not answer within {timeout_s} s": "{name} düğümü {timeout_s} sn içinde yanıt vermedi",
-  // features/processor
+  // features/cluster/processor
   "no node offers the CPU model {name}": "{name} işlemci modelini hiçbir düğüm desteklemiyor",
   "girginosvm cpu-model list shows the models and their nodes": "girginosvm cpu-model list modelleri ve düğümlerini gösterir",
   "the nodes of the VM have reported no common machine type": "sanal makinenin düğümleri ortak bir makine türü bildirmedi",
@@ -1358,7 +1358,7 @@ export default {
   "girginosvm node cpu NODE shows the machine types of a node": "girginosvm node cpu DÜĞÜM bir düğümün makine türlerini gösterir",
   "girginosvm node cpu {name} shows what the node offers": "girginosvm node cpu {name} düğümün neleri desteklediğini gösterir",
   "node {name} {reason}": "{name} {reason}",
-  // features/replica
+  // features/replication/replica
   "copies of the disks of these VMs are in it": "içinde şu sanal makinelerin disk kopyaları var",
   "VM {vm} is no longer on node {node}": "{vm} sanal makinesi artık {node} düğümünde değil",
   "node {node} became unreachable": "{node} düğümüne erişim kesildi",
@@ -1387,7 +1387,7 @@ export default {
   "the copy {backing} is missing; its storage pool may not be mounted": "{backing} kopyası yok; depolama havuzu bağlanmamış olabilir",
   "node {name} has mounted the directory {path} too, so both copies would be one file; give each node a directory of its own": "{path} dizinini {name} düğümü de bağlamış; iki kopya tek bir dosya olurdu. Her düğüme ayrı bir dizin verin",
   "cannot find the address of {host}: {reason}": "{host} sunucusunun adresi bulunamıyor: {reason}",
-  // features/schedule
+  // features/vm/schedule
   "{name}= is not supported; write only the times, in UTC": "{name}= desteklenmiyor; yalnızca zamanları, UTC olarak yazın",
   "random times with ~ are not supported; choose a fixed one": "~ ile rastgele zaman desteklenmiyor; sabit bir zaman seçin",
   "{form} is not supported; write five fields, or one of {forms}": "{form} desteklenmiyor; beş alan ya da şunlardan birini yazın: {forms}",
@@ -1414,7 +1414,7 @@ export default {
   "the {name} {value} is not from {lowest} to {highest}": "{name} değeri {value}, {lowest} ile {highest} arasında değil",
   "the {name} {part} is neither *, a value nor a range, with an optional /step": "{name} alanı {part} geçersiz: *, bir değer ya da bir aralık olmalı; sonuna /adım eklenebilir",
   "the range {part} ends before it begins": "{part} aralığının bitişi başlangıcından önce",
-  // features/snapshot
+  // features/vm/snapshot
   "VM {source} can only be cloned while it is off: its disks cannot have snapshots": "{source} sanal makinesi yalnızca kapalıyken klonlanabilir: disklerinin anlık görüntüsü alınamıyor",
   "the memory in snapshot {snapshot} cannot be used here: node {node} {reason}": "{snapshot} anlık görüntüsündeki bellek burada kullanılamıyor: {node} {reason}",
   "move the VM to a suitable node first; or use --no-memory, which boots from the reverted disks": "önce sanal makineyi uygun bir düğüme taşıyın; ya da geri döndürülen disklerden açılması için --no-memory kullanın",
@@ -1448,7 +1448,7 @@ export default {
   "the VM has no snapshot {name}": "sanal makinenin {name} adlı anlık görüntüsü yok",
   "delete each of them first: girginosvm vm snapshot rm {vm} --name NAME": "önce her birini silin: girginosvm vm snapshot rm {vm} --name İSİM",
   "VM {vm} cannot {what} while it has snapshots": "{vm} sanal makinesi, anlık görüntüleri varken {what}",
-  // features/storage
+  // features/storage/pool
   "girginosvm storage disk list shows them; storage disk delete deletes one": "girginosvm storage disk list bunları gösterir; storage disk delete birini siler",
   "these retained disks are in it": "içinde şu saklanan diskler var",
   "these retained disks are linked clones of it": "şu saklanan diskler onun bağlı klonu",
@@ -1470,7 +1470,7 @@ export default {
   "no disk is deleted while libvirt does not describe {unknown}": "libvirt {unknown} hakkında bilgi vermediği sürece hiçbir disk silinmez",
   "cannot delete {path}: the unmanaged VM {user} uses it": "{path} silinemiyor: yönetilmeyen {user} sanal makinesi kullanıyor",
   "there is no storage pool {pool}": "{pool} depolama havuzu yok",
-  // features/vm
+  // features/vm/vm
   "{name} is not a valid VM name; choose another one with --name": "{name} geçerli bir sanal makine adı değil; --name ile başka bir ad seçin",
   "no node has an unmanaged VM with the UUID {vm}": "hiçbir düğümde UUID'si {vm} olan yönetilmeyen bir sanal makine yok",
   "girginosvm vm list --foreign shows all unmanaged VMs": "girginosvm vm list --foreign yönetilmeyen tüm sanal makineleri gösterir",
@@ -1570,7 +1570,7 @@ export default {
   "wait for its end; girginosvm operation fail {operation} only stops the waiting": "bitmesini bekleyin; girginosvm operation fail {operation} yalnızca beklemeyi sonlandırır",
   "{path} does not answer": "{path} yanıt vermiyor",
   "the work on VM {vm} has ended already": "{vm} sanal makinesindeki iş zaten bitti",
-  // features/vm_plan
+  // features/vm/hardware
   "a VDS plan needs whole GiB of memory, for huge pages; {memory_mb} MiB is not": "VDS planında bellek, huge page kullanımı nedeniyle tam GiB olmalı; {memory_mb} MiB uygun değil",
   "choose another name, or change it: girginosvm plan set {name}": "başka bir ad seçin ya da planı değiştirin: girginosvm plan set {name}",
   "girginosvm plan set --help lists the settings": "ayarları girginosvm plan set --help listeler",

@@ -16,9 +16,9 @@ from girginosvm.core import settings
 from girginosvm.core.errors import Problem
 from girginosvm.core.system import start_failure
 from girginosvm.core.system.own_secrets import TOKEN_TABLES, own_secrets
-from girginosvm.features.diagnostics import checks, facts
-from girginosvm.features.event import service as event_service
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.administration.event import service as event_service
+from girginosvm.features.monitoring.diagnostics import checks, facts
+from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.certificates.tls import certificate_validity
 from girginosvm.hypervisor import host_stats
 from girginosvm.raft.ipc.client import fetch_status

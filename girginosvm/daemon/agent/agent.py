@@ -33,17 +33,19 @@ from girginosvm.daemon.reconcilers.alert_channels import channel_reconcilers
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler, certificate_names
 from girginosvm.daemon.reconcilers.quorum_loss import QuorumLossReporter
 from girginosvm.daemon.secrets import Keyring, load_keyring
-from girginosvm.features import center_backup, storage_health, update
-from girginosvm.features.auth.service import has_users
-from girginosvm.features.cluster.service import key_fingerprint
-from girginosvm.features.context import NodeContext
-from girginosvm.features.event.queries import events_of_entry, visible_events
-from girginosvm.features.image.reconciler import ImageReconciler
-from girginosvm.features.membership.service import membership_of
-from girginosvm.features.node.kvm import remember_reported_kvm
-from girginosvm.features.node.service import addresses
+from girginosvm.features.access.auth.service import has_users
+from girginosvm.features.administration.cluster.service import key_fingerprint
+from girginosvm.features.administration.event.queries import events_of_entry, visible_events
+from girginosvm.features.administration.update import feature as update
+from girginosvm.features.backup.center_backup import feature as center_backup
+from girginosvm.features.cluster.membership.service import membership_of
+from girginosvm.features.cluster.node.kvm import remember_reported_kvm
+from girginosvm.features.cluster.node.service import addresses
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.storage.local_pools import identify_pools
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.health import feature as storage_health
+from girginosvm.features.storage.image.reconciler import ImageReconciler
+from girginosvm.features.storage.pool.local_pools import identify_pools
 from girginosvm.http.app import create_app
 from girginosvm.http.certificates.challenge_responder import ChallengeResponder
 from girginosvm.http.events import EventHub

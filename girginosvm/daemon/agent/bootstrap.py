@@ -20,9 +20,9 @@ from girginosvm.daemon.agent.reporter import Propose
 from girginosvm.daemon.api import settings_token
 from girginosvm.daemon.api.authentication import AuthService
 from girginosvm.daemon.cluster.service import MembershipService
-from girginosvm.features.auth.records import Account, find_account
-from girginosvm.features.cluster.commands import InitCluster, StoreKeyFingerprint
-from girginosvm.features.context import ReadFn
+from girginosvm.features.access.auth.records import Account, find_account
+from girginosvm.features.administration.cluster.commands import InitCluster, StoreKeyFingerprint
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.hypervisor.drivers import Host
 
 FIRST_ADMIN: Final = "admin@local"

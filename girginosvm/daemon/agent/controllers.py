@@ -12,9 +12,9 @@ from girginosvm.core.errors import Problem, is_disk_full
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Registry
 from girginosvm.daemon.agent.own_changes import OwnChanges
-from girginosvm.features.context import NodeContext
-from girginosvm.features.watches import PendingChanges, VmWatch
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.watches import PendingChanges, VmWatch
+from girginosvm.features.shared.work_queue import WorkQueue
 
 _BACKOFF_MIN_S: Final = 1.0
 _BACKOFF_MAX_S: Final = 60.0

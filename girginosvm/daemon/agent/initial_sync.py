@@ -21,7 +21,7 @@ from girginosvm.core.settings import Settings
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.daemon.cluster import identity, state_swap
 from girginosvm.daemon.cluster.node_import import previous_archive
-from girginosvm.features.membership import requests, responses
+from girginosvm.features.cluster.membership import requests, responses
 from girginosvm.http import initial_sync_app
 from girginosvm.http.backend import Result
 from girginosvm.http.listener import HttpListener

@@ -8,7 +8,7 @@ from typing import Final
 
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Problem
-from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
+from girginosvm.features.cluster.node.placement import UNREACHABLE_AFTER_MS
 from girginosvm.raft.status import Status, has_all_connections, has_leader
 
 OUTDATED_AFTER_MS: Final = 60_000  # from then on, tokens and users may have been revoked without this node knowing

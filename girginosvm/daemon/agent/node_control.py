@@ -16,10 +16,10 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
 from girginosvm.daemon.diagnostics.doctor import Doctor
-from girginosvm.features.context import ReadFn
-from girginosvm.features.membership.leader_preference import pick_successor
-from girginosvm.features.membership.plan import draining_members
-from girginosvm.features.membership.service import members
+from girginosvm.features.cluster.membership.leader_preference import pick_successor
+from girginosvm.features.cluster.membership.plan import draining_members
+from girginosvm.features.cluster.membership.service import members
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import responsive_members
 from girginosvm.state.snapshot import copy_to

@@ -14,8 +14,8 @@ from typing import Final
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Problem
 from girginosvm.daemon.cluster.service import MembershipService
-from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import service
+from girginosvm.features.cluster.membership import service
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.raft.status import Status, has_leader
 
 # After a boot the members need some time to connect, and the log may have newer entries.

@@ -43,21 +43,21 @@ from girginosvm.daemon.tenants.backend import TenantApiBackend
 from girginosvm.daemon.tenants.call import AgentAccess
 from girginosvm.daemon.tenants.sign_in import TenantSignIn
 from girginosvm.daemon.worker.client import SOCKET_NAME, ProcessWorkers
-from girginosvm.features.auth.commands import SetPassword
-from girginosvm.features.auth.tokens import expected_actor_rows
-from girginosvm.features.center.acme_commands import OrderCertificate
-from girginosvm.features.center.certificate_commands import SetCertificate
-from girginosvm.features.center.commands import DemoteCenter, PromoteCenter
-from girginosvm.features.context import NodeContext
-from girginosvm.features.ha.commands import PrepareVm
-from girginosvm.features.image.commands import PullImage
-from girginosvm.features.membership.commands import DrainMember, SetLeaderPreference, UndrainMember
-from girginosvm.features.membership.removal import RemoveMember
-from girginosvm.features.membership.service import api_address_of
-from girginosvm.features.portal.certificate_commands import SetPortalCertificate
+from girginosvm.features.access.auth.commands import SetPassword
+from girginosvm.features.access.auth.tokens import expected_actor_rows
+from girginosvm.features.access.center.acme_commands import OrderCertificate
+from girginosvm.features.access.center.certificate_commands import SetCertificate
+from girginosvm.features.access.center.commands import DemoteCenter, PromoteCenter
+from girginosvm.features.access.portal.certificate_commands import SetPortalCertificate
+from girginosvm.features.cluster.membership.commands import DrainMember, SetLeaderPreference, UndrainMember
+from girginosvm.features.cluster.membership.removal import RemoveMember
+from girginosvm.features.cluster.membership.service import api_address_of
+from girginosvm.features.ha.failover.commands import PrepareVm
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.storage.commands import AddPool
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image.commands import PullImage
+from girginosvm.features.storage.pool.commands import AddPool
+from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.http.backend import Result
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.peer_client import PeerClient

@@ -23,7 +23,7 @@ from girginosvm.daemon.api.sign_in.password_sign_in import PasswordSignIn
 from girginosvm.daemon.api.sign_in.providers import ProviderSignIn
 from girginosvm.daemon.api.sign_in.second_factor import SecondFactorRequests
 from girginosvm.daemon.secrets import HashingLimiter, already_shown
-from girginosvm.features.auth import (
+from girginosvm.features.access.auth import (
     commands,
     external_users,
     passwords,
@@ -34,11 +34,11 @@ from girginosvm.features.auth import (
     token_ownership,
     tokens,
 )
-from girginosvm.features.auth.records import Account, find_account_by_id
-from girginosvm.features.auth.second_factor import requests as factor_requests
-from girginosvm.features.auth.second_factor import service as second_factors
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.identity_provider import requests as provider_requests
+from girginosvm.features.access.auth.records import Account, find_account_by_id
+from girginosvm.features.access.auth.second_factor import requests as factor_requests
+from girginosvm.features.access.auth.second_factor import service as second_factors
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.identity_provider import requests as provider_requests
 from girginosvm.http.backend import Caller, Result
 from girginosvm.state.reader import Reader
 

@@ -36,26 +36,26 @@ from girginosvm.daemon.cluster.restore import RestoreService
 from girginosvm.daemon.diagnostics import doctor
 from girginosvm.daemon.diagnostics.health import HealthCheck
 from girginosvm.daemon.installation import service as installation
-from girginosvm.features.center.commands import PromoteCenter
-from girginosvm.features.center_backup.requests import RestoreCenter
-from girginosvm.features.cluster.commands import RecoverCluster
-from girginosvm.features.console.requests import CreateConsoleTicket
-from girginosvm.features.context import NodeContext
-from girginosvm.features.converter import local_files as import_files
-from girginosvm.features.converter.requests import UploadImportFile
-from girginosvm.features.image import service as images
-from girginosvm.features.image.downloads import DownloadImage
-from girginosvm.features.image.queries import ListMirrorImages
-from girginosvm.features.image.responses import MirrorImage, MirrorImages
-from girginosvm.features.membership.service import check_token_still_valid, membership_of
-from girginosvm.features.node.queries import ShowHealth
-from girginosvm.features.operation.queries import ShowOperation
-from girginosvm.features.operation.responses import Operation, Operations
+from girginosvm.features.access.center.commands import PromoteCenter
+from girginosvm.features.administration.cluster.commands import RecoverCluster
+from girginosvm.features.administration.update import bundles
+from girginosvm.features.administration.update.handlers import keep_upload
+from girginosvm.features.administration.update.requests import UploadBundle
+from girginosvm.features.backup.center_backup.requests import RestoreCenter
+from girginosvm.features.cluster.membership.service import check_token_still_valid, membership_of
+from girginosvm.features.cluster.node.queries import ShowHealth
+from girginosvm.features.cluster.operation.queries import ShowOperation
+from girginosvm.features.cluster.operation.responses import Operation, Operations
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.update import bundles
-from girginosvm.features.update.handlers import keep_upload
-from girginosvm.features.update.requests import UploadBundle
-from girginosvm.features.user_commands import handling_request
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.user_commands import handling_request
+from girginosvm.features.storage.image import service as images
+from girginosvm.features.storage.image.downloads import DownloadImage
+from girginosvm.features.storage.image.queries import ListMirrorImages
+from girginosvm.features.storage.image.responses import MirrorImage, MirrorImages
+from girginosvm.features.transfer.vm_import import local_files as import_files
+from girginosvm.features.transfer.vm_import.requests import UploadImportFile
+from girginosvm.features.vm.console.requests import CreateConsoleTicket
 from girginosvm.http.backend import Caller, RedeemedTicket, Result, Upload
 from girginosvm.hypervisor.storage.mirror_catalogue import list_images
 

@@ -8,8 +8,8 @@ from typing import Final
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.applied_index import AppliedIndex
-from girginosvm.features.center import service
-from girginosvm.features.context import ReadFn
+from girginosvm.features.access.center import service
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.state.reader import Reader
 
 _REPORT_TIMEOUT_S: Final = 5.0

@@ -15,11 +15,11 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, Problem, Unauthenticated, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.console.requests import ConsoleTicket, CreateConsoleTicket, RecordConsole
-from girginosvm.features.console.shared_serial import SharedSerial
-from girginosvm.features.context import NodeContext
-from girginosvm.features.vm.on_host.serial_log import SerialReader
-from girginosvm.features.vm.queries import node_id_of
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.vm.console.requests import ConsoleTicket, CreateConsoleTicket, RecordConsole
+from girginosvm.features.vm.console.shared_serial import SharedSerial
+from girginosvm.features.vm.vm.on_host.serial_log import SerialReader
+from girginosvm.features.vm.vm.queries import node_id_of
 from girginosvm.http.backend import Caller, RedeemedTicket
 from girginosvm.state.reader import Reader
 

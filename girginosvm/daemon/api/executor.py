@@ -35,7 +35,7 @@ from girginosvm.daemon.api.repeated_requests import RequestDeduplicator, key_reu
 from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
 from girginosvm.daemon.id_prefix import find_by_id_prefix, is_too_short_to_delete
 from girginosvm.daemon.secrets import HashingLimiter, Keyring
-from girginosvm.features.customer.billing import require_billing_scope
+from girginosvm.features.access.customer.billing import require_billing_scope
 from girginosvm.http.backend import Result
 from girginosvm.state import sqlite as dbs
 from girginosvm.state.reader import Reader, ReaderPool, Viewpoint

@@ -16,10 +16,10 @@ from girginosvm.core.system.threads import finish_in_thread
 from girginosvm.core.system.write_behind import WriteBehind
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.uploads import ImageUploads
-from girginosvm.features.context import NodeContext
-from girginosvm.features.image.commands import UploadImage
-from girginosvm.features.image.downloads import DownloadImage
-from girginosvm.features.image.records import find_image_by_name
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image.commands import UploadImage
+from girginosvm.features.storage.image.downloads import DownloadImage
+from girginosvm.features.storage.image.records import find_image_by_name
 from girginosvm.http.backend import Result, Upload
 from girginosvm.hypervisor.storage.mirror_client import Response
 from girginosvm.hypervisor.storage.url_download import download_failed, open_url

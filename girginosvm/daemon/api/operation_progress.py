@@ -12,9 +12,9 @@ from girginosvm.core.access import Actor
 from girginosvm.core.backup.transfer_rate import Transfer
 from girginosvm.core.errors import Problem
 from girginosvm.core.peers import ForwardedRequest
-from girginosvm.features.context import NodeContext
-from girginosvm.features.operation.queries import ListOperations
-from girginosvm.features.operation.responses import Operation, Operations
+from girginosvm.features.cluster.operation.queries import ListOperations
+from girginosvm.features.cluster.operation.responses import Operation, Operations
+from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 
 _MAX_AGE_MS: Final = 1_000

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from girginosvm.core.access import Actor
 from girginosvm.core.clock import RandomSource
 from girginosvm.daemon.secrets import HashingLimiter
-from girginosvm.features.auth import commands, passwords
-from girginosvm.features.auth.records import Account, find_account_by_id
-from girginosvm.features.auth.sign_in_attempts import normalize_source
-from girginosvm.features.context import ReadFn
+from girginosvm.features.access.auth import commands, passwords
+from girginosvm.features.access.auth.records import Account, find_account_by_id
+from girginosvm.features.access.auth.sign_in_attempts import normalize_source
+from girginosvm.features.shared.context import ReadFn
 
 if TYPE_CHECKING:
     from argon2 import PasswordHasher

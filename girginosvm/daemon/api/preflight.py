@@ -18,23 +18,23 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, SafetyCheckFailed, field_error
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.center import certificates
-from girginosvm.features.center.acme_commands import LETS_ENCRYPT, OrderCertificate, StoreAcmeAccount
-from girginosvm.features.center.certificate_commands import SetCertificate, StoreCertificate, check_names
-from girginosvm.features.context import NodeContext, ReadFn
-from girginosvm.features.ha.commands import CreateReplicas, PrepareVm
-from girginosvm.features.image.commands import PullImage, RecordImage
-from girginosvm.features.image.service import get_image
-from girginosvm.features.membership import removal_preview
-from girginosvm.features.membership import service as members
-from girginosvm.features.needed_copies import needed_copy_error, vms_that_need
-from girginosvm.features.node import service as nodes
-from girginosvm.features.portal.certificate_commands import SetPortalCertificate, StorePortalCertificate
-from girginosvm.features.replica import service as replicas
-from girginosvm.features.root_password.handlers import hash_password, windows_password
-from girginosvm.features.storage.commands import AddPool
-from girginosvm.features.vm.commands import CreateVm
-from girginosvm.features.vm.user_data import normalize_user_data
+from girginosvm.features.access.center import certificates
+from girginosvm.features.access.center.acme_commands import LETS_ENCRYPT, OrderCertificate, StoreAcmeAccount
+from girginosvm.features.access.center.certificate_commands import SetCertificate, StoreCertificate, check_names
+from girginosvm.features.access.portal.certificate_commands import SetPortalCertificate, StorePortalCertificate
+from girginosvm.features.cluster.membership import removal_preview
+from girginosvm.features.cluster.membership import service as members
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.ha.failover.commands import CreateReplicas, PrepareVm
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.shared.context import NodeContext, ReadFn
+from girginosvm.features.shared.needed_copies import needed_copy_error, vms_that_need
+from girginosvm.features.storage.image.commands import PullImage, RecordImage
+from girginosvm.features.storage.image.service import get_image
+from girginosvm.features.storage.pool.commands import AddPool
+from girginosvm.features.vm.repair.root_password_handlers import hash_password, windows_password
+from girginosvm.features.vm.vm.commands import CreateVm
+from girginosvm.features.vm.vm.user_data import normalize_user_data
 from girginosvm.http.certificates import public_certificate
 from girginosvm.hypervisor.storage import pool_directory
 from girginosvm.hypervisor.storage.mirror_catalogue import find_image

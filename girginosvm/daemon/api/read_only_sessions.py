@@ -11,8 +11,8 @@ import msgspec
 
 from girginosvm.core.access import Role
 from girginosvm.core.clock import Clock
-from girginosvm.features.auth import sign_in_attempts
-from girginosvm.features.auth.tokens import TokenOwner
+from girginosvm.features.access.auth import sign_in_attempts
+from girginosvm.features.access.auth.tokens import TokenOwner
 
 DURATION_MS: Final = 30 * 60 * 1000
 _MAX_TRACKED_SOURCES: Final = 10_000

@@ -12,10 +12,10 @@ from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import NotFound, Unavailable
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.context import NodeContext
-from girginosvm.features.node.service import node_name
-from girginosvm.features.vm.on_host.serial_log import SerialReader
-from girginosvm.features.vm.queries import SerialOutput, node_id_of
+from girginosvm.features.cluster.node.service import node_name
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.vm.vm.on_host.serial_log import SerialReader
+from girginosvm.features.vm.vm.queries import SerialOutput, node_id_of
 
 _CHUNK_BYTES: Final = 64 * 1024
 _POLL_INTERVAL_S: Final = 0.25

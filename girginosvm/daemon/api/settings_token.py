@@ -15,9 +15,9 @@ import msgspec
 from girginosvm.core.errors import Invalid
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings, settings_path
-from girginosvm.features.auth import tokens
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.context import ReadFn
+from girginosvm.features.access.auth import tokens
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.state.reader import Reader
 
 MIN_LENGTH: Final = 32

@@ -20,9 +20,9 @@ from girginosvm.core.parsing.units import GIB, MIB, format_size
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.executor import Executor
-from girginosvm.features.context import NodeContext
-from girginosvm.features.image import service as images
-from girginosvm.features.image.commands import RecordImage, UploadImage
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image import service as images
+from girginosvm.features.storage.image.commands import RecordImage, UploadImage
 from girginosvm.http.backend import Result, Upload
 
 MAX_UPLOAD_BYTES: Final = 256 * GIB

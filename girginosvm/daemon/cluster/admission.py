@@ -15,13 +15,13 @@ from girginosvm.daemon.cluster.identity import NodeAddresses
 from girginosvm.daemon.cluster.join_token import SECRET_BYTES, encode_token, hash_token
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
 from girginosvm.daemon.secrets import already_shown
-from girginosvm.features.context import ReadFn
-from girginosvm.features.join import conflicts as join_conflicts
-from girginosvm.features.join.admission import AdmitMember
-from girginosvm.features.membership import join_tokens, requests, responses, service
-from girginosvm.features.membership.records import MemberRow
-from girginosvm.features.restore_pause import restored_at_ms
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.administration.join import conflicts as join_conflicts
+from girginosvm.features.administration.join.admission import AdmitMember
+from girginosvm.features.cluster.membership import join_tokens, requests, responses, service
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.restore_pause import restored_at_ms
+from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
 from girginosvm.raft.ipc.client import RaftClient

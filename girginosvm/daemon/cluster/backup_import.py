@@ -11,10 +11,10 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.logger import Logger
 from girginosvm.core.system.durable_files import fsync_path, write_file
-from girginosvm.features.backup_destination.commands import StoreDestination
-from girginosvm.features.backup_destination.joining import as_new_destination
-from girginosvm.features.backup_destination.key_commands import StoreRecoveryKey
-from girginosvm.features.context import ReadFn
+from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.destination.joining import as_new_destination
+from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.state.tx import founding_incarnation
 
 Propose = Callable[[Command], Awaitable[Any]]

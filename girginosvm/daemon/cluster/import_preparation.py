@@ -11,12 +11,12 @@ from girginosvm.core.errors import HostError, InUse
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.daemon.cluster.node_import import ImportPlan
 from girginosvm.daemon.cluster.returning_host import as_returning, is_returning
-from girginosvm.features.context import NodeContext
-from girginosvm.features.image.file_users import DiskFile, delete_unused
-from girginosvm.features.join.commands import JoinVm
+from girginosvm.features.administration.join.commands import JoinVm
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.replica.abandoned_copies import abandon_copy
-from girginosvm.features.storage.commands import AddPool, ImportDisk
+from girginosvm.features.replication.replica.abandoned_copies import abandon_copy
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image.file_users import DiskFile, delete_unused
+from girginosvm.features.storage.pool.commands import AddPool, ImportDisk
 from girginosvm.state.row_copies import work_tables
 
 

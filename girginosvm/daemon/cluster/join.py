@@ -21,13 +21,13 @@ from girginosvm.daemon.cluster.identity import NodeAddresses, NodeIdentity
 from girginosvm.daemon.cluster.join_token import ca_fingerprint
 from girginosvm.daemon.cluster.node_import import build_import_plan, node_inventory
 from girginosvm.daemon.cluster.proposal_gate import ProposalGate
-from girginosvm.features.context import ReadFn
-from girginosvm.features.join import export
-from girginosvm.features.membership import requests, responses, service
-from girginosvm.features.membership.records import MemberRow
+from girginosvm.features.administration.join import export
+from girginosvm.features.cluster.membership import requests, responses, service
+from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.replica.failover_policy import load_policy
-from girginosvm.features.restore_pause import restored_at_ms
+from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.restore_pause import restored_at_ms
 from girginosvm.http import client
 from girginosvm.http.backend import Result
 from girginosvm.http.certificates import tls

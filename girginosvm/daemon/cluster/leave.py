@@ -18,8 +18,7 @@ from girginosvm.daemon.cluster import state_swap
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.cluster.node_import import build_leave_plan
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
-from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import (
+from girginosvm.features.cluster.membership import (
     leader_preference,
     plan,
     removal,
@@ -28,11 +27,12 @@ from girginosvm.features.membership import (
     responses,
     service,
 )
-from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.records import MemberRow
-from girginosvm.features.node import service as nodes
+from girginosvm.features.cluster.membership.cluster_view import ClusterView
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.replica import service as replicas
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.http.backend import Result
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.state import removals

@@ -19,32 +19,32 @@ from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.backup_import import import_destinations, import_keys
 from girginosvm.daemon.cluster.returning_host import Origin, read_origin, settings_commands
-from girginosvm.features.backup_destination.commands import StoreDestination
-from girginosvm.features.backup_destination.joining import destinations_to_bring, keys_to_bring
-from girginosvm.features.backup_destination.key_commands import StoreRecoveryKey
-from girginosvm.features.cluster_restore.copies import ReturnCopy
-from girginosvm.features.context import ReadFn
-from girginosvm.features.image.commands import RecordImage
-from girginosvm.features.image.service import file_name
-from girginosvm.features.join.commands import JoinVm
-from girginosvm.features.join.conflicts import cluster_network_name
-from girginosvm.features.join.export import joining_vms
-from girginosvm.features.join.remains import remaining_disks
-from girginosvm.features.join.returning_settings import ReturnSettings
-from girginosvm.features.membership.responses import (
+from girginosvm.features.administration.join.commands import JoinVm
+from girginosvm.features.administration.join.conflicts import cluster_network_name
+from girginosvm.features.administration.join.export import joining_vms
+from girginosvm.features.administration.join.remains import remaining_disks
+from girginosvm.features.administration.join.returning_settings import ReturnSettings
+from girginosvm.features.backup.cluster_restore.copies import ReturnCopy
+from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.destination.joining import destinations_to_bring, keys_to_bring
+from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
+from girginosvm.features.cluster.membership.responses import (
     ImportedImage,
     ImportedNetwork,
     ImportedPool,
     ImportedVm,
     NodeInventory,
 )
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.definition import default_preset
-from girginosvm.features.network.records import Network, all_networks
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.definition import default_preset
+from girginosvm.features.network.network.records import Network, all_networks
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.snapshot.clone import WaitForDisksTask
-from girginosvm.features.storage.commands import AddPool, ImportDisk
-from girginosvm.features.vm.options import PLATFORM
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.storage.image.commands import RecordImage
+from girginosvm.features.storage.image.service import file_name
+from girginosvm.features.storage.pool.commands import AddPool, ImportDisk
+from girginosvm.features.vm.snapshot.clone import WaitForDisksTask
+from girginosvm.features.vm.vm.options import PLATFORM
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 

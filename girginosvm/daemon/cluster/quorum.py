@@ -13,10 +13,10 @@ from collections.abc import Mapping
 from typing import Final
 
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot, is_isolated_observer
-from girginosvm.features.diagnostics.messages import CheckMessage
-from girginosvm.features.diagnostics.responses import ManualStep, Quorum, QuorumMember
-from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.records import MemberRow
+from girginosvm.features.cluster.membership.cluster_view import ClusterView
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.monitoring.diagnostics.messages import CheckMessage
+from girginosvm.features.monitoring.diagnostics.responses import ManualStep, Quorum, QuorumMember
 from girginosvm.raft.status import Status
 
 _CONNECT_TIMEOUT_S: Final = 1.0

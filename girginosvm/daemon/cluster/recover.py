@@ -17,14 +17,14 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.cluster.service import REJOIN_HINT, MembershipService
-from girginosvm.features.center.service import CenterRow, list_centers
-from girginosvm.features.cluster.commands import RecoverCluster
-from girginosvm.features.cluster.responses import Recovery
-from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import service
-from girginosvm.features.membership.requests import ShowMembership
-from girginosvm.features.membership.responses import Membership
-from girginosvm.features.node.service import vm_names_on
+from girginosvm.features.access.center.service import CenterRow, list_centers
+from girginosvm.features.administration.cluster.commands import RecoverCluster
+from girginosvm.features.administration.cluster.responses import Recovery
+from girginosvm.features.cluster.membership import service
+from girginosvm.features.cluster.membership.requests import ShowMembership
+from girginosvm.features.cluster.membership.responses import Membership
+from girginosvm.features.cluster.node.service import vm_names_on
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.peer_client import PeerClient
 from girginosvm.raft.consensus import recovery

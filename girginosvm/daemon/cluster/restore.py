@@ -25,15 +25,15 @@ from girginosvm.daemon.cluster.restored_state import ArchivedCluster
 from girginosvm.daemon.cluster.service import MembershipService, fetch_member_state
 from girginosvm.daemon.raft_process.restore import PLAN_FILE, RestorePlan
 from girginosvm.daemon.secrets import encode_keys
-from girginosvm.features.backup_destination.service import load_keys
-from girginosvm.features.center_backup.local_files import scratch_directory
-from girginosvm.features.center_backup.requests import RestoreCenter
-from girginosvm.features.center_backup.responses import CenterRestore
-from girginosvm.features.cluster_restore.commands import RestoreCluster
-from girginosvm.features.context import NodeContext
-from girginosvm.features.node.service import vm_names_on
-from girginosvm.features.replica.failover_policy import load_policy
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.backup.center_backup.local_files import scratch_directory
+from girginosvm.features.backup.center_backup.requests import RestoreCenter
+from girginosvm.features.backup.center_backup.responses import CenterRestore
+from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.destination.service import load_keys
+from girginosvm.features.cluster.node.service import vm_names_on
+from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 
 _RESTART_DELAY_S: Final = 0.3  # the answer is sent first

@@ -16,10 +16,10 @@ from girginosvm.core.log_entries import AppliedPosition, SnapshotRejected
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.secrets import Keyring, load_keyring
-from girginosvm.features.cluster.service import key_fingerprint
-from girginosvm.features.membership import service as members
-from girginosvm.features.membership.records import MemberRow
-from girginosvm.features.membership.votes import reported_voters
+from girginosvm.features.administration.cluster.service import key_fingerprint
+from girginosvm.features.cluster.membership import service as members
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.cluster.membership.votes import reported_voters
 from girginosvm.features.registry import REGISTRY
 from girginosvm.raft.consensus.recovery import TERM_GAP
 from girginosvm.raft.log.disk import DirectoryDisk

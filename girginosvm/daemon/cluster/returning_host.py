@@ -7,15 +7,15 @@ from collections.abc import Iterator, Mapping
 import msgspec
 
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
-from girginosvm.features.cluster_restore.arrival import Return
-from girginosvm.features.firewall.records import find_firewall, group_named
-from girginosvm.features.firewall.rules import FirewallPolicy, named_groups
-from girginosvm.features.join.commands import JoinVm
-from girginosvm.features.join.returning_settings import ReturningGroup, ReturnSettings
-from girginosvm.features.membership.responses import NodeInventory
-from girginosvm.features.replica.returning_copies import ReturningCopy, describe_copy
-from girginosvm.features.restore_pause import restored_at_ms
-from girginosvm.features.vm_plan.service import Plan, to_plan
+from girginosvm.features.administration.join.commands import JoinVm
+from girginosvm.features.administration.join.returning_settings import ReturningGroup, ReturnSettings
+from girginosvm.features.backup.cluster_restore.arrival import Return
+from girginosvm.features.cluster.membership.responses import NodeInventory
+from girginosvm.features.network.firewall.records import find_firewall, group_named
+from girginosvm.features.network.firewall.rules import FirewallPolicy, named_groups
+from girginosvm.features.replication.replica.returning_copies import ReturningCopy, describe_copy
+from girginosvm.features.shared.restore_pause import restored_at_ms
+from girginosvm.features.vm.hardware.plan_service import Plan, to_plan
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import founding_incarnation
 

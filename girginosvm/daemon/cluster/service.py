@@ -31,10 +31,10 @@ from girginosvm.daemon.cluster.snapshot import (
 )
 from girginosvm.daemon.cluster.status import ReleaseOverview, build_membership
 from girginosvm.daemon.id_prefix import find_by_id_prefix
-from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import join_tokens, requests, responses, service
-from girginosvm.features.membership.records import MemberRow
-from girginosvm.features.node import service as nodes
+from girginosvm.features.cluster.membership import join_tokens, requests, responses, service
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.shared.context import ReadFn
 from girginosvm.http import client as http_client
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls

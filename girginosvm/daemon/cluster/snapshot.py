@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.daemon.cluster.identity import NodeAddresses
-from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.membership.records import MemberRow
+from girginosvm.features.cluster.membership.cluster_view import ClusterView
+from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.raft.status import Status, has_leader, responsive_members
 
 

@@ -9,11 +9,11 @@ import msgspec
 from girginosvm.core import feature_levels
 from girginosvm.daemon.cluster.quorum import read_only_reason
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
-from girginosvm.features.membership import leader_preference, responses
-from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.node import service as nodes
-from girginosvm.features.node.placement import is_state_current
-from girginosvm.features.update_turns import holds_level
+from girginosvm.features.cluster.membership import leader_preference, responses
+from girginosvm.features.cluster.membership.cluster_view import ClusterView
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.placement import is_state_current
+from girginosvm.features.shared.update_turns import holds_level
 from girginosvm.state.reader import Reader
 
 QUORUM_LOST_HINT: Final = (

@@ -6,11 +6,11 @@ import asyncio
 from typing import Final
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.center_backup.daily import FIRST_LEVEL
-from girginosvm.features.center_backup.local_files import list_archives
-from girginosvm.features.center_backup.records import newest_backup_ms
-from girginosvm.features.context import NodeContext
-from girginosvm.features.diagnostics.facts import CenterBackup
+from girginosvm.features.backup.center_backup.daily import FIRST_LEVEL
+from girginosvm.features.backup.center_backup.local_files import list_archives
+from girginosvm.features.backup.center_backup.records import newest_backup_ms
+from girginosvm.features.monitoring.diagnostics.facts import CenterBackup
+from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 
 _HOUR_MS: Final = 3_600_000

@@ -11,34 +11,34 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.ids import is_uuid
 from girginosvm.daemon.api import settings_token
-from girginosvm.features.alert_channel.records import ChannelHealth, channel_health
-from girginosvm.features.auth import service as auth
-from girginosvm.features.backup_check import records as backup_checks
-from girginosvm.features.backup_destination.records import current_key
-from girginosvm.features.backup_policy.status import LatePolicy, late_policies
-from girginosvm.features.center import certificates as center_certificates
-from girginosvm.features.center import service as centers
-from girginosvm.features.cluster_restore.queries import count_missing
-from girginosvm.features.comparison import verdicts
-from girginosvm.features.context import NodeContext
-from girginosvm.features.dcim.shared_risks import SharedRisk, find_shared_risks
-from girginosvm.features.diagnostics import facts
-from girginosvm.features.firewall.size_limit import oversized_firewalls
-from girginosvm.features.ha.queries import all_protections
-from girginosvm.features.host_network.service import own_devices
-from girginosvm.features.image import service as images
-from girginosvm.features.membership import service as members
-from girginosvm.features.network import service as networks
-from girginosvm.features.network.records import all_networks
-from girginosvm.features.node import service as nodes
-from girginosvm.features.operation import service as operations
-from girginosvm.features.portal import service as portal
-from girginosvm.features.replica import service as replicas
-from girginosvm.features.replica.failover_policy import load_policy
-from girginosvm.features.restore_pause import is_paused
-from girginosvm.features.restore_test import records as restore_tests
-from girginosvm.features.storage import service as storage
-from girginosvm.features.vm.user_data import names_over_limit
+from girginosvm.features.access.auth import service as auth
+from girginosvm.features.access.center import certificates as center_certificates
+from girginosvm.features.access.center import service as centers
+from girginosvm.features.access.portal import service as portal
+from girginosvm.features.administration.cluster import verdicts
+from girginosvm.features.administration.dcim.shared_risks import SharedRisk, find_shared_risks
+from girginosvm.features.backup.check import records as backup_checks
+from girginosvm.features.backup.cluster_restore.queries import count_missing
+from girginosvm.features.backup.destination.records import current_key
+from girginosvm.features.backup.policy.status import LatePolicy, late_policies
+from girginosvm.features.backup.restore_test import records as restore_tests
+from girginosvm.features.cluster.membership import service as members
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.ha.failover.queries import all_protections
+from girginosvm.features.monitoring.alert_channel.records import ChannelHealth, channel_health
+from girginosvm.features.monitoring.diagnostics import facts
+from girginosvm.features.network.firewall.size_limit import oversized_firewalls
+from girginosvm.features.network.host_network.service import own_devices
+from girginosvm.features.network.network import service as networks
+from girginosvm.features.network.network.records import all_networks
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.storage.image import service as images
+from girginosvm.features.storage.pool import service as storage
+from girginosvm.features.vm.vm.user_data import names_over_limit
 from girginosvm.hypervisor import host_stats
 from girginosvm.state.reader import Reader
 

@@ -38,17 +38,17 @@ from girginosvm.daemon.diagnostics.local_facts import (
 from girginosvm.daemon.diagnostics.own_host import OwnHost
 from girginosvm.daemon.diagnostics.physical_disk_facts import physical_disk_facts
 from girginosvm.daemon.diagnostics.probe_facts import fast_failover_facts
-from girginosvm.features.context import NodeContext
-from girginosvm.features.diagnostics import checks, facts, requests
-from girginosvm.features.diagnostics.facts import Facts
-from girginosvm.features.diagnostics.responses import Check, Diagnosis, Quorum
-from girginosvm.features.diagnostics.vm_checks import host_sentences
-from girginosvm.features.membership.cluster_view import ClusterView
-from girginosvm.features.node import service as nodes
-from girginosvm.features.node.kvm import kvm_status
-from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.vm import service as vms
-from girginosvm.features.vm.orphans import MovingVms, VmLocation, find_orphans
+from girginosvm.features.cluster.membership.cluster_view import ClusterView
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.kvm import kvm_status
+from girginosvm.features.monitoring.diagnostics import checks, facts, requests
+from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.responses import Check, Diagnosis, Quorum
+from girginosvm.features.monitoring.diagnostics.vm_checks import host_sentences
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.vm.vm import service as vms
+from girginosvm.features.vm.vm.orphans import MovingVms, VmLocation, find_orphans
 from girginosvm.http import client
 from girginosvm.http.backend import Caller, Result
 from girginosvm.hypervisor import host_stats, selinux

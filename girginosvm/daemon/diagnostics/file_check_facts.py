@@ -6,7 +6,7 @@ import msgspec
 
 from girginosvm import __version__
 from girginosvm.core.settings import Settings
-from girginosvm.features.diagnostics.facts import FileCheck
+from girginosvm.features.monitoring.diagnostics.facts import FileCheck
 
 
 def file_check_facts(config: Settings, now_ms: int) -> FileCheck | None:

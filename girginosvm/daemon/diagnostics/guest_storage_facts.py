@@ -8,8 +8,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from girginosvm.features.context import NodeContext
-from girginosvm.features.diagnostics.facts import GuestStorage
+from girginosvm.features.monitoring.diagnostics.facts import GuestStorage
+from girginosvm.features.shared.context import NodeContext
 from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.storage import pool_users
 

@@ -13,8 +13,8 @@ from girginosvm.daemon.agent.applied_index import AppliedIndex
 from girginosvm.daemon.agent.bootstrap import ClusterBootstrap
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.daemon.cluster.service import MembershipService
-from girginosvm.features.diagnostics.facts import DATA_DIRECTORIES
-from girginosvm.features.node.responses import Health
+from girginosvm.features.cluster.node.responses import Health
+from girginosvm.features.monitoring.diagnostics.facts import DATA_DIRECTORIES
 from girginosvm.raft.ipc.client import RaftClient
 
 # Reasons that block the bootstrap and that the Raft process reports itself.

@@ -11,7 +11,7 @@ from girginosvm.core import settings
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.connection_types import KernelTable
 from girginosvm.core.settings import Settings
-from girginosvm.features.diagnostics import facts
+from girginosvm.features.monitoring.diagnostics import facts
 from girginosvm.http.certificates import tls
 from girginosvm.hypervisor import host_stats, systemd_units
 from girginosvm.hypervisor.conntrack import table_sizes

@@ -11,10 +11,10 @@ from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.core.host.vm_types import CopyOnHost, HostView, VmOnHost
-from girginosvm.features.context import NodeContext
-from girginosvm.features.diagnostics.responses import LocalVm, LocalVms
-from girginosvm.features.diagnostics.vm_checks import host_sentences
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.monitoring.diagnostics.responses import LocalVm, LocalVms
+from girginosvm.features.monitoring.diagnostics.vm_checks import host_sentences
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader, Viewpoint
 from girginosvm.state.records import Record
 

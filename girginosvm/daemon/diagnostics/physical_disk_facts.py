@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.features.context import NodeContext
-from girginosvm.features.diagnostics.facts import PhysicalDisks
-from girginosvm.features.diagnostics.responses import State
-from girginosvm.features.storage_health.assessment import describe_fully
-from girginosvm.features.storage_health.findings import advice_for
-from girginosvm.features.storage_health.monitor import latest_health
-from girginosvm.features.storage_health.records import StoragePart
+from girginosvm.features.monitoring.diagnostics.facts import PhysicalDisks
+from girginosvm.features.monitoring.diagnostics.responses import State
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.health.assessment import describe_fully
+from girginosvm.features.storage.health.findings import advice_for
+from girginosvm.features.storage.health.monitor import latest_health
+from girginosvm.features.storage.health.records import StoragePart
 
 # `doctor` has checks of its own for pools and for the space of the database.
 _CHECKED_ELSEWHERE: Final = frozenset({"pool-problem", "space-full", "space-low"})

@@ -18,7 +18,7 @@ from girginosvm.core.parsing.host_port import parse_host_port, unreachable_host_
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.installation.progress import Progress
 from girginosvm.daemon.installation.remote_host import RemoteHost
-from girginosvm.features.membership.responses import TOKEN_LIFETIME_MS, JoinToken
+from girginosvm.features.cluster.membership.responses import TOKEN_LIFETIME_MS, JoinToken
 
 # On an installed host. It is the last thing that install.sh writes.
 KEPT_INSTALLER: Final = "/var/lib/girginosvm/installer/install.sh"

@@ -9,7 +9,12 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.installation.responses import STEPS, Installation, InstallationError, Step
+from girginosvm.features.administration.cluster.installation_responses import (
+    STEPS,
+    Installation,
+    InstallationError,
+    Step,
+)
 
 _MAX_LINES: Final = 200
 

@@ -43,23 +43,23 @@ from girginosvm.daemon.installation import ssh
 from girginosvm.daemon.installation.installer import Installer, Options
 from girginosvm.daemon.installation.progress import Progress, describe_error
 from girginosvm.daemon.installation.remote_host import RemoteHost
-from girginosvm.features.context import ReadFn
-from girginosvm.features.installation import requests
-from girginosvm.features.installation.commands import ReportInstallation
-from girginosvm.features.installation.responses import HostKey, Installation, Installations
-from girginosvm.features.membership import join_tokens
-from girginosvm.features.membership.records import MemberRow
-from girginosvm.features.membership.responses import JoinToken
-from girginosvm.features.membership.service import members
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.administration.cluster import installation_requests
+from girginosvm.features.administration.cluster.installation_commands import ReportInstallation
+from girginosvm.features.administration.cluster.installation_responses import HostKey, Installation, Installations
+from girginosvm.features.cluster.membership import join_tokens
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.cluster.membership.responses import JoinToken
+from girginosvm.features.cluster.membership.service import members
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 from girginosvm.state.reader import Reader
 
 REQUESTS: Final = (
-    requests.ShowHostKey,
-    requests.InstallNode,
-    requests.ListInstallations,
-    requests.ShowInstallation,
+    installation_requests.ShowHostKey,
+    installation_requests.InstallNode,
+    installation_requests.ListInstallations,
+    installation_requests.ShowInstallation,
 )
 MAX_RUNNING: Final = 5
 _MAX_ENDED: Final = 50
@@ -102,15 +102,15 @@ class InstallationService:
             raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         access.authorize(caller.actor, request.action.permission)
         match request:
-            case requests.ShowHostKey():
+            case installation_requests.ShowHostKey():
                 self._log.info("installation.host-key", address=request.address, by=caller.actor.name)
                 return Result(value=await self._show_host_key(request))
-            case requests.InstallNode():
+            case installation_requests.InstallNode():
                 self._log.info(
                     "installation.requested", address=request.address, user=request.user, by=caller.actor.name
                 )
                 return Result(value=await self._start(request, caller, caller.actor, reason))
-            case requests.ShowInstallation():
+            case installation_requests.ShowInstallation():
                 if progress := self._installations.get(request.installation):
                     return Result(value=progress.installation)
                 raise NotFound(
@@ -139,7 +139,7 @@ class InstallationService:
         if self._tasks:
             await asyncio.wait(self._tasks, timeout=5)
 
-    async def _show_host_key(self, request: requests.ShowHostKey) -> HostKey:
+    async def _show_host_key(self, request: installation_requests.ShowHostKey) -> HostKey:
         target = await ssh.resolve(request.address, request.port)
         with self._reserve():
             key = await ssh.fetch_host_key(target)
@@ -147,7 +147,9 @@ class InstallationService:
             address=request.address, port=request.port, kind=key.get_algorithm(), fingerprint=key.get_fingerprint()
         )
 
-    async def _start(self, request: requests.InstallNode, caller: Caller, actor: Actor, reason: str) -> Installation:
+    async def _start(
+        self, request: installation_requests.InstallNode, caller: Caller, actor: Actor, reason: str
+    ) -> Installation:
         """Sign in to the host, and start the installation. What can be wrong with the request is known then."""
         installer = _find_installer(self._config.path("installer"))
         target = await ssh.resolve(request.address, request.port)
@@ -180,7 +182,7 @@ class InstallationService:
         task.add_done_callback(self._tasks.discard)
         return progress.installation
 
-    def _add(self, request: requests.InstallNode, actor: Actor) -> Progress:
+    def _add(self, request: installation_requests.InstallNode, actor: Actor) -> Progress:
         def now() -> str:
             return rfc3339(self._clock.wall_ms())
 

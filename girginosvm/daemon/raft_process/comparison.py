@@ -17,8 +17,12 @@ from girginosvm.core.action import Command
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import Problem
 from girginosvm.core.logger import Logger
-from girginosvm.features.comparison import verdicts
-from girginosvm.features.comparison.commands import MAX_NAME_LENGTH, ReportDigests, StartComparison
+from girginosvm.features.administration.cluster import verdicts
+from girginosvm.features.administration.cluster.comparison_commands import (
+    MAX_NAME_LENGTH,
+    ReportDigests,
+    StartComparison,
+)
 from girginosvm.raft.status import Status
 from girginosvm.state.fingerprint import HeldState
 from girginosvm.state.reader import ReaderPool

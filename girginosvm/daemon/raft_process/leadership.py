@@ -11,7 +11,7 @@ from typing import Final
 from girginosvm.core.clock import Clock
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
-from girginosvm.features.membership import leader_preference
+from girginosvm.features.cluster.membership import leader_preference
 from girginosvm.raft.cluster_node import ClusterNode
 from girginosvm.raft.consensus.election import LOWEST_RANK
 from girginosvm.raft.status import Status

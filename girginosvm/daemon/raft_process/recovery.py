@@ -30,8 +30,8 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.system import durable_files
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.cluster.commands import RecordRecovery
-from girginosvm.features.cluster.responses import LostMember
+from girginosvm.features.administration.cluster.commands import RecordRecovery
+from girginosvm.features.administration.cluster.responses import LostMember
 from girginosvm.raft.conf_state import ConfState
 from girginosvm.raft.consensus import recovery
 from girginosvm.raft.log.journal import Journal

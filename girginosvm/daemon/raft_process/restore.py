@@ -18,8 +18,8 @@ from girginosvm.core.errors import HostError, problem_from_body
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.center_backup.reports import RecordRestore
-from girginosvm.features.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.center_backup.reports import RecordRestore
+from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 
 PLAN_FILE: Final = "restore"
 

@@ -21,11 +21,11 @@ from girginosvm.core.errors import Problem, problem_from_body
 from girginosvm.core.log_entries import ApplyHalted
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.agent.reporter import SEQUENCE_BITS
-from girginosvm.features.cluster.backfills import ContinueBackfill, unfinished_backfills
-from girginosvm.features.cluster.commands import RaiseFeatureLevel
-from girginosvm.features.node import service as nodes
-from girginosvm.features.node.commands import ReportRelease
-from girginosvm.features.update_turns import holds_level
+from girginosvm.features.administration.cluster.backfills import ContinueBackfill, unfinished_backfills
+from girginosvm.features.administration.cluster.commands import RaiseFeatureLevel
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.commands import ReportRelease
+from girginosvm.features.shared.update_turns import holds_level
 from girginosvm.raft.cluster_node import ClusterNode
 from girginosvm.raft.single_node import SingleNode
 from girginosvm.state.reader import Reader, ReaderPool

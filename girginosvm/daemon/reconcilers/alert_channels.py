@@ -9,12 +9,12 @@ from girginosvm.daemon.cluster.quorum import read_only_reason
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.daemon.diagnostics.own_host import OwnHost
-from girginosvm.features.alert_channel.sending.quorum_watch import Contact, QuorumWatch
-from girginosvm.features.alert_channel.sending.reconciler import DeliveryReconciler
-from girginosvm.features.alert_channel.sending.sender import Sender
-from girginosvm.features.context import NodeContext
-from girginosvm.features.diagnostics.vm_checks import host_sentences
-from girginosvm.features.membership.votes import reported_voters
+from girginosvm.features.cluster.membership.votes import reported_voters
+from girginosvm.features.monitoring.alert_channel.sending.quorum_watch import Contact, QuorumWatch
+from girginosvm.features.monitoring.alert_channel.sending.reconciler import DeliveryReconciler
+from girginosvm.features.monitoring.alert_channel.sending.sender import Sender
+from girginosvm.features.monitoring.diagnostics.vm_checks import host_sentences
+from girginosvm.features.shared.context import NodeContext
 
 
 def channel_reconcilers(

@@ -18,11 +18,11 @@ from girginosvm.core.errors import Conflict, PreconditionFailed
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler
 from girginosvm.daemon.secrets import Keyring
-from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import plan, service
-from girginosvm.features.membership.ca_rotation import AdvanceCaRotation, OfferCa, ReportCaTrust
-from girginosvm.features.membership.records import Ca, CaTrust
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.cluster.membership import plan, service
+from girginosvm.features.cluster.membership.ca_rotation import AdvanceCaRotation, OfferCa, ReportCaTrust
+from girginosvm.features.cluster.membership.records import Ca, CaTrust
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.http.certificates.tls import CertificateStore, create_ca
 from girginosvm.raft.status import Status
 

@@ -8,10 +8,10 @@ from typing import Final
 
 from girginosvm.core.action import Command
 from girginosvm.core.logger import Logger
-from girginosvm.features.center import service
-from girginosvm.features.center.commands import ReportCenter
-from girginosvm.features.context import ReadFn
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.access.center import service
+from girginosvm.features.access.center.commands import ReportCenter
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.http.listener import GetTlsContext, HttpListener
 
 _PORT_RETRY_S: Final = 5.0

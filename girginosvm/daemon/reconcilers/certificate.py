@@ -11,12 +11,12 @@ from typing import Final
 
 from girginosvm.core.clock import Clock
 from girginosvm.core.logger import Logger
-from girginosvm.features.center import certificates as center_certificates
-from girginosvm.features.center import service as centers
-from girginosvm.features.center.certificates import CenterCertificate
-from girginosvm.features.context import ReadFn
-from girginosvm.features.node import service as nodes
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.access.center import certificates as center_certificates
+from girginosvm.features.access.center import service as centers
+from girginosvm.features.access.center.certificates import CenterCertificate
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.http.certificates.client_hello import is_node_hello
 from girginosvm.http.certificates.public_certificate import server_context
 from girginosvm.http.certificates.tls import CertificateStore

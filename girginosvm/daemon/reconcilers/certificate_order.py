@@ -16,18 +16,18 @@ from girginosvm.core.failpoints import failpoint
 from girginosvm.core.logger import Logger
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.reporter import Propose
-from girginosvm.features.center import certificates
-from girginosvm.features.center.acme_commands import (
+from girginosvm.features.access.center import certificates
+from girginosvm.features.access.center.acme_commands import (
     ChallengeAnswer,
     PublishChallenges,
     ReportAcmeFailure,
     StartAcmeOrder,
 )
-from girginosvm.features.center.certificate_commands import RemindOfCertificate, StoreCertificate
-from girginosvm.features.center.certificates import CenterCertificate, OrderPlan
-from girginosvm.features.center.service import list_centers
-from girginosvm.features.context import ReadFn
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.access.center.certificate_commands import RemindOfCertificate, StoreCertificate
+from girginosvm.features.access.center.certificates import CenterCertificate, OrderPlan
+from girginosvm.features.access.center.service import list_centers
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.raft.status import Status
 from girginosvm.state.reader import Reader
 

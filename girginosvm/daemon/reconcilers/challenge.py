@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable
 from girginosvm.core.action import Command
 from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.logger import Logger
-from girginosvm.features.center import certificates, service
-from girginosvm.features.center.acme_commands import ReportChallengePort
-from girginosvm.features.context import ReadFn
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.access.center import certificates, service
+from girginosvm.features.access.center.acme_commands import ReportChallengePort
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.http.certificates.challenge_responder import ChallengeResponder
 
 

@@ -7,14 +7,14 @@ from typing import Final
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.stored_messages import shorten
-from girginosvm.features.alert.lifecycle import MAX_VALUE_LENGTH
-from girginosvm.features.alert.records import StoredFinding
-from girginosvm.features.alert.reports import MAX_FINDINGS, DoctorFinding, ReportFindings
-from girginosvm.features.alert.rules.findings import COVERED_CHECKS, EXPIRING
-from girginosvm.features.context import NodeContext
-from girginosvm.features.diagnostics.responses import Check
-from girginosvm.features.node.records import find_node
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.cluster.node.records import find_node
+from girginosvm.features.monitoring.alert.lifecycle import MAX_VALUE_LENGTH
+from girginosvm.features.monitoring.alert.records import StoredFinding
+from girginosvm.features.monitoring.alert.reports import MAX_FINDINGS, DoctorFinding, ReportFindings
+from girginosvm.features.monitoring.alert.rules.findings import COVERED_CHECKS, EXPIRING
+from girginosvm.features.monitoring.diagnostics.responses import Check
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
 _INTERVAL_MS: Final = 60_000

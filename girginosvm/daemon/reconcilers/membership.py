@@ -13,15 +13,15 @@ from girginosvm.core.logger import Logger
 from girginosvm.daemon.cluster.identity import NodeAddresses
 from girginosvm.daemon.cluster.service import MembershipService
 from girginosvm.daemon.cluster.snapshot import create_cluster_view
-from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import leader_preference, plan, service, voters, votes
-from girginosvm.features.membership.ca_rotation import StoreCa
-from girginosvm.features.membership.commands import ReportMember
-from girginosvm.features.membership.records import MemberRow
-from girginosvm.features.node import service as nodes
-from girginosvm.features.node.commands import ReportReachability
-from girginosvm.features.update_turns import nodes_in_turn
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.cluster.membership import leader_preference, plan, service, voters, votes
+from girginosvm.features.cluster.membership.ca_rotation import StoreCa
+from girginosvm.features.cluster.membership.commands import ReportMember
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.update_turns import nodes_in_turn
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import Status

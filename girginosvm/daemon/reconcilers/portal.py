@@ -12,11 +12,11 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.portal_files import PortalConfig, PortalFiles
-from girginosvm.features.center import service as centers
-from girginosvm.features.context import NodeContext
-from girginosvm.features.portal import service
-from girginosvm.features.portal.commands import ReportPortal
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.access.center import service as centers
+from girginosvm.features.access.portal import service
+from girginosvm.features.access.portal.commands import ReportPortal
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.http.portal import tls
 
 # For so long the process may be starting, restarting or too busy to answer, before that is reported.

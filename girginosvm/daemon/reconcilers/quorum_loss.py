@@ -15,9 +15,9 @@ import msgspec
 
 from girginosvm.core.errors import Conflict, Problem
 from girginosvm.core.system.durable_files import replace_file
-from girginosvm.features.cluster.quorum_loss import MIN_LOSS_MS, ReportQuorumLoss, is_recorded
-from girginosvm.features.context import NodeContext
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.administration.cluster.quorum_loss import MIN_LOSS_MS, ReportQuorumLoss, is_recorded
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.raft.status import Status, TermChange, has_leader
 
 # A leader without a majority still appends entries until it steps down. One with a majority records an unreachable

@@ -7,11 +7,11 @@ from typing import Final
 
 from girginosvm.core.action import Command
 from girginosvm.core.clock import Clock
-from girginosvm.features.context import ReadFn
-from girginosvm.features.event import service as events
-from girginosvm.features.event.commands import PruneHistory
-from girginosvm.features.operation import service as operations
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.administration.event import service as events
+from girginosvm.features.administration.event.commands import PruneHistory
+from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.raft.status import Status
 from girginosvm.state.reader import Reader
 

@@ -11,11 +11,11 @@ import asyncio
 from typing import Final
 
 from girginosvm.daemon.cluster.service import MembershipService, fetch_member_state
-from girginosvm.features.context import ReadFn
-from girginosvm.features.membership import service
-from girginosvm.features.membership.records import MemberRow
-from girginosvm.features.node import service as nodes
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.cluster.membership import service
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.raft.status import Status
 

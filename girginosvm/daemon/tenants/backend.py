@@ -16,9 +16,9 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.executor import fields_with, reject_nul
 from girginosvm.daemon.tenants.call import AgentAccess, Call
 from girginosvm.daemon.tenants.change_limit import ChangeLimit
-from girginosvm.features.auth.tokens import digest, invalid_token
-from girginosvm.features.tenant import credentials
-from girginosvm.features.tenant.errors import hide_details
+from girginosvm.features.access.auth.tokens import digest, invalid_token
+from girginosvm.features.tenants.tenant import credentials
+from girginosvm.features.tenants.tenant.errors import hide_details
 from girginosvm.http.tenants.backend import Credential, TenantResult
 from girginosvm.state.reader import Reader
 

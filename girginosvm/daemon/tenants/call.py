@@ -14,9 +14,9 @@ from girginosvm.core.tenant_actions import TenantRequest
 from girginosvm.core.tenants import Tenant
 from girginosvm.daemon.api.consoles import require_guest
 from girginosvm.daemon.api.executor import Executor
-from girginosvm.features.console.requests import RecordConsole
-from girginosvm.features.context import NodeContext, ReadFn
-from girginosvm.features.tenant.credentials import authorizing_rows
+from girginosvm.features.shared.context import NodeContext, ReadFn
+from girginosvm.features.tenants.tenant.credentials import authorizing_rows
+from girginosvm.features.vm.console.requests import RecordConsole
 from girginosvm.http.backend import Backend, Caller
 from girginosvm.state.reader import Reader
 

@@ -18,19 +18,19 @@ from girginosvm.daemon.secrets import HashingLimiter
 from girginosvm.daemon.tenants.backend import TenantHandler, no_leader
 from girginosvm.daemon.tenants.call import AgentAccess, Call
 from girginosvm.daemon.tenants.sign_in_limits import SignInLimits
-from girginosvm.features.auth import passwords
-from girginosvm.features.auth.second_factor import recovery_codes, totp
-from girginosvm.features.auth.sign_in_attempts import lockout_error, normalize_source
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.customer.service import get_customer
-from girginosvm.features.portal import service as portal
-from girginosvm.features.tenant import password_hashes, records, routes
-from girginosvm.features.tenant import second_factor_commands as factors
-from girginosvm.features.tenant import session_commands as sessions
-from girginosvm.features.tenant.handlers import new_secret
-from girginosvm.features.tenant.queries import describe_identity
-from girginosvm.features.tenant.records import TenantUser
-from girginosvm.features.tenant.responses import TenantAppSecret, TenantRecoveryCodes
+from girginosvm.features.access.auth import passwords
+from girginosvm.features.access.auth.second_factor import recovery_codes, totp
+from girginosvm.features.access.auth.sign_in_attempts import lockout_error, normalize_source
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.access.portal import service as portal
+from girginosvm.features.tenants.tenant import password_hashes, records, routes
+from girginosvm.features.tenants.tenant import second_factor_commands as factors
+from girginosvm.features.tenants.tenant import session_commands as sessions
+from girginosvm.features.tenants.tenant.handlers import new_secret
+from girginosvm.features.tenants.tenant.queries import describe_identity
+from girginosvm.features.tenants.tenant.records import TenantUser
+from girginosvm.features.tenants.tenant.responses import TenantAppSecret, TenantRecoveryCodes
 from girginosvm.http.tenants.backend import TenantResult
 from girginosvm.state.reader import Reader
 

@@ -12,7 +12,7 @@ from collections.abc import Hashable
 from typing import Final
 
 from girginosvm.core.clock import Clock
-from girginosvm.features.auth import sign_in_attempts as rules
+from girginosvm.features.access.auth import sign_in_attempts as rules
 
 _MAX_ENTRIES: Final = 50_000
 

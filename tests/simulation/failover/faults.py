@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from girginosvm.features.ha.commands import RecoverReplicas
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.vm.power import StartVm, StopVm
+from girginosvm.features.ha.failover.commands import RecoverReplicas
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.vm.vm.power import StartVm, StopVm
 from tests.simulation.failover.disk_faults import break_disk, fill_pool, lose_all_power, repair_disk
 from tests.support.member_records import FIRST, SECOND
 

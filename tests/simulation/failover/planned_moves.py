@@ -9,10 +9,10 @@ from unittest.mock import patch
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.guest_shutdown import wait_for_end_of_grants
 from girginosvm.daemon.shutdown_moves import moving_vms_away
-from girginosvm.features.failback.reconciler import FailbackReconciler
-from girginosvm.features.host_shutdown.reconciler import HostShutdownReconciler
-from girginosvm.features.lost_devices.reconciler import LostDeviceReconciler
-from girginosvm.features.migration.evacuation_reconciler import EvacuationReconciler
+from girginosvm.features.ha.planned_move.failback_reconciler import FailbackReconciler
+from girginosvm.features.ha.planned_move.host_shutdown_reconciler import HostShutdownReconciler
+from girginosvm.features.ha.planned_move.lost_devices_reconciler import LostDeviceReconciler
+from girginosvm.features.vm.migration.evacuation_reconciler import EvacuationReconciler
 from tests.simulation.failover import simulated_cluster, simulated_node
 
 RECONCILERS = (EvacuationReconciler, FailbackReconciler, HostShutdownReconciler, LostDeviceReconciler)
@@ -22,7 +22,7 @@ def simulate(scenario, seed=1):
     """Run a scenario on nodes with these reconcilers. They send no heartbeats, so none is missed."""
     with (
         patch.object(simulated_node, "RECONCILERS", (*simulated_node.RECONCILERS, *RECONCILERS)),
-        patch("girginosvm.features.node.placement.REPORT_TIMEOUT_MS", 10**9),
+        patch("girginosvm.features.cluster.node.placement.REPORT_TIMEOUT_MS", 10**9),
     ):
         return simulated_cluster.simulate(scenario, seed)
 

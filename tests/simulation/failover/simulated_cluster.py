@@ -16,12 +16,12 @@ from pathlib import Path
 from unittest.mock import patch
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.ha.commands import CreateReplicas
-from girginosvm.features.ha.policy_commands import ArmHa
-from girginosvm.features.image.commands import ReportImage
-from girginosvm.features.membership.votes import ReportVoters
-from girginosvm.features.node.commands import ReportReachability
-from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
+from girginosvm.features.cluster.membership.votes import ReportVoters
+from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.cluster.node.placement import UNREACHABLE_AFTER_MS
+from girginosvm.features.ha.failover.commands import CreateReplicas
+from girginosvm.features.ha.failover.policy_commands import ArmHa
+from girginosvm.features.storage.image.commands import ReportImage
 from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.simulation.failover.simulated_drivers import MemoryLink, NoEffect
 from tests.simulation.failover.simulated_node import SimulatedNode
@@ -271,7 +271,7 @@ def simulate(scenario, seed=1):
             "target.SerialLogReceiver",
             "source.SerialLogSender",
         ):
-            stack.enter_context(patch(f"girginosvm.features.migration.{name}", NoEffect))
+            stack.enter_context(patch(f"girginosvm.features.vm.migration.{name}", NoEffect))
         result = await scenario(cluster)
         bugs = [line for node in cluster.nodes for line in node.output.getvalue().splitlines() if "bug" in line]
         assert not bugs, bugs[0]

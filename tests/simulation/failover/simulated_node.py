@@ -17,20 +17,20 @@ from girginosvm.core.settings import Settings
 from girginosvm.daemon import seen_entry
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.daemon.agent.own_changes import own_changes
-from girginosvm.features.context import NodeContext
-from girginosvm.features.firewall.reconciler import FirewallReconciler
-from girginosvm.features.ha.failed_start_reconciler import FailedStartReconciler
-from girginosvm.features.ha.reconciler import FailoverReconciler
-from girginosvm.features.image.service import file_name
-from girginosvm.features.ipam.reconciler import AnnouncementReconciler
-from girginosvm.features.migration.reconciler import MigrationReconciler
-from girginosvm.features.network.reconciler import NetworkReconciler
+from girginosvm.features.ha.failover.failed_start_reconciler import FailedStartReconciler
+from girginosvm.features.ha.failover.reconciler import FailoverReconciler
+from girginosvm.features.ha.failover.warm_standby_reconciler import WarmStandbyReconciler
+from girginosvm.features.network.firewall.reconciler import FirewallReconciler
+from girginosvm.features.network.ipam.reconciler import AnnouncementReconciler
+from girginosvm.features.network.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.replica.reconciler import ReplicaReconciler
-from girginosvm.features.tpm.reconciler import TpmReconciler
-from girginosvm.features.uefi.reconciler import UefiReconciler
-from girginosvm.features.vm.on_host.reconciler import VmReconciler
-from girginosvm.features.warm_standby.reconciler import WarmStandbyReconciler
+from girginosvm.features.replication.firmware.tpm_reconciler import TpmReconciler
+from girginosvm.features.replication.firmware.uefi_reconciler import UefiReconciler
+from girginosvm.features.replication.replica.reconciler import ReplicaReconciler
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image.service import file_name
+from girginosvm.features.vm.migration.reconciler import MigrationReconciler
+from girginosvm.features.vm.vm.on_host.reconciler import VmReconciler
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
@@ -71,8 +71,11 @@ CLOCK_ERROR = 0.083  # the most by which chrony slews a clock
 
 
 def _starts_without_quorum(reconciler):
-    package = ".".join(type(reconciler).__module__.split(".")[:3])
-    return sys.modules[package].MANIFEST.starts_without_quorum
+    """The manifest is the one whose name begins like that of the reconciler's module, or the package's own."""
+    parts = type(reconciler).__module__.split(".")
+    package = ".".join(parts[:4])
+    manifest = sys.modules.get(f"{package}.{parts[-1].replace('reconciler', 'feature')}")
+    return (manifest or sys.modules[f"{package}.feature"]).MANIFEST.starts_without_quorum
 
 
 class _SlowDriver:

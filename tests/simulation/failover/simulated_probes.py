@@ -6,7 +6,7 @@ import asyncio
 import itertools
 from functools import partial
 
-from girginosvm.features.liveness.reconciler import LivenessReconciler
+from girginosvm.features.replication.liveness.reconciler import LivenessReconciler
 from tests.support.member_records import THIRD
 
 _ELECTION_S = 0.5

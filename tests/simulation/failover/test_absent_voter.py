@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from girginosvm.features.ha.commands import PromoteReplica
-from girginosvm.features.ha.queries import ExplainFailover, ListDecisions
-from girginosvm.features.node.commands import ReportReachability
+from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.ha.failover.queries import ExplainFailover, ListDecisions
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import add_member
 

@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from girginosvm.features.ha.policy_commands import ArmHa
-from girginosvm.features.replica.failover_policy import dead_after_ms
+from girginosvm.features.ha.failover.policy_commands import ArmHa
+from girginosvm.features.replication.replica.failover_policy import dead_after_ms
 from tests.simulation.failover import simulated_node
 from tests.simulation.failover.faults import BETWEEN_NODES, FAULTS, check_recovery, isolate
 from tests.simulation.failover.simulated_cluster import simulate
@@ -180,7 +180,7 @@ def test_pause_of_the_standby_node_accuses_nobody(monkeypatch):
             while cluster.second.agent_hangs:  # noqa: ASYNC110 - the time is virtual
                 await asyncio.sleep(0.01)
 
-        monkeypatch.setattr("girginosvm.features.liveness.monitor.asyncio", SimpleNamespace(sleep=sleep))
+        monkeypatch.setattr("girginosvm.features.replication.liveness.monitor.asyncio", SimpleNamespace(sleep=sleep))
         vm = await create_watched_vm(cluster)
         cluster.set_cuts({FIRST, "lease"})
         cluster.probes.firewall = "drop"

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.features.ha.commands import RecoverReplicas
-from girginosvm.features.ha.policy_commands import PauseFailover, ResumeFailover
-from girginosvm.features.migration.commands import CancelMigration, MigrateVm
+from girginosvm.features.ha.failover.commands import RecoverReplicas
+from girginosvm.features.ha.failover.policy_commands import PauseFailover, ResumeFailover
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.replica.reports import ReportReplica
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.power import StopVm
+from girginosvm.features.replication.replica.reports import ReportReplica
+from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.power import StopVm
 from girginosvm.state import sqlite
 from girginosvm.state.state_machine import SqliteStateMachine
 from tests.simulation.failover.disk_faults import break_disk, lose_all_power, repair_disk

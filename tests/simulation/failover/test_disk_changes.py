@@ -10,11 +10,11 @@ import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.disk_change.reconciler import DiskChangeReconciler
-from girginosvm.features.guest.rebuild import RebuildVm
-from girginosvm.features.ha.commands import PromoteReplica
-from girginosvm.features.hardware.disks import AddDisk, DetachDisk, GrowDisk
-from girginosvm.features.image.commands import ReportImage
+from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.storage.image.commands import ReportImage
+from girginosvm.features.vm.disk_change.reconciler import DiskChangeReconciler
+from girginosvm.features.vm.hardware.disks import AddDisk, DetachDisk, GrowDisk
+from girginosvm.features.vm.repair.rebuild import RebuildVm
 from tests.simulation.failover import simulated_node
 from tests.simulation.failover.faults import FAULTS, check_recovery
 from tests.simulation.failover.interruption import Interruption

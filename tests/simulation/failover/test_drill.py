@@ -6,9 +6,9 @@ from functools import partial
 
 import pytest
 
-from girginosvm.features.drill.queries import DrillOutage
-from girginosvm.features.ha.policy_commands import ArmHa, PauseFailover
-from girginosvm.features.ha_settings.commands import ChangeHaSettings
+from girginosvm.features.ha.drill.queries import DrillOutage
+from girginosvm.features.ha.failover.policy_commands import ArmHa, PauseFailover
+from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import FIRST, SECOND
 from tests.support.node_records import add_node

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.failback import reconciler
-from girginosvm.features.failback.commands import FailBack
-from girginosvm.features.failback.service import former_node
-from girginosvm.features.ha.commands import UnprepareVm
-from girginosvm.features.ha_settings.commands import ChangeHaSettings
-from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.ha.failover.commands import UnprepareVm
+from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
+from girginosvm.features.ha.planned_move import failback_reconciler
+from girginosvm.features.ha.planned_move.failback_commands import FailBack
+from girginosvm.features.ha.planned_move.failback_service import former_node
+from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.faults import check_recovery
 from tests.simulation.failover.planned_moves import Shutdown, node_of, simulate
 from tests.support.member_records import FIRST, SECOND
@@ -18,7 +18,7 @@ from tests.support.member_records import FIRST, SECOND
 
 @pytest.fixture(autouse=True)
 def _wait_one_minute(monkeypatch):
-    monkeypatch.setattr(reconciler, "PROTECTED_FOR_MS", 60_000)
+    monkeypatch.setattr(failback_reconciler, "PROTECTED_FOR_MS", 60_000)
 
 
 async def fail_over(cluster, node, *vms):

@@ -6,16 +6,16 @@ import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.daemon.api.preflight import check_node_down
-from girginosvm.features.ha.commands import PromoteReplica, RecoverReplicas, UnprepareVm
-from girginosvm.features.ha.queries import DrillFailover, ListProtections, SummarizeHa
-from girginosvm.features.membership.commands import DrainMember
-from girginosvm.features.membership.removal import RemoveMember
-from girginosvm.features.membership.removal_preview import removal_impact
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.evacuation_status import ShowEvacuation
-from girginosvm.features.node.commands import BeginMaintenance
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.power import StartVm, StopVm
+from girginosvm.features.cluster.membership.commands import DrainMember
+from girginosvm.features.cluster.membership.removal import RemoveMember
+from girginosvm.features.cluster.membership.removal_preview import removal_impact
+from girginosvm.features.cluster.node.commands import BeginMaintenance
+from girginosvm.features.ha.failover.commands import PromoteReplica, RecoverReplicas, UnprepareVm
+from girginosvm.features.ha.failover.queries import DrillFailover, ListProtections, SummarizeHa
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.power import StartVm, StopVm
 from tests.simulation.failover.disk_faults import break_disk, fill_pool, repair_disk
 from tests.simulation.failover.faults import FAULTS, check_recovery, refuses_migration_target, restart
 from tests.simulation.failover.simulated_cluster import simulate

@@ -10,12 +10,12 @@ from functools import cache, partial
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.ha.commands import PromoteReplica, RecoverReplicas
-from girginosvm.features.ha.failover import may_take_from_connected_host
-from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, EndHold
-from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
-from girginosvm.features.ipam.announcements import AnnounceVm
-from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.ha.failover.commands import PromoteReplica, RecoverReplicas
+from girginosvm.features.ha.failover.failover import may_take_from_connected_host
+from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa, EndHold
+from girginosvm.features.network.ipam.announcements import AnnounceVm
+from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover import planned_moves
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair, repair_node
 from tests.simulation.failover.interruption import Interruption

@@ -2,10 +2,10 @@
 
 import pytest
 
-from girginosvm.features.hardware.interfaces import RemoveInterface
-from girginosvm.features.interface.commands import AddVmAddress, ChangeInterface, RemoveVmAddress
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.vm.commands import DestroyVm
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.vm.hardware.interfaces import RemoveInterface
+from girginosvm.features.vm.interface.commands import AddVmAddress, ChangeInterface, RemoveVmAddress
+from girginosvm.features.vm.vm.commands import DestroyVm
 from tests.simulation.failover.faults import add_routed_network
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.fake_network import open_taps

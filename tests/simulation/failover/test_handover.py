@@ -8,11 +8,11 @@ from functools import partial
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.ha.commands import PromoteReplica
-from girginosvm.features.ha.policy_commands import DisarmHa, PauseFailover
-from girginosvm.features.migration.commands import CancelMigration, MigrateVm
-from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.vm.power import StartVm, StopVm
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.ha.failover.policy_commands import DisarmHa, PauseFailover
+from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
+from girginosvm.features.vm.vm.power import StartVm, StopVm
 from tests.simulation.failover.faults import FAULTS, check_recovery
 from tests.simulation.failover.interruption import Interruption
 from tests.simulation.failover.simulated_cluster import simulate

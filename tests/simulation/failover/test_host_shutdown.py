@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.features.ha.policy_commands import DisarmHa, PauseFailover
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.node.commands import BeginMaintenance, CordonNode, EndMaintenance
+from girginosvm.features.cluster.node.commands import BeginMaintenance, CordonNode, EndMaintenance
+from girginosvm.features.ha.failover.policy_commands import DisarmHa, PauseFailover
+from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.faults import FAULTS, check_recovery
 from tests.simulation.failover.planned_moves import Shutdown, node_of, simulate
 from tests.support.member_records import FIRST, SECOND

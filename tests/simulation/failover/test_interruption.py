@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.faults import check_recovery
 from tests.simulation.failover.interruption import Interruption
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate

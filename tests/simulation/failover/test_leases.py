@@ -7,11 +7,11 @@ import asyncio
 import pytest
 
 from girginosvm.daemon.guest_shutdown import wait_for_end_of_grants
-from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa
-from girginosvm.features.hardware.interfaces import AddInterface
-from girginosvm.features.ipam.announcements import AnnounceVm
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.vm.commands import DestroyVm
+from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa
+from girginosvm.features.network.ipam.announcements import AnnounceVm
+from girginosvm.features.vm.hardware.interfaces import AddInterface
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate
 from tests.simulation.failover.simulated_cluster import simulate
@@ -185,7 +185,7 @@ def test_all_vms_stay_connected_when_guard_of_standby_node_stops_and_nft_is_slow
 
 def test_protection_returns_if_the_lease_was_old_only_between_two_checks(monkeypatch):
     """The checks are 10 s apart here. Both find a fresh lease, and the rounds between them find an old one."""
-    monkeypatch.setattr("girginosvm.features.replica.reconciler._LEASE_INTERVAL_S", 10)
+    monkeypatch.setattr("girginosvm.features.replication.replica.reconciler._LEASE_INTERVAL_S", 10)
 
     async def scenario(cluster):
         vm = await cluster.create_vm()

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from girginosvm.core.host.replica_types import ObservedReplica
-from girginosvm.features.ha.commands import PromoteReplica
-from girginosvm.features.ha.failover import DecideFailover
-from girginosvm.features.ha.queries import ExplainFailover
+from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.ha.failover.failover import DecideFailover
+from girginosvm.features.ha.failover.queries import ExplainFailover
 from tests.simulation.failover.disk_faults import lose_all_power
 from tests.simulation.failover.faults import check_recovery
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.failback import reconciler
-from girginosvm.features.ha.policy_commands import DisarmHa, PauseFailover
-from girginosvm.features.ha.queries import DrillFailover
-from girginosvm.features.ha_settings.commands import ChangeHaSettings
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.evacuation_status import ShowEvacuation
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.node.commands import BeginMaintenance
+from girginosvm.features.cluster.node.commands import BeginMaintenance
+from girginosvm.features.ha.failover.policy_commands import DisarmHa, PauseFailover
+from girginosvm.features.ha.failover.queries import DrillFailover
+from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
+from girginosvm.features.ha.planned_move import failback_reconciler
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
 from tests.simulation.failover.disk_faults import break_disk, fill_pool
 from tests.simulation.failover.faults import FAULTS, check_recovery
 from tests.simulation.failover.planned_moves import Shutdown, node_of, simulate
@@ -201,7 +201,7 @@ def test_links_that_fail_in_turn_use_up_the_flap_budget():
 
 
 def test_vm_returns_by_itself_only_when_the_link_is_back(monkeypatch):
-    monkeypatch.setattr(reconciler, "PROTECTED_FOR_MS", 20_000)
+    monkeypatch.setattr(failback_reconciler, "PROTECTED_FOR_MS", 20_000)
 
     async def scenario(cluster):
         vm = await create_bridged_vm(cluster)

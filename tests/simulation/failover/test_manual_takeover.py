@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.ha.commands import PromoteReplica
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.vm.power import StopVm
+from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.vm.power import StopVm
 from tests.simulation.failover.faults import FAULTS
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import FIRST, SECOND

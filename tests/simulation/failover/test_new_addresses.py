@@ -2,7 +2,7 @@
 
 import pytest
 
-from girginosvm.features.interface.commands import AddVmAddress
+from girginosvm.features.vm.interface.commands import AddVmAddress
 from tests.simulation.failover.faults import FAULTS, add_routed_network, isolate
 from tests.simulation.failover.simulated_cluster import simulate
 

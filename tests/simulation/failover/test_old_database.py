@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.vm.power import StopVm
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.vm.power import StopVm
 from tests.simulation.failover.faults import check_recovery
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
 from tests.support.member_records import FIRST, SECOND

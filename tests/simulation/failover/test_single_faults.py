@@ -9,16 +9,16 @@ import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.daemon.diagnostics.database_facts import failover_facts
-from girginosvm.features.cluster.commands import RecordRecovery
-from girginosvm.features.diagnostics.cluster_checks import check_failover
-from girginosvm.features.diagnostics.facts import Failover
-from girginosvm.features.ha import failover
-from girginosvm.features.ha.commands import PromoteReplica, RecoverReplicas
-from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, EndHold, PauseFailover, ResumeFailover
-from girginosvm.features.ha.queries import DrillFailover, ListDecisions, ListFlaps, SummarizeHa
-from girginosvm.features.ha_settings.commands import ChangeHaSettings
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.replica.protection import ReportProtected
+from girginosvm.features.administration.cluster.commands import RecordRecovery
+from girginosvm.features.ha.failover import failover
+from girginosvm.features.ha.failover.commands import PromoteReplica, RecoverReplicas
+from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa, EndHold, PauseFailover, ResumeFailover
+from girginosvm.features.ha.failover.queries import DrillFailover, ListDecisions, ListFlaps, SummarizeHa
+from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
+from girginosvm.features.monitoring.diagnostics.cluster_checks import check_failover
+from girginosvm.features.monitoring.diagnostics.facts import Failover
+from girginosvm.features.replication.replica.protection import ReportProtected
+from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.faults import FAULTS, check_recovery, isolate, repair
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
 from tests.support.member_records import FIRST, SECOND

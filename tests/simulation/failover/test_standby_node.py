@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.ha.commands import CreateReplicas
-from girginosvm.features.ha.queries import DrillFailover
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.hardware.disks import AddDisk
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.node.commands import SetFailureDomain
-from girginosvm.features.storage.commands import AddPool
+from girginosvm.features.cluster.node.commands import SetFailureDomain
+from girginosvm.features.ha.failover.commands import CreateReplicas
+from girginosvm.features.ha.failover.queries import DrillFailover
+from girginosvm.features.storage.pool.commands import AddPool
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.hardware.disks import AddDisk
+from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.feature_engine import NODE
 from tests.support.member_records import FIRST, SECOND, THIRD

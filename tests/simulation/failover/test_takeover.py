@@ -7,17 +7,17 @@ from functools import partial
 
 import pytest
 
-from girginosvm.features.ha.commands import UnprepareVm
-from girginosvm.features.ha.failover import DecideFailover
-from girginosvm.features.ha.policy_commands import ArmHa, DisarmHa, PauseFailover, ReportHaSettings
-from girginosvm.features.ha.queries import ListDecisions
-from girginosvm.features.ha_settings.commands import ChangeHaSettings
-from girginosvm.features.hardware.interfaces import AddInterface, RemoveInterface
-from girginosvm.features.migration import source
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.replica import plan
-from girginosvm.features.replica.failover_policy import Policy
-from girginosvm.features.vm.commands import DestroyVm
+from girginosvm.features.ha.failover.commands import UnprepareVm
+from girginosvm.features.ha.failover.failover import DecideFailover
+from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa, PauseFailover, ReportHaSettings
+from girginosvm.features.ha.failover.queries import ListDecisions
+from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
+from girginosvm.features.replication.replica import plan
+from girginosvm.features.replication.replica.failover_policy import Policy
+from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
+from girginosvm.features.vm.migration import source
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from girginosvm.features.ha.commands import CreateReplicas, UnprepareVm
-from girginosvm.features.ha.queries import protection_of
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.vm.power import StartVm, StopVm
+from girginosvm.features.ha.failover.commands import CreateReplicas, UnprepareVm
+from girginosvm.features.ha.failover.queries import protection_of
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.vm.power import StartVm, StopVm
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.simulation.failover.test_uefi_variables import fail_over, kept_files, report_nodes, run, warnings
 from tests.support.member_records import FIRST, SECOND
@@ -46,7 +46,7 @@ def test_change_that_is_a_second_old_survives_a_failover_and_the_old_host_keeps_
 
 @pytest.mark.parametrize("is_running", [True, False])
 def test_guest_cannot_fill_the_log_and_a_planned_move_loses_nothing(is_running, monkeypatch):
-    monkeypatch.setattr("girginosvm.features.tpm.reconciler._MIN_COST_MS", 200_000)
+    monkeypatch.setattr("girginosvm.features.replication.firmware.tpm_reconciler._MIN_COST_MS", 200_000)
 
     async def scenario(cluster):
         vm = await create_vm(cluster)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.ha.commands import PromoteReplica
-from girginosvm.features.ha.policy_commands import DisarmHa, PauseFailover
-from girginosvm.features.network.commands import AddNetwork
+from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.ha.failover.policy_commands import DisarmHa, PauseFailover
+from girginosvm.features.network.network.commands import AddNetwork
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, lose_main_card
 from tests.simulation.failover.planned_moves import node_of, simulate
 from tests.simulation.failover.test_lost_devices import create_bridged_vm, pull_cable

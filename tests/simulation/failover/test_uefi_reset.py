@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.guest.uefi_reset import ResetUefi
-from girginosvm.features.vm.power import StartVm, StopVm
+from girginosvm.features.vm.repair.uefi_reset import ResetUefi
+from girginosvm.features.vm.vm.power import StartVm, StopVm
 from girginosvm.hypervisor.fake.guest_state import NEW_FILE
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.simulation.failover.test_uefi_variables import create_vm, fail_over, files, run, write

@@ -5,13 +5,13 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from girginosvm.features.ha.commands import CreateReplicas, PromoteReplica, UnprepareVm
-from girginosvm.features.ha.queries import DrillFailover, ListProtections
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.power import StartVm, StopVm
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.ha.failover.commands import CreateReplicas, PromoteReplica, UnprepareVm
+from girginosvm.features.ha.failover.queries import DrillFailover, ListProtections
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.power import StartVm, StopVm
 from girginosvm.hypervisor.fake.guest_state import NEW_FILE
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.feature_engine import FACTS

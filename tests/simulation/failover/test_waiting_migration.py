@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from girginosvm.features.image.commands import ReportImage
-from girginosvm.features.migration.commands import MigrateVm
+from girginosvm.features.storage.image.commands import ReportImage
+from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import FIRST, SECOND
 from tests.support.node_records import create_vm

@@ -8,13 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.features.ha.commands import UnprepareVm
-from girginosvm.features.ha.policy_commands import DisarmHa
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.power import StopVm
-from girginosvm.features.warm_standby.reconciler import KEEP_MS
+from girginosvm.features.ha.failover.commands import UnprepareVm
+from girginosvm.features.ha.failover.policy_commands import DisarmHa
+from girginosvm.features.ha.failover.warm_standby_reconciler import KEEP_MS
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.power import StopVm
 from girginosvm.hypervisor.lease.driver import HostLeases
 from tests.simulation.failover import test_uefi_variables as uefi
 from tests.simulation.failover.simulated_cluster import simulate

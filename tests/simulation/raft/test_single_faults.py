@@ -8,7 +8,7 @@ import pytest
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.log_entries import ConfChange
 from girginosvm.daemon.raft_process import recovery
-from girginosvm.features.cluster.responses import LostMember
+from girginosvm.features.administration.cluster.responses import LostMember
 from girginosvm.raft import messages
 from girginosvm.raft.apply.apply_loop import Retention
 from girginosvm.raft.log.raft_log import ConfHistory, conf_state_of

@@ -8,9 +8,14 @@ import pytest
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.membership.removal import RemoveMember
-from girginosvm.features.update import bundles
-from girginosvm.features.update.commands import AbandonUpdate, ConfirmUpdate, ResumeUpdate, RollBackUpdate
+from girginosvm.features.administration.update import bundles
+from girginosvm.features.administration.update.commands import (
+    AbandonUpdate,
+    ConfirmUpdate,
+    ResumeUpdate,
+    RollBackUpdate,
+)
+from girginosvm.features.cluster.membership.removal import RemoveMember
 from tests.simulation.update import updating_cluster
 from tests.support.releases import Publisher
 from tests.support.update_records import NEW, OLD

@@ -20,15 +20,15 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.node_control import RaftView
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.controllers import ControllerManager
-from girginosvm.features import update
-from girginosvm.features.center_backup.reports import ReportCenterBackup
-from girginosvm.features.context import NodeContext
-from girginosvm.features.node.commands import ReportReachability, ReportRelease
+from girginosvm.features.administration.update import bundles
+from girginosvm.features.administration.update import feature as update
+from girginosvm.features.administration.update.queries import ShowUpdate
+from girginosvm.features.administration.update.reports import StartUpdate
+from girginosvm.features.backup.center_backup.reports import ReportCenterBackup
+from girginosvm.features.cluster.node.commands import ReportReachability, ReportRelease
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.update import bundles
-from girginosvm.features.update.queries import ShowUpdate
-from girginosvm.features.update.reports import StartUpdate
-from girginosvm.features.update_turns import holds_level, nodes_in_turn
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.update_turns import holds_level, nodes_in_turn
 from girginosvm.hypervisor.fake.releases import FakeReleases
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.release import bundle_file, signatures

@@ -19,7 +19,7 @@ from girginosvm.daemon.agent.own_changes import own_changes
 from girginosvm.daemon.agent.wiring import register_preflight_checks
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.secrets import Keyring
-from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
+from girginosvm.features.cluster.node.placement import UNREACHABLE_AFTER_MS
 from girginosvm.features.registry import REGISTRY
 from tests.simulation.walk import imports
 from tests.simulation.walk.loop import Process

@@ -6,9 +6,9 @@ import contextlib
 from girginosvm.core.converter.remote_jobs import CopyRemote, DescribeRemote
 from girginosvm.core.converter.source import CopyResult, SourceDisk, SourceNic, SourceVm
 from girginosvm.core.errors import Conflict, HostError, Unavailable
-from girginosvm.features.converter.commands import FinishImport, ResumeImport, StartImport
-from girginosvm.features.converter.handlers import HANDLERS
-from girginosvm.features.converter.requests import RelayImportCredentials
+from girginosvm.features.transfer.vm_import.commands import FinishImport, ResumeImport, StartImport
+from girginosvm.features.transfer.vm_import.handlers import HANDLERS
+from girginosvm.features.transfer.vm_import.requests import RelayImportCredentials
 from tests.simulation.walk.choices import NoChoice
 
 PASSWORD = "planted password of the source"

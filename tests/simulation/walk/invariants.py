@@ -6,7 +6,7 @@ from collections import Counter
 from pathlib import Path
 
 from girginosvm.core.parsing.units import GIB, MIB
-from girginosvm.features.snapshot.changed_disks import disks_inside
+from girginosvm.features.vm.snapshot.changed_disks import disks_inside
 from tests.support.fake_network import answered_addresses
 from tests.support.fleet import outdated_vms
 from tests.support.usage_records import check_usage

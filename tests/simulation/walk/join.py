@@ -7,8 +7,8 @@ from typing import NamedTuple
 from girginosvm import __version__
 from girginosvm.daemon.cluster.import_preparation import prepare_import
 from girginosvm.daemon.cluster.node_import import build_import_plan, import_node, node_inventory
-from girginosvm.features.join import export
-from girginosvm.features.membership.responses import NodeInventory
+from girginosvm.features.administration.join import export
+from girginosvm.features.cluster.membership.responses import NodeInventory
 from girginosvm.features.registry import REGISTRY
 
 

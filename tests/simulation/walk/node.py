@@ -11,9 +11,9 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Unavailable
 from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
 from girginosvm.daemon.agent.reporter import Reporter
-from girginosvm.features.cluster_selftest.queries import AskSelftestGuest
-from girginosvm.features.context import NodeContext
+from girginosvm.features.administration.cluster_selftest.queries import AskSelftestGuest
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.shared.context import NodeContext
 from girginosvm.hypervisor.lease.guard import Guard
 from tests.simulation.walk import imports
 from tests.simulation.walk.host import Host

@@ -6,7 +6,7 @@ import itertools
 from typing import NamedTuple
 
 from girginosvm.core.log_entries import Entry
-from girginosvm.features.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from tests.simulation.walk import join
 from tests.simulation.walk.cluster import Cluster
 

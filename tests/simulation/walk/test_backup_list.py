@@ -3,7 +3,7 @@
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.features.vm_backup import service
+from girginosvm.features.backup.vm_backup import service
 from tests.simulation.walk import join
 from tests.simulation.walk import restore as center
 from tests.simulation.walk.backups import Archive

@@ -7,10 +7,10 @@ from unittest.mock import patch
 
 import pytest
 
-from girginosvm.features.backup_destination.service import new_key
-from girginosvm.features.vm_backup import service
-from girginosvm.features.vm_backup.commands import CancelVmBackup
-from girginosvm.features.vm_backup.manifest import decode_manifest
+from girginosvm.features.backup.destination.service import new_key
+from girginosvm.features.backup.vm_backup import service
+from girginosvm.features.backup.vm_backup.commands import CancelVmBackup
+from girginosvm.features.backup.vm_backup.manifest import decode_manifest
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_INCIDENTS, BACKUP_REPORTS
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.walk import walk
@@ -348,7 +348,7 @@ async def test_backup_that_is_protected_or_being_read_is_not_deleted(run):
 
 @with_destination
 async def test_scan_finds_more_backups_than_one_report_takes_and_drops_missing_ones(run, monkeypatch):
-    monkeypatch.setattr("girginosvm.features.vm_backup.scan.MAX_ROWS", 2)
+    monkeypatch.setattr("girginosvm.features.backup.vm_backup.scan.MAX_ROWS", 2)
     for _ in range(5):
         await back_up(run)
     before = [(each.id, each.taken_at, each.size_bytes) for each in backups(run)]

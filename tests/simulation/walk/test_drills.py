@@ -3,8 +3,8 @@
 import pytest
 
 from girginosvm.core.host.selftest_names import DRILL_VM
-from girginosvm.features.alert.rules import RULES
-from girginosvm.features.alert.rules.rule import Situation
+from girginosvm.features.monitoring.alert.rules import RULES
+from girginosvm.features.monitoring.alert.rules.rule import Situation
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_reprotection import link, protect_with_third_host, volumes
 
@@ -75,7 +75,7 @@ def test_failure_of_a_scheduled_drill_is_an_event_and_an_alert_until_it_passes()
 
 
 def test_drills_fail_with_their_reasons(monkeypatch):
-    monkeypatch.setattr("girginosvm.features.drill.trial_boot._TIMEOUT_S", 10)
+    monkeypatch.setattr("girginosvm.features.ha.drill.trial_boot._TIMEOUT_S", 10)
 
     async def sequence(run):
         await step(run, "PrepareVm", vm="web")
@@ -121,7 +121,7 @@ def test_copies_are_compared_once_when_that_is_due(monkeypatch):
         assert results(run) == {}
         with link(run).edit() as resource:
             resource.copies[run.cluster.node("h2").id].content += " "
-        monkeypatch.setattr("girginosvm.features.drill.plan._COMPARISON_INTERVAL_MS", 0)
+        monkeypatch.setattr("girginosvm.features.ha.drill.plan._COMPARISON_INTERVAL_MS", 0)
         await run.do("wait", seconds=130)
         assert events(run, "vm.drill-failed") == ["VM web has failed the drill compare: the copies differ in 4 KiB"]
 

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, patch
 import pytest
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.operation import requesters
+from girginosvm.features.cluster.operation import requesters
 from tests.simulation.walk.run import BrokenInvariant
 from tests.simulation.walk.sequences import run_sequence, step
 

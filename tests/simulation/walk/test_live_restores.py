@@ -7,7 +7,7 @@ import pytest
 
 from girginosvm.core.backup.live_restores import DataMap, ServeDisks
 from girginosvm.core.errors import HostError
-from girginosvm.features.vm_restore.live_pull import LivePull
+from girginosvm.features.backup.vm_restore.live_pull import LivePull
 from girginosvm.hypervisor.fake import overlays
 from tests.simulation.walk import restore as center
 from tests.simulation.walk.backups import Archive

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.features.migration.target import MAX_ARRIVALS
+from girginosvm.features.vm.migration.target import MAX_ARRIVALS
 from tests.simulation.walk.invariants import running_operations
 from tests.simulation.walk.sequences import run_sequence, step
 

@@ -1,6 +1,6 @@
 """A host with replicated disks joins its cluster again, after it was removed. It has unmanaged VMs or volumes then."""
 
-from girginosvm.features.membership.removal import RemoveMember
+from girginosvm.features.cluster.membership.removal import RemoveMember
 from tests.simulation.walk import join
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_reprotection import protect_with_third_host

@@ -8,10 +8,10 @@ import pytest
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Problem
-from girginosvm.features.alert.rules import RULES
-from girginosvm.features.alert.rules.rule import Situation
-from girginosvm.features.backup_policy.records import Selection
-from girginosvm.features.backup_policy.selection import count_vms, selected
+from girginosvm.features.backup.policy.records import Selection
+from girginosvm.features.backup.policy.selection import count_vms, selected
+from girginosvm.features.monitoring.alert.rules import RULES
+from girginosvm.features.monitoring.alert.rules.rule import Situation
 from girginosvm.features.registry import REGISTRY
 from girginosvm.hypervisor.fake.pools import FakePlaces
 from tests.simulation.walk import backups, incidents, invariants

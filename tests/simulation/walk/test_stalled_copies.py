@@ -2,9 +2,9 @@
 
 import pytest
 
-from girginosvm.features.replica import readiness
-from girginosvm.features.reprotection import stalled_copies
-from girginosvm.features.vm.on_host import plan
+from girginosvm.features.ha.reprotection import stalled_copies
+from girginosvm.features.replication.replica import readiness
+from girginosvm.features.vm.vm.on_host import plan
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_reprotection import protect_with_third_host, roles, set_sync_percent, state_of, volumes
 

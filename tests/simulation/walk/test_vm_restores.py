@@ -7,10 +7,10 @@ from unittest.mock import patch
 import pytest
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.firewall.records import find_firewall
-from girginosvm.features.vm_restore.commands import RestoreBackup
-from girginosvm.features.vm_restore.request import RestoreRequest
-from girginosvm.features.vm_restore.service import start_restore
+from girginosvm.features.backup.vm_restore.commands import RestoreBackup
+from girginosvm.features.backup.vm_restore.request import RestoreRequest
+from girginosvm.features.backup.vm_restore.service import start_restore
+from girginosvm.features.network.firewall.records import find_firewall
 from tests.simulation.walk import restore as center
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_INCIDENTS
 from tests.simulation.walk.sequences import run_sequence, step

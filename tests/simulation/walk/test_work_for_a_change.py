@@ -7,8 +7,8 @@ import asyncio
 import traceback
 from collections import Counter
 
-from girginosvm.features.vm.on_host import seed_checks
-from girginosvm.features.watches import VmWatch
+from girginosvm.features.shared.watches import VmWatch
+from girginosvm.features.vm.vm.on_host import seed_checks
 from tests.simulation.walk.sequences import run_sequence, step
 
 
@@ -105,7 +105,7 @@ def test_migration_asks_the_hosts_only_for_its_own_domain():
             observe = domains.observe
 
             def recorded(only=None):
-                if "/features/migration/" in "".join(frame.filename for frame in traceback.extract_stack()):
+                if "/features/vm/migration/" in "".join(frame.filename for frame in traceback.extract_stack()):
                     asked.setdefault(name, set()).add(only)
                 return observe(only)
 

@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 from girginosvm.core.clock import new_request_id
 from girginosvm.core.logger import Logger
-from girginosvm.features.migration.channel_process import ChannelProcess
+from girginosvm.features.vm.migration.channel_process import ChannelProcess
 from tests.simulation.failover.simulated_drivers import MemoryLink
 from tests.simulation.walk.backups import Archive
 from tests.simulation.walk.drivers import Channels

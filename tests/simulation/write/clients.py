@@ -16,14 +16,14 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem, Unavailable
 from girginosvm.core.host.host_types import Acceleration, HostFacts
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.cluster.commands import InitCluster
-from girginosvm.features.image.commands import RecordImage, RemoveImage
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
-from girginosvm.features.node.commands import ReportNode
-from girginosvm.features.storage.commands import ForgetDisk, ReportPool
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.power import RebootVm, StartVm, StopVm
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.administration.cluster.commands import InitCluster
+from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.storage.image.commands import RecordImage, RemoveImage
+from girginosvm.features.storage.pool.commands import ForgetDisk, ReportPool
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.power import RebootVm, StartVm, StopVm
+from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.http.backend import Result
 from tests.simulation.raft.invariants import InvariantViolation
 from tests.simulation.write.simulated_cluster import AgentStopped, WriteCluster, WriteHost

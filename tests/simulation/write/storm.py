@@ -6,7 +6,7 @@ import asyncio
 from typing import NamedTuple
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.vm.vm.commands import CreateVm
 from tests.simulation.raft.faults import Faults
 from tests.simulation.raft.invariants import InvariantViolation
 from tests.simulation.write import final_checks

@@ -10,9 +10,9 @@ import pytest
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Problem
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.reports import ReportVm
 from tests.simulation.write import final_checks
 from tests.simulation.write.clients import ADMIN, Reporter, start_with_tables
 from tests.simulation.write.simulated_cluster import AgentStopped, WriteCluster, WriteHost

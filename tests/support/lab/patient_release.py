@@ -3,8 +3,8 @@
 import sys
 
 from girginosvm.__main__ import main
-from girginosvm.features import work_queue
-from girginosvm.features.snapshot import raw_disks
+from girginosvm.features.shared import work_queue
+from girginosvm.features.vm.snapshot import raw_disks
 
 if __name__ == "__main__":
     work_queue.MIN_PATIENCE_S = raw_disks._STANDBY_WAIT_S = 60.0

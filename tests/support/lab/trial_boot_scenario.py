@@ -12,9 +12,9 @@ from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.agent.wiring import _open_host
-from girginosvm.features.context import NodeContext
-from girginosvm.features.drill.trial_boot import Original, TrialBoot
-from girginosvm.features.vm.on_host.load_desired import desired_vm
+from girginosvm.features.ha.drill.trial_boot import Original, TrialBoot
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
 from girginosvm.hypervisor.process import run_checked
 from girginosvm.state import sqlite
 from girginosvm.state.reader import Reader

@@ -8,7 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from girginosvm import __version__
-from girginosvm.features.auth.sign_in_settings import DEFAULT_SESSION_MS
+from girginosvm.features.access.auth.sign_in_settings import DEFAULT_SESSION_MS
 from tests.integration.test_center_restore import rows
 from tests.integration.test_replicas import lose_power, wait_until_in_sync
 from tests.support import node_cluster

@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from girginosvm.core.host.vm_types import Counters
-from girginosvm.features.metrics.requests import Load
+from girginosvm.features.monitoring.metrics.requests import Load
 from girginosvm.hypervisor.fake.vm_drivers import FakeUsage
 
 HOST_CPUS: Final = 32

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from girginosvm.features.metrics import history_files
+from girginosvm.features.monitoring.metrics import history_files
 from girginosvm.hypervisor.fake.state import FakeHostState
 from tests.support.node_cluster import join, wait_for_voters
 from tests.support.node_processes import create_qcow2

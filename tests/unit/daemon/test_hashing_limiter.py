@@ -15,7 +15,7 @@ from girginosvm.core.codec import Outcome, encode
 from girginosvm.core.errors import Unavailable
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.secrets import HashingLimiter, load_keyring
-from girginosvm.features.auth.commands import CreateUser
+from girginosvm.features.access.auth.commands import CreateUser
 from girginosvm.features.registry import REGISTRY
 
 

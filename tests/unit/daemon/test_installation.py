@@ -14,8 +14,8 @@ from girginosvm.daemon.installation import ssh
 from girginosvm.daemon.installation.installer import Installer, Options, failure_reason
 from girginosvm.daemon.installation.progress import Progress
 from girginosvm.daemon.installation.remote_host import Completed
-from girginosvm.features.installation.responses import Installation
-from girginosvm.features.membership.responses import JoinToken
+from girginosvm.features.administration.cluster.installation_responses import Installation
+from girginosvm.features.cluster.membership.responses import JoinToken
 from tests.support.memory_state_machine import FakeClock
 
 

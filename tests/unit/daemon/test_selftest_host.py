@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.daemon import selftest, selftest_host
-from girginosvm.features.selftest.requests import SelftestStep
+from girginosvm.features.administration.selftest.requests import SelftestStep
 from girginosvm.hypervisor import selinux_denials
 
 START_S = 1_798_000_000.7

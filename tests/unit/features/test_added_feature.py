@@ -19,17 +19,17 @@ from girginosvm.core.registry import Feature, Registry
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.executor import protect_secrets
 from girginosvm.daemon.cluster.node_import import build_import_plan, import_node
-from girginosvm.features.join import export
-from girginosvm.features.join.commands import JoinVm
-from girginosvm.features.membership.removal import RemoveMember
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.reports import CompleteMigration, ReportTargetReady
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.administration.join import export
+from girginosvm.features.administration.join.commands import JoinVm
+from girginosvm.features.cluster.membership.removal import RemoveMember
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.snapshot.clone import CloneVm
-from girginosvm.features.storage.commands import AddPool, RemovePool
-from girginosvm.features.vm.commands import DestroyVm
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.storage.pool.commands import AddPool, RemovePool
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.reports import CompleteMigration, ReportTargetReady
+from girginosvm.features.vm.snapshot.clone import CloneVm
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.state.row_copies import BroughtRow
 from tests.support import note_feature
 from tests.support.feature_engine import NODE, Engine

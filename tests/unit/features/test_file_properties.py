@@ -11,10 +11,10 @@ from hypothesis import strategies as st
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.parsing.rule_fields import RULE_KEYS
-from girginosvm.features.firewall.rule_file import parse_rule_file
-from girginosvm.features.firewall.rules import FirewallRule, normalize
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.network.network_file import parse_networks
+from girginosvm.features.network.firewall.rule_file import parse_rule_file
+from girginosvm.features.network.firewall.rules import FirewallRule, normalize
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.network_file import parse_networks
 
 RULE = {"protocol": "tcp", "ports": "22,80-90", "source": ["10.0.0.1-10.0.0.9", "group:a"], "comment": "ssh"}
 NETWORK = {"name": "a", "bridge": "br0", "cidr": "10.0.0.0/24", "gateway": "10.0.0.1", "dns": ["10.0.0.2"]}

@@ -5,20 +5,20 @@ import asyncio
 import pytest
 
 from girginosvm.core.errors import Conflict
-from girginosvm.features import work_queue
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.schedule.commands import AddSchedule, RunSchedule
-from girginosvm.features.schedule.reconciler import ScheduleReconciler
-from girginosvm.features.storage import local_pools
-from girginosvm.features.storage.commands import AddPool, DeleteDisk, ImportDisk
-from girginosvm.features.storage.reconciler import StorageReconciler
-from girginosvm.features.vm.on_host import load_desired
-from girginosvm.features.vm.options import decode_options
-from girginosvm.features.vm.power import StopVm
+from girginosvm.features.shared import work_queue
+from girginosvm.features.storage.pool import local_pools
+from girginosvm.features.storage.pool.commands import AddPool, DeleteDisk, ImportDisk
+from girginosvm.features.storage.pool.reconciler import StorageReconciler
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.schedule.commands import AddSchedule, RunSchedule
+from girginosvm.features.vm.schedule.reconciler import ScheduleReconciler
+from girginosvm.features.vm.vm.on_host import load_desired
+from girginosvm.features.vm.vm.options import decode_options
+from girginosvm.features.vm.vm.power import StopVm
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import create_vm
-from tests.unit.features.vm.on_host.test_reconciler import LONG_MS, harness, running
-from tests.unit.features.vm.test_long_tasks import do, pass_time, power, started_vm
+from tests.unit.features.vm.vm.on_host.test_reconciler import LONG_MS, harness, running
+from tests.unit.features.vm.vm.test_long_tasks import do, pass_time, power, started_vm
 
 __all__ = ["harness"]
 

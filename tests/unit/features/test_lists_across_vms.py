@@ -8,15 +8,15 @@ from typing import Any
 import pytest
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.disk_usage import queries as disks
-from girginosvm.features.disk_usage.requests import ListAllVmDisks
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.schedule.commands import AddSchedule
-from girginosvm.features.schedule.queries import ListAllSchedules
-from girginosvm.features.snapshot.commands import CreateSnapshot
-from girginosvm.features.snapshot.queries import ListAllSnapshots
-from girginosvm.features.vm.queries import ListVms
-from girginosvm.features.vm.tasks import ReportTask
+from girginosvm.features.storage.pool import disk_usage_queries as disks
+from girginosvm.features.storage.pool.disk_usage_requests import ListAllVmDisks
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.schedule.commands import AddSchedule
+from girginosvm.features.vm.schedule.queries import ListAllSchedules
+from girginosvm.features.vm.snapshot.commands import CreateSnapshot
+from girginosvm.features.vm.snapshot.queries import ListAllSnapshots
+from girginosvm.features.vm.vm.queries import ListVms
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import Engine
 from tests.support.member_records import FIRST, SECOND
 from tests.support.replica_records import create_members, replicate, run_vm

@@ -18,7 +18,7 @@ from girginosvm.core.action import Query
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.daemon.id_prefix import find_by_id_prefix
-from girginosvm.features.quota.queries import ShowQuota
+from girginosvm.features.access.quota.queries import ShowQuota
 from girginosvm.features.registry import REGISTRY
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

@@ -20,11 +20,11 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Feature, Registry, SchemaChange
 from girginosvm.core.texts import messages, sentence_parser
 from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
-from girginosvm.features.event.queries import ListEvents
-from girginosvm.features.membership.commands import ReportMember
-from girginosvm.features.membership.removal import RemoveMember
+from girginosvm.features.administration.event.queries import ListEvents
+from girginosvm.features.cluster.membership.commands import ReportMember
+from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.tx import Tx
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

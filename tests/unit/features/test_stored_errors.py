@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted
-from girginosvm.features.batch.commands import RebootVms
+from girginosvm.features.administration.batch.commands import RebootVms
 from tests.support.feature_engine import Engine
 from tests.support.node_records import create_vm
 

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from girginosvm.features.membership.requests import RequestJoin
+from girginosvm.features.cluster.membership.requests import RequestJoin
 from tests.support.sample_server import SampleServer
 
 

@@ -10,10 +10,10 @@ from msgspec import inspect
 from girginosvm.core.errors import Invalid
 from girginosvm.core.fields import field_metadata
 from girginosvm.core.texts.sentence_parser import parse_sentence
-from girginosvm.features.auth.commands import CreateUser
-from girginosvm.features.firewall.commands import SetFirewall
+from girginosvm.features.access.auth.commands import CreateUser
+from girginosvm.features.network.firewall.commands import SetFirewall
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.http import decode
 
 GOOD = {"name": "web01", "image": "tiny"}

@@ -11,8 +11,8 @@ import pytest
 from girginosvm.core.errors import Invalid
 from girginosvm.core.host.host_types import ImageFacts
 from girginosvm.core.parsing.units import GIB, MIB
-from girginosvm.features.vm_backup.manifest import SavedNic, VmSpec
-from girginosvm.features.vm_export.ova import frame
+from girginosvm.features.backup.vm_backup.manifest import SavedNic, VmSpec
+from girginosvm.features.transfer.vm_export.ova import frame
 from girginosvm.hypervisor.storage.image_files.ovf_machine import parse_machine
 from tests.support.import_files import envelope, item, virtualbox_ovf, vmware_ovf
 

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from girginosvm.core.errors import Invalid
 from girginosvm.core.host.host_types import SeedSpec
 from girginosvm.core.host.vm_types import SnapshotSpec
-from girginosvm.features.root_password.handlers import windows_password
-from girginosvm.features.vm.desired_state import DesiredNic
-from girginosvm.features.vm.on_host.cloud_init import windows_network_config
-from girginosvm.features.vm.user_data import normalize_user_data
+from girginosvm.features.vm.repair.root_password_handlers import windows_password
+from girginosvm.features.vm.vm.desired_state import DesiredNic
+from girginosvm.features.vm.vm.on_host.cloud_init import windows_network_config
+from girginosvm.features.vm.vm.user_data import normalize_user_data
 from girginosvm.hypervisor.cloud_init_iso import seed_files
 from girginosvm.hypervisor.foreign_definition import find_losses
 from girginosvm.hypervisor.libvirt import snapshots

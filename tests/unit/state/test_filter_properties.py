@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from girginosvm.core.action import ListQuery
 from girginosvm.core.errors import Invalid
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.vm.queries import COLUMNS, ListVms
+from girginosvm.features.vm.vm.queries import COLUMNS, ListVms
 from girginosvm.state.pagination import fetch_page
 from tests.support.feature_engine import Engine
 from tests.support.node_records import create_vm

@@ -7,8 +7,8 @@ import pytest
 from girginosvm.core import ids
 from girginosvm.core.errors import Conflict, Invalid, PreconditionFailed
 from girginosvm.core.log_entries import ApplyHalted, ApplyResult, Entry
-from girginosvm.features.network.commands import AddNetwork
-from girginosvm.features.storage.commands import AddPool
+from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.storage.pool.commands import AddPool
 from tests.support import event_chain
 from tests.support.feature_engine import Engine
 

@@ -13,7 +13,7 @@ from girginosvm.cli.diagnostics.logs.since import local_time, parse_since
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import usage_error
 from girginosvm.core.texts.problem_pages import load_page
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.shared.timestamps import rfc3339
 
 _READERS: Final = (journal.read_journal, files.read_qemu_logs, files.read_audit_log, database.read_events)
 _EXIT_CODES: Final = {"clean": 0, "incomplete": 1, "error": 1, "critical": 2}

@@ -8,9 +8,9 @@ from girginosvm.core.access import Actor
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.sign_in.context import SignInContext
-from girginosvm.features.auth.second_factor import recovery_codes, service, totp
-from girginosvm.features.auth.second_factor.commands import UseCode
-from girginosvm.features.auth.second_factor.service import SecondFactor
+from girginosvm.features.access.auth.second_factor import recovery_codes, service, totp
+from girginosvm.features.access.auth.second_factor.commands import UseCode
+from girginosvm.features.access.auth.second_factor.service import SecondFactor
 
 
 class _Unlogged(NamedTuple):

@@ -12,10 +12,10 @@ from girginosvm.core.errors import Forbidden, Unauthenticated
 from girginosvm.core.logger import Logger
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.agent.reporter import Propose
-from girginosvm.features.auth import responses, tokens
-from girginosvm.features.auth.second_factor import service as second_factors
-from girginosvm.features.context import ReadFn
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.access.auth import responses, tokens
+from girginosvm.features.access.auth.second_factor import service as second_factors
+from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Result
 from girginosvm.state.reader import Reader
 

@@ -14,15 +14,15 @@ from girginosvm.daemon.api.read_only_sessions import ReadOnlySessions
 from girginosvm.daemon.api.sign_in.codes import CodeChecker, wrong_code
 from girginosvm.daemon.api.sign_in.context import SignInContext, node_actor, sign_in_failed
 from girginosvm.daemon.api.sign_in.providers import ProviderSignIn
-from girginosvm.features.auth import external_users, responses, service, sessions, tokens
-from girginosvm.features.auth.records import Account, find_account, find_account_by_id
-from girginosvm.features.auth.second_factor import service as second_factors
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.identity_provider import records as providers
-from girginosvm.features.identity_provider.protocols import ldap
-from girginosvm.features.identity_provider.records import Provider
-from girginosvm.features.identity_provider.roles import role_of
-from girginosvm.features.timestamps import rfc3339
+from girginosvm.features.access.auth import external_users, responses, service, sessions, tokens
+from girginosvm.features.access.auth.records import Account, find_account, find_account_by_id
+from girginosvm.features.access.auth.second_factor import service as second_factors
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.identity_provider import records as providers
+from girginosvm.features.access.identity_provider.protocols import ldap
+from girginosvm.features.access.identity_provider.records import Provider
+from girginosvm.features.access.identity_provider.roles import role_of
+from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Result
 from girginosvm.state.reader import Reader
 

@@ -10,14 +10,14 @@ from girginosvm.core.errors import Forbidden, NotFound, Unauthenticated, Unavail
 from girginosvm.core.system.server_connection import SendError
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.sign_in.context import SignInContext, node_actor
-from girginosvm.features.auth import sign_in_attempts
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.identity_provider import records, redirects, requests, responses
-from girginosvm.features.identity_provider.commands import EndExternalSessions, OpenExternalSession
-from girginosvm.features.identity_provider.protocols import ldap, oidc
-from girginosvm.features.identity_provider.protocols.id_token import RejectedError
-from girginosvm.features.identity_provider.records import Identity, Provider
-from girginosvm.features.identity_provider.roles import role_of
+from girginosvm.features.access.auth import sign_in_attempts
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.identity_provider import records, redirects, requests, responses
+from girginosvm.features.access.identity_provider.commands import EndExternalSessions, OpenExternalSession
+from girginosvm.features.access.identity_provider.protocols import ldap, oidc
+from girginosvm.features.access.identity_provider.protocols.id_token import RejectedError
+from girginosvm.features.access.identity_provider.records import Identity, Provider
+from girginosvm.features.access.identity_provider.roles import role_of
 from girginosvm.http.backend import Result
 
 # Sign-ins that may wait for one provider on this node. One address gets half of them.

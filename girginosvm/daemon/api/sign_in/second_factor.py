@@ -8,13 +8,13 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.sign_in.codes import CodeChecker, wrong_code
 from girginosvm.daemon.api.sign_in.context import SignInContext, require_session
 from girginosvm.daemon.api.sign_in.password_sign_in import PasswordSignIn
-from girginosvm.features.auth import external_users, queries
-from girginosvm.features.auth.commands import get_user
-from girginosvm.features.auth.records import Account
-from girginosvm.features.auth.second_factor import commands, recovery_codes, requests, service, totp
-from girginosvm.features.auth.second_factor.service import SecondFactor
-from girginosvm.features.auth.tokens import digest
-from girginosvm.features.identity_provider.redirects import center_host
+from girginosvm.features.access.auth import external_users, queries
+from girginosvm.features.access.auth.commands import get_user
+from girginosvm.features.access.auth.records import Account
+from girginosvm.features.access.auth.second_factor import commands, recovery_codes, requests, service, totp
+from girginosvm.features.access.auth.second_factor.service import SecondFactor
+from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.identity_provider.redirects import center_host
 from girginosvm.http.backend import Caller, Result
 from girginosvm.state.reader import Reader
 

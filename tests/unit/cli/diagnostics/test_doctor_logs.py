@@ -11,7 +11,7 @@ import pytest
 from girginosvm.cli.diagnostics.logs import command, database, journal
 from girginosvm.cli.diagnostics.logs.findings import Findings, Source
 from girginosvm.cli.main import CommandLine
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.vm.vm.reports import ReportVm
 from tests.support.feature_engine import NODE, START_MS, Engine
 from tests.support.log_recorder import LogRecorder
 from tests.support.node_records import create_vm

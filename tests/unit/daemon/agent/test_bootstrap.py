@@ -11,7 +11,7 @@ from girginosvm.core import settings
 from girginosvm.core.action import Command
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.agent.bootstrap import ClusterBootstrap
-from girginosvm.features.cluster.commands import InitCluster
+from girginosvm.features.administration.cluster.commands import InitCluster
 from girginosvm.hypervisor.fake.host import FakeHost
 
 

@@ -7,8 +7,8 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.agent.controllers import Controller, ControllerManager
 from girginosvm.daemon.agent.own_changes import OwnChanges
-from girginosvm.features.watches import own_vms
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.shared.watches import own_vms
+from girginosvm.features.shared.work_queue import WorkQueue
 from tests.simulation.simulated_node import VirtualTimeLoop
 
 

@@ -21,7 +21,7 @@ from girginosvm.daemon.agent.initial_sync import InitialSync
 from girginosvm.daemon.cluster import state_swap
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.cluster.node_import import ImportPlan
-from girginosvm.features.membership.requests import LeaveCluster
+from girginosvm.features.cluster.membership.requests import LeaveCluster
 from girginosvm.raft.status import Status
 from tests.support.memory_state_machine import FakeClock
 

@@ -8,7 +8,7 @@ import pytest
 
 from girginosvm.core.errors import Unavailable
 from girginosvm.daemon.agent.leader_contact import CACHE_MS, OUTDATED_AFTER_MS, LeaderContact
-from girginosvm.features.node.placement import UNREACHABLE_AFTER_MS
+from girginosvm.features.cluster.node.placement import UNREACHABLE_AFTER_MS
 from girginosvm.raft.status import Status
 from tests.support.memory_state_machine import FakeClock
 

@@ -28,19 +28,19 @@ from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.preflight import check_user_data
 from girginosvm.daemon.id_prefix import find_by_id_prefix
 from girginosvm.daemon.secrets import Keyring
-from girginosvm.features.auth.commands import CreateUser, DisableUser
-from girginosvm.features.auth.sessions import RecordSignInAttempt
-from girginosvm.features.auth.token_commands import RecordToken, RevokeToken
-from girginosvm.features.auth.tokens import expected_actor_rows
-from girginosvm.features.firewall.commands import SetFirewall
-from girginosvm.features.firewall.groups import SetGroup
-from girginosvm.features.firewall.service import get_firewall
-from girginosvm.features.hardware.commands import ChangeVm
-from girginosvm.features.network.commands import AddNetwork, ChangeNetwork, RemoveNetwork
-from girginosvm.features.network.queries import ShowNetwork
-from girginosvm.features.network.vpc import CreateVpc
+from girginosvm.features.access.auth.commands import CreateUser, DisableUser
+from girginosvm.features.access.auth.sessions import RecordSignInAttempt
+from girginosvm.features.access.auth.token_commands import RecordToken, RevokeToken
+from girginosvm.features.access.auth.tokens import expected_actor_rows
+from girginosvm.features.network.firewall.commands import SetFirewall
+from girginosvm.features.network.firewall.groups import SetGroup
+from girginosvm.features.network.firewall.service import get_firewall
+from girginosvm.features.network.network.commands import AddNetwork, ChangeNetwork, RemoveNetwork
+from girginosvm.features.network.network.queries import ShowNetwork
+from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.state.reader import ReaderPool
 from tests.support.feature_engine import ADMIN, Engine
 

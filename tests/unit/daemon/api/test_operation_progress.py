@@ -14,7 +14,7 @@ import pytest
 from girginosvm.core.backup.transfer_rate import Transfer
 from girginosvm.core.errors import Unavailable
 from girginosvm.daemon.api.operation_progress import OperationProgress
-from girginosvm.features.operation.responses import Operation, Operations
+from girginosvm.features.cluster.operation.responses import Operation, Operations
 from tests.support.feature_engine import ADMIN
 
 

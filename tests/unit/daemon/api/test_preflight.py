@@ -14,9 +14,9 @@ from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.core.host.network_types import BridgeSpec
 from girginosvm.daemon.api.preflight import check_user_data
-from girginosvm.features.network.commands import AddNetwork, RemoveNetwork
-from girginosvm.features.network.handlers import check_network
-from girginosvm.features.vm.commands import CreateVm
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.network.network.handlers import check_network
+from girginosvm.features.vm.vm.commands import CreateVm
 from tests.support.feature_engine import ADMIN, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 

@@ -19,11 +19,11 @@ from girginosvm.daemon.api.authentication import AuthService
 from girginosvm.daemon.api.uploads import ImageUploads
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.cluster.service import MembershipService
-from girginosvm.features.auth.token_commands import CreateToken
-from girginosvm.features.context import NodeContext
-from girginosvm.features.image.commands import UploadImage
-from girginosvm.features.membership.join_tokens import CreateJoinToken
+from girginosvm.features.access.auth.token_commands import CreateToken
+from girginosvm.features.cluster.membership.join_tokens import CreateJoinToken
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image.commands import UploadImage
 from girginosvm.http.backend import Caller, Result, Upload
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.hypervisor.fake.host import FakeHost

@@ -12,7 +12,7 @@ import pytest
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Unavailable
 from girginosvm.daemon.api.serial import open_serial_output
-from girginosvm.features.vm.queries import SerialOutput
+from girginosvm.features.vm.vm.queries import SerialOutput
 from tests.support.feature_engine import Engine
 from tests.support.node_records import create_vm
 

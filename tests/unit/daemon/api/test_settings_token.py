@@ -11,9 +11,9 @@ from girginosvm.core.errors import Invalid
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings, load, settings_path
 from girginosvm.daemon.api import settings_token
-from girginosvm.features.auth.token_commands import RecordToken, RevokeToken
-from girginosvm.features.auth.token_ownership import CLUSTER_TOKEN
-from girginosvm.features.auth.tokens import digest
+from girginosvm.features.access.auth.token_commands import RecordToken, RevokeToken
+from girginosvm.features.access.auth.token_ownership import CLUSTER_TOKEN
+from girginosvm.features.access.auth.tokens import digest
 from tests.support.feature_engine import Engine
 
 STRONG_TOKEN = "0123456789abcdef" * 2

@@ -15,9 +15,9 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.api.uploads import ImageUploads, prepare_file
-from girginosvm.features.context import NodeContext
-from girginosvm.features.image.commands import UploadImage
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image.commands import UploadImage
 from girginosvm.http.backend import Upload
 from girginosvm.hypervisor.fake.host import FakeHost
 from tests.support.feature_engine import ADMIN

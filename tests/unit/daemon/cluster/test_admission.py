@@ -9,9 +9,9 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.cluster import admission
 from girginosvm.daemon.cluster.join_token import hash_token
-from girginosvm.features.membership.join_tokens import RecordJoinToken
-from girginosvm.features.membership.requests import RequestJoin
-from girginosvm.features.membership.responses import NodeInventory
+from girginosvm.features.cluster.membership.join_tokens import RecordJoinToken
+from girginosvm.features.cluster.membership.requests import RequestJoin
+from girginosvm.features.cluster.membership.responses import NodeInventory
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
 from tests.support.feature_engine import Engine

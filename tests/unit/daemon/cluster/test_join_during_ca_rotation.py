@@ -9,8 +9,8 @@ import pytest
 from girginosvm.core.errors import Problem
 from girginosvm.daemon.cluster import join
 from girginosvm.daemon.cluster.join_token import encode_token
-from girginosvm.features.membership.requests import RequestJoin
-from girginosvm.features.membership.responses import NodeInventory
+from girginosvm.features.cluster.membership.requests import RequestJoin
+from girginosvm.features.cluster.membership.responses import NodeInventory
 from girginosvm.http import client
 from girginosvm.http.certificates import tls
 

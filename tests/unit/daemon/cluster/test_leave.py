@@ -17,9 +17,9 @@ from girginosvm.core.errors import NotFound, Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.cluster.leave import LeaveHandler
-from girginosvm.features.membership.records import MemberRow
-from girginosvm.features.membership.removal import RemoveMember
-from girginosvm.features.membership.requests import LeaveCluster
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.cluster.membership.removal import RemoveMember
+from girginosvm.features.cluster.membership.requests import LeaveCluster
 from girginosvm.raft.status import Status
 
 ADMIN = Actor("user", "u", "admin@local", Role.ADMIN)

@@ -12,9 +12,9 @@ from girginosvm.core.settings import Settings
 from girginosvm.daemon.cluster import join
 from girginosvm.daemon.cluster.join_token import encode_token
 from girginosvm.daemon.cluster.proposal_gate import ProposalGate
-from girginosvm.features.hardware.disks import GrowDisk
-from girginosvm.features.membership.requests import JoinCluster
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.cluster.membership.requests import JoinCluster
+from girginosvm.features.vm.hardware.disks import GrowDisk
+from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.http.certificates import tls
 from tests.support.feature_engine import NODE, Engine
 from tests.support.node_records import create_cluster, create_vm

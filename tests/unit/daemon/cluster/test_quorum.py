@@ -8,10 +8,10 @@ from msgspec.structs import replace
 from girginosvm.cli import command_table
 from girginosvm.cli import commands as cli_commands
 from girginosvm.daemon.cluster.quorum import build_quorum
-from girginosvm.features.diagnostics.cluster_checks import check_raft
-from girginosvm.features.diagnostics.facts import Facts
-from girginosvm.features.diagnostics.responses import Quorum
-from girginosvm.features.membership.records import MemberRow
+from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.monitoring.diagnostics.cluster_checks import check_raft
+from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.responses import Quorum
 from girginosvm.raft.status import PEER_TIMEOUT_MS, Status
 from tests.support.cluster_status import FOLLOWER, ISOLATED, LEADER, ROWS, SINGLE_NODE, snapshot
 

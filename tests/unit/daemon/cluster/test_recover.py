@@ -9,9 +9,9 @@ import pytest
 
 from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.daemon.cluster import recover
-from girginosvm.features.center.service import CenterRow
-from girginosvm.features.cluster.commands import RecoverCluster
-from girginosvm.features.cluster.responses import Recovery
+from girginosvm.features.access.center.service import CenterRow
+from girginosvm.features.administration.cluster.commands import RecoverCluster
+from girginosvm.features.administration.cluster.responses import Recovery
 from girginosvm.raft.consensus.recovery import RecoveryPlan, recovery_view
 from tests.support.cluster_status import ISOLATED
 

@@ -14,7 +14,7 @@ from girginosvm.core.settings import Settings
 from girginosvm.daemon.cluster import service as module
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.cluster.service import MembershipService
-from girginosvm.features.membership.records import MemberRow
+from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.http.certificates.tls import CertificateStore
 
 ROWS = tuple(

@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from girginosvm.core import settings
 from girginosvm.core.access import Actor, Role
 from girginosvm.daemon.diagnostics import doctor, local_facts
-from girginosvm.features.diagnostics import facts
-from girginosvm.features.diagnostics.requests import ShowDoctor
-from girginosvm.features.diagnostics.responses import Check, Diagnosis
+from girginosvm.features.monitoring.diagnostics import facts
+from girginosvm.features.monitoring.diagnostics.requests import ShowDoctor
+from girginosvm.features.monitoring.diagnostics.responses import Check, Diagnosis
 from girginosvm.http.backend import Caller
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.raft.status import JournalStatus

@@ -10,7 +10,7 @@ import pytest
 
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.diagnostics import health
-from girginosvm.features.diagnostics.facts import DATA_DIRECTORIES
+from girginosvm.features.monitoring.diagnostics.facts import DATA_DIRECTORIES
 
 
 def test_full_file_system_is_reported_for_every_data_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,11 +9,11 @@ import pytest
 
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.daemon.diagnostics.doctor import Doctor
-from girginosvm.features.ha.commands import CreateReplicas, PromoteReplica
-from girginosvm.features.migration.commands import MigrateVm
-from girginosvm.features.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
-from girginosvm.features.node.commands import ReportReachability
-from girginosvm.features.vm.reports import ReportVm
+from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.ha.failover.commands import CreateReplicas, PromoteReplica
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
+from girginosvm.features.vm.vm.reports import ReportVm
 from tests.support.feature_engine import Engine
 from tests.support.member_records import FIRST, SECOND
 from tests.support.node_records import create_cluster, create_vm

@@ -18,15 +18,15 @@ from girginosvm.core.host.leases import LeaseSpec, ObservedLease
 from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica
 from girginosvm.daemon.diagnostics import own_host
 from girginosvm.daemon.diagnostics.database_facts import separated_on_host
-from girginosvm.features.diagnostics import facts
-from girginosvm.features.diagnostics.checks import run_checks
-from girginosvm.features.drill.queries import DrillOutage, ListOutages
-from girginosvm.features.ha.queries import DrillFailover, ExplainFailover, ListProtections, SummarizeHa
-from girginosvm.features.node.commands import ReportReachability
-from girginosvm.features.replica.queries import ListReplicas
-from girginosvm.features.storage.queries import ListPools
-from girginosvm.features.timestamps import rfc3339
-from girginosvm.features.vm.queries import ListVms, ShowVm
+from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.ha.drill.queries import DrillOutage, ListOutages
+from girginosvm.features.ha.failover.queries import DrillFailover, ExplainFailover, ListProtections, SummarizeHa
+from girginosvm.features.monitoring.diagnostics import facts
+from girginosvm.features.monitoring.diagnostics.checks import run_checks
+from girginosvm.features.replication.replica.queries import ListReplicas
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.storage.pool.queries import ListPools
+from girginosvm.features.vm.vm.queries import ListVms, ShowVm
 from girginosvm.state.reader import Viewpoint
 from tests.support.feature_engine import START_MS, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

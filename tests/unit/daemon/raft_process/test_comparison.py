@@ -14,8 +14,8 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.raft_process.comparison import DatabaseComparer
-from girginosvm.features.comparison.commands import ReportDigests, StartComparison
-from girginosvm.features.node.commands import ReportNode
+from girginosvm.features.administration.cluster.comparison_commands import ReportDigests, StartComparison
+from girginosvm.features.cluster.node.commands import ReportNode
 from girginosvm.raft.status import Status
 from girginosvm.state.fingerprint import WORDING_COLUMNS, HeldState
 from girginosvm.state.schema import BOOTSTRAP

@@ -17,8 +17,8 @@ from girginosvm.core.errors import HostError, PreconditionFailed, Problem, Safet
 from girginosvm.core.log_entries import ConfChange, Entry
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.raft_process import recovery
-from girginosvm.features.cluster.commands import RecordRecovery
-from girginosvm.features.cluster.responses import LostMember
+from girginosvm.features.administration.cluster.commands import RecordRecovery
+from girginosvm.features.administration.cluster.responses import LostMember
 from girginosvm.raft.conf_state import ConfState, Member
 from girginosvm.raft.consensus.recovery import RecoveryRequest, sole_member_change
 from girginosvm.raft.log.journal import Journal

@@ -21,7 +21,7 @@ from girginosvm.core.log_entries import Entry
 from girginosvm.core.logger import Logger
 from girginosvm.core.registry import Backfill, Feature, Registry, SchemaChange
 from girginosvm.daemon.raft_process.upgrade import UpgradeManager
-from girginosvm.features.node.commands import ReportNode, ReportRelease
+from girginosvm.features.cluster.node.commands import ReportNode, ReportRelease
 from girginosvm.features.registry import REGISTRY
 from girginosvm.raft.log.journal import Journal
 from girginosvm.raft.single_node import SingleNode

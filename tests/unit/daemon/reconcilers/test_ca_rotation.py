@@ -19,9 +19,9 @@ from girginosvm.core.logger import Logger
 from girginosvm.daemon.agent.controllers import Controller
 from girginosvm.daemon.reconcilers.ca_rotation import CaRotationReconciler
 from girginosvm.daemon.secrets import load_keyring
-from girginosvm.features.membership.ca_rotation import ReportCaTrust
-from girginosvm.features.membership.records import Ca, CaTrust
-from girginosvm.features.work_queue import WorkQueue
+from girginosvm.features.cluster.membership.ca_rotation import ReportCaTrust
+from girginosvm.features.cluster.membership.records import Ca, CaTrust
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.http.certificates.tls import CertificateStore, create_ca
 
 DISK_FULL = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))

@@ -17,7 +17,7 @@ from cryptography import x509
 
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.reconcilers.certificate import CertificateReconciler, certificate_names
-from girginosvm.features.center.certificates import CenterCertificate, get_certificate
+from girginosvm.features.access.center.certificates import CenterCertificate, get_certificate
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.listener import HttpListener
 

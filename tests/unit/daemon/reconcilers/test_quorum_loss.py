@@ -13,7 +13,7 @@ import pytest
 from girginosvm.core.action import Command
 from girginosvm.core.clock import LogClock
 from girginosvm.daemon.reconcilers.quorum_loss import QuorumLossReporter
-from girginosvm.features.timestamps import readable_time
+from girginosvm.features.shared.timestamps import readable_time
 from girginosvm.raft.status import Status, TermChange
 from tests.support.feature_engine import START_MS, Engine
 from tests.support.feature_reconciler import ReconcilerHarness

@@ -1,0 +1,269 @@
+"""Commands for a certificate that the cluster orders and renews itself, by ACME (RFC 8555).
+
+The leader orders it. Each order has a number, the index of its log entry: reports of an older order are refused, so two
+nodes that both believe to lead do no harm.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.backoff import retry_delay_s
+from girginosvm.core.errors import Conflict, PreconditionFailed
+from girginosvm.core.fields import field
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.center import certificates
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.operation import service as operations
+from girginosvm.state.tx import Tx
+
+LETS_ENCRYPT: Final = "https://acme-v02.api.letsencrypt.org/directory"
+# Let's Encrypt allows five failed verifications of a name in an hour.
+_FIRST_RETRY_S: Final = 300.0
+_MAX_RETRY_S: Final = 86_400.0
+
+OrderNumber = Annotated[int, field("Number of the order.", ge=1)]
+
+
+@action(
+    "POST /v1/center/certificate/acme",
+    cli="center certificate acme",
+    permission="center.certificate",
+    summary="Order a certificate for the centers by ACME, and renew it in time",
+    audit="order a certificate for the centers",
+    response=dict[str, str],
+    status=202,
+    levels=(2,),
+    examples=("girginosvm center certificate acme --email ops@example.net --agree-tos",),
+)
+class OrderCertificate(Command, frozen=True, kw_only=True):
+    """The certificate is for the names in the public URLs of the centers. The CA opens http://NAME on port 80 to verify
+    them, so that port has to be open from outside; the centers answer there only during an order. Without options, the
+    last order is repeated."""
+
+    email: Annotated[
+        str, field("E-mail address for messages of the CA. Default: none, or the present one.", max_length=254)
+    ] = ""
+    directory: Annotated[
+        str,
+        field(
+            "URL of the CA's directory. Default: the present one, or Let's Encrypt.",
+            pattern=r"^(https://[^\s/]+(/[!-~]*)?)?$",
+            pattern_help="an https URL",
+            max_length=500,
+        ),
+    ] = ""
+    agree_tos: Annotated[bool, field("Accept the terms of service of the CA.")] = False
+    eab_kid: Annotated[str, field("ID of the external account binding, for CAs that require one.", max_length=500)] = ""
+    eab_hmac_key: Annotated[
+        str, field("Key of the external account binding.", max_length=500, secret="seal", sensitive=True)
+    ] = ""
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        raise Conflict("not-looked-up", phrase("the CA was not asked for its terms before the command was proposed"))
+
+
+@action(
+    "POST /v1/center/certificate/acme/account",
+    permission="center.report",
+    summary="Store the account for orders by ACME",
+    audit="order a certificate of {directory} for the centers",
+    response=dict[str, str],
+    status=202,
+    levels=(2,),
+)
+class StoreAcmeAccount(Command, frozen=True, kw_only=True):
+    """Sent by the node that got the request. The leader then orders the certificate at once."""
+
+    email: Annotated[str, field("E-mail address for messages of the CA.", max_length=254)]
+    directory: Annotated[str, field("URL of the CA's directory.", max_length=500)]
+    key: Annotated[
+        str, field("Private key of the account, PEM. It is stored encrypted.", max_length=4096, secret="seal")
+    ]
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        names = certificates.require_dns_names(tx)
+        _forget_order(tx)
+        tx.execute("DELETE FROM center_acme WHERE one = ?", (1,))
+        tx.insert(
+            "center_acme",
+            one=1,
+            created_index=tx.index,
+            email=self.email,
+            directory=self.directory,
+            sealed_key=self.key,
+            order_number=0,
+            order_node="",
+            failures=0,
+            retry_at_ms=0,
+            problem_code="",
+            problem="",
+            at_ms=tx.log_time_ms,
+        )
+        tx.event(
+            "center.certificate.acme",
+            "center",
+            "",
+            event_text("center.certificate.acme", names=", ".join(names), directory=self.directory),
+        )
+        operation = operations.start(
+            tx,
+            kind="center.certificate",
+            resource="center",
+            subject_id=certificates.OPERATION_SUBJECT,
+            name=", ".join(names)[:200],
+            node="",
+            generation=tx.index,
+        )
+        return {"names": ", ".join(names), "directory": self.directory, "operation": operation}
+
+
+@action(
+    "POST /v1/center/certificate/acme/order",
+    permission="center.report",
+    summary="Start an order by ACME",
+    audit="node {node} orders the certificate of the centers",
+    response=dict[str, int],
+    levels=(2,),
+)
+class StartAcmeOrder(Command, frozen=True, kw_only=True):
+    """Sent by the leader before it connects to the CA. Even if this node fails, no other order starts until the time of
+    the next attempt."""
+
+    node: Annotated[str, field("Member ID of the node.", max_length=64)]
+    previous: Annotated[int, field("Number of the last order that this node knows; 0: none.", ge=0)] = 0
+
+    def apply(self, tx: Tx) -> dict[str, int]:
+        nodes.require_own_node(tx, self.node)
+        account = certificates.get_account(tx)
+        if account is None or account.order_number != self.previous or tx.log_time_ms < account.retry_at_ms:
+            raise PreconditionFailed("acme-order-passed", phrase("no certificate is to be ordered now"))
+        tx.execute("DELETE FROM center_challenge")
+        tx.execute("DELETE FROM center_challenge_found")
+        retry_ms = 1000 * retry_delay_s(account.failures + 1, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
+        tx.execute(
+            "UPDATE center_acme SET order_number = ?, order_node = ?, failures = failures + 1, retry_at_ms = ?",
+            (tx.index, self.node, tx.log_time_ms + round(retry_ms)),
+        )
+        return {"order": tx.index}
+
+
+class ChallengeAnswer(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """What a center answers to the CA."""
+
+    token: Annotated[str, field("Last part of the URL.", max_length=200)]
+    answer: Annotated[str, field("The body.", max_length=500)]
+
+
+@action(
+    "POST /v1/center/certificate/acme/challenges",
+    permission="center.report",
+    summary="Publish the challenges of an order by ACME on all centers",
+    audit="publish the challenges of order {order}",
+    response=dict[str, int],
+    levels=(2,),
+)
+class PublishChallenges(Command, frozen=True, kw_only=True):
+    """Every center answers them, because the DNS name may lead to any of them."""
+
+    order: OrderNumber
+    challenges: Annotated[tuple[ChallengeAnswer, ...], field("The challenges.", max_length=100)]
+
+    def apply(self, tx: Tx) -> dict[str, int]:
+        _require_order(tx, self.order)
+        for challenge in self.challenges:
+            tx.execute("DELETE FROM center_challenge WHERE token = ?", (challenge.token,))
+            tx.insert("center_challenge", token=challenge.token, answer=challenge.answer, order_number=self.order)
+        return {"order": self.order}
+
+
+@action(
+    "POST /v1/center/certificate/acme/port",
+    permission="center.report",
+    summary="Report whether a center answers the challenges of an order by ACME",
+    audit="report the challenge port of node {node}",
+    response=dict[str, int],
+    levels=(2,),
+)
+class ReportChallengePort(Command, frozen=True, kw_only=True):
+    """Each center reports this for itself. The order continues when all of them have."""
+
+    node: Annotated[str, field("Member ID of the node.", max_length=64)]
+    order: OrderNumber
+    problem: Annotated[str, field("Why it cannot listen.", max_length=500)] = ""
+
+    def apply(self, tx: Tx) -> dict[str, int]:
+        nodes.require_own_node(tx, self.node)
+        _require_order(tx, self.order)
+        tx.execute("DELETE FROM center_challenge_found WHERE node = ?", (self.node,))
+        tx.insert("center_challenge_found", node=self.node, order_number=self.order, problem=self.problem)
+        return {"order": self.order}
+
+
+@action(
+    "POST /v1/center/certificate/acme/failure",
+    permission="center.report",
+    summary="Report that an order by ACME has failed",
+    audit="report that order {order} failed",
+    response=dict[str, int],
+    levels=(2,),
+)
+class ReportAcmeFailure(Command, frozen=True, kw_only=True):
+    """The order is repeated after a pause, which grows with each failure."""
+
+    order: OrderNumber
+    code: Annotated[str, field("Error code.", max_length=64)]
+    problem: Annotated[str, field("Description of the error.", max_length=1000)]
+    retry_after_s: Annotated[int, field("How long the CA wants no new order.", ge=0, le=90 * 86_400)] = 0
+
+    def apply(self, tx: Tx) -> dict[str, int]:
+        account = _require_order(tx, self.order)
+        _forget_order(tx)
+        tx.execute(
+            "UPDATE center_acme SET order_number = 0, order_node = '', problem_code = ?, problem = ?, at_ms = ?, "
+            "retry_at_ms = max(retry_at_ms, ?)",
+            (self.code, self.problem, tx.log_time_ms, tx.log_time_ms + 1000 * self.retry_after_s),
+        )
+        operations.finish(tx, certificates.OPERATION_SUBJECT, tx.index, code=self.code, problem=self.problem)
+        if (account.problem_code, account.problem) != (self.code, self.problem):
+            text = event_text("center.certificate.failed", why=self.problem)
+            tx.event("center.certificate.failed", "center", "", text)
+        return {"order": self.order}
+
+
+def _require_order(tx: Tx, order: int) -> certificates.AcmeAccount:
+    """Return the account. Raises PreconditionFailed ``acme-order-passed`` unless this order is the last."""
+    account = certificates.get_account(tx)
+    if account is None or account.order_number != order:
+        raise PreconditionFailed("acme-order-passed", phrase("order {order} was replaced or cancelled", order=order))
+    return account
+
+
+def _forget_order(tx: Tx) -> None:
+    tx.execute("DELETE FROM center_challenge")
+    tx.execute("DELETE FROM center_challenge_found")
+
+
+def end_order(tx: Tx, order: int) -> None:
+    """End an order whose certificate has arrived."""
+    _require_order(tx, order)
+    _forget_order(tx)
+    tx.execute(
+        "UPDATE center_acme SET order_number = 0, order_node = '', failures = 0, retry_at_ms = 0, problem_code = '', "
+        "problem = '', at_ms = ?",
+        (tx.log_time_ms,),
+    )
+    operations.finish(tx, certificates.OPERATION_SUBJECT, tx.index)
+
+
+def cancel_orders(tx: Tx) -> bool:
+    """Order no more certificates. Returns whether there was an account for it."""
+    _forget_order(tx)
+    was_ordering = bool(tx.execute("DELETE FROM center_acme WHERE one = ?", (1,)))
+    problem = "the certificate was removed, or replaced by one from a file"
+    operations.finish(tx, certificates.OPERATION_SUBJECT, tx.index, code="acme-order-passed", problem=problem)
+    return was_ordering

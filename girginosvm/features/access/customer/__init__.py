@@ -1,0 +1,1 @@
+"""Customers and their projects. An object belongs to the customer of its project."""

@@ -1,0 +1,1 @@
+"""The tenant portal: whether the centers serve it, at which URL, with which certificate, name and logo."""

@@ -1,0 +1,31 @@
+"""The manifest of the feature ``portal``."""
+
+from typing import Final
+
+from girginosvm.core.holdings import Delete, Holding
+from girginosvm.core.registry import Feature
+from girginosvm.features.access.portal import certificate_commands, commands, queries, schema
+
+MANIFEST: Final = Feature(
+    name="portal",
+    actions=(
+        queries.ShowPortal,
+        commands.EnablePortal,
+        commands.DisablePortal,
+        commands.ChangePortal,
+        commands.ReportPortal,
+        certificate_commands.SetPortalCertificate,
+        certificate_commands.StorePortalCertificate,
+        certificate_commands.RemovePortalCertificate,
+    ),
+    schema=schema.CHANGES,
+    holdings=(Holding("portal_found", node=Delete()),),
+    admin_permissions=("portal.change",),
+    event_messages={
+        "portal.enabled": "the tenant portal was enabled at {url}",
+        "portal.disabled": "the tenant portal was disabled",
+        "portal.changed": "settings of the tenant portal were changed: {fields}",
+        "portal.certificate.set": "the tenant portal uses a certificate of {issuer} for {names}, valid until {until}",
+        "portal.certificate.removed": "the tenant portal uses a self-signed certificate again",
+    },
+)

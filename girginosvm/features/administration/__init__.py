@@ -1,0 +1,1 @@
+"""Running the cluster: its founding, joins, updates, licences, event log, self-tests and racks."""

@@ -1,0 +1,69 @@
+"""Lists the result of a batch for each of its VMs."""
+
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.action import Query, action
+from girginosvm.core.errors import ErrorInfo, NotFound, ProblemBody
+from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.queries import shown_problem
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+
+
+class BatchResult(msgspec.Struct, frozen=True, kw_only=True):
+    """``state``: running, done or failed. ``operation``: that of this VM; empty if the request was refused for it.
+    ``refusal`` is then the error that a request for this VM alone would have got."""
+
+    vm: str
+    name: str
+    node: str
+    state: str
+    operation: str
+    problem: ErrorInfo | None
+    refusal: ProblemBody | None
+
+
+class BatchResults(msgspec.Struct, frozen=True):
+    """In the order of the request. A VM that it names twice has one result."""
+
+    items: list[BatchResult]
+
+
+def _to_response(row: Row) -> BatchResult:
+    return BatchResult(
+        vm=row["vm"],
+        name=row["name"],
+        node=row["node_name"] or row["node"],
+        state=row["state"],
+        operation=row["operation"],
+        problem=ErrorInfo(row["problem_code"], shown_problem(row["problem"])) if row["problem_code"] else None,
+        refusal=msgspec.json.decode(row["refusal"], type=ProblemBody) if row["refusal"] else None,
+    )
+
+
+@action(
+    "GET /v1/operations/{operation}/results",
+    cli="operation results",
+    permission="operation.read",
+    summary="Show the result of an operation for each of its VMs",
+    response=BatchResults,
+)
+class ListBatchResults(Query, frozen=True, kw_only=True):
+    """For an operation on several VMs, such as `vm stop web01 web02`."""
+
+    etag_rows = (("operation", "id"),)
+    operation: Annotated[NameOrId, field("ID of the operation.", resource="operation")]
+
+    def fetch(self, reader: Reader) -> BatchResults:
+        if not reader.one("SELECT 1 FROM operation WHERE id = ? AND noun = 'batch'", (self.operation,)):
+            detail = phrase("operation {operation} is not one for several VMs", operation=self.operation)
+            raise NotFound("operation-missing", detail, hint=f"girginosvm operation show {self.operation}")
+        rows = reader.all(
+            "SELECT r.*, node.name AS node_name FROM batch_result r LEFT JOIN node ON node.id = r.node "
+            "WHERE batch = ? ORDER BY n",
+            (self.operation,),
+        )
+        return BatchResults([_to_response(row) for row in rows])

@@ -1,0 +1,1 @@
+"""Sites, racks, devices and cables, what fails with each of them, and the inventory."""

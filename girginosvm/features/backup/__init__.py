@@ -1,0 +1,1 @@
+"""Backups of VMs and of the center, and their restores."""

@@ -1,0 +1,1 @@
+"""Backups of the center: archives of the cluster's database and keys."""

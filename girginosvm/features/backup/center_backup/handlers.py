@@ -1,0 +1,142 @@
+"""Lists and downloads archives of the center."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime
+from typing import Any, Final
+
+from girginosvm.core.access import Actor
+from girginosvm.core.backup import archives
+from girginosvm.core.errors import NotFound
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.center_backup import local_files, requests
+from girginosvm.features.backup.center_backup.commands import backup_missing
+from girginosvm.features.backup.center_backup.records import select_backups
+from girginosvm.features.backup.center_backup.responses import CenterBackup, CenterBackups, DownloadedBackup
+from girginosvm.features.backup.destination.service import load_destination
+from girginosvm.features.cluster.node.service import node_names
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.state.reader import Reader
+
+
+async def list_backups(context: NodeContext, request: requests.ListCenterBackups, actor: Actor) -> CenterBackups:
+    """See ``ListCenterBackups``."""
+    items = await (_on_destination(context, request.destination) if request.destination else _known(context))
+    return CenterBackups(sorted(items, key=lambda item: (item.taken_at, item.node, item.destination), reverse=True))
+
+
+async def show_backup(context: NodeContext, request: requests.ShowCenterBackup, actor: Actor) -> CenterBackups:
+    """See ``ShowCenterBackup``."""
+    if items := [item for item in await _known(context) if item.name == request.name]:
+        return CenterBackups(items)
+    raise backup_missing(request.name)
+
+
+async def download_backup(
+    context: NodeContext, request: requests.DownloadCenterBackup, actor: Actor
+) -> DownloadedBackup:
+    """See ``DownloadCenterBackup``."""
+    destination = await load_destination(context, request.destination or await _find_destination(context, request.name))
+    stored = await context.workers.run(archives.ListArchives(destination=destination))
+    archive = next((archive for archive in stored if archive.name == request.name), None)
+    if archive is None:
+        raise backup_missing(request.name)
+    root = context.settings.root
+    async with local_files.scratch_directory(context.settings) as scratch:
+        job = archives.DownloadArchive(root=root, scratch=str(scratch), destination=destination, archive=archive)
+        size_bytes = await context.workers.run(job)
+    context.log.info("backup.downloaded", name=archive.name, destination=destination.name, actor=actor.name)
+    context.trigger("center_backup")
+    return DownloadedBackup(context.node_name, _local_path(context, archive.name), size_bytes)
+
+
+async def _find_destination(context: NodeContext, name: str) -> str:
+    rows = await context.read(lambda reader: select_backups(reader, "name = ? AND destination <> ''", name))
+    if rows:
+        return rows[0].destination
+    raise NotFound(
+        "backup-missing",
+        phrase("the cluster knows no destination with the archive {name}", name=name),
+        hint=phrase("name one with --destination; copy an archive on another node with scp"),
+    )
+
+
+async def _known(context: NodeContext) -> list[CenterBackup]:
+    """Return the rows, but for this node's directory its files, which it cannot report without a quorum."""
+
+    def load(reader: Reader) -> list[CenterBackup]:
+        nodes = node_names(reader) | reader.mapping("SELECT id, name FROM member ORDER BY id")
+        nodes[context.node] = context.node_name
+        destinations = reader.mapping("SELECT id, name FROM destination ORDER BY id")
+        return [
+            CenterBackup(
+                name=row.name,
+                taken_at=rfc3339(row.taken_at_ms),
+                state=row.state,
+                size_bytes=row.size_bytes,
+                destination=destinations.get(row.destination, row.destination),
+                node="" if row.destination else nodes.get(row.node, row.node),
+                path="" if row.destination else _local_path(context, row.name),
+                cluster=row.cluster or context.cluster,
+                daily=row.daily,
+                release=row.release,
+            )
+            for row in select_backups(reader, "NOT (node = ? AND destination = '' AND state = 'ready')", context.node)
+        ]
+
+    rows = await context.read(load)
+    in_progress = {row.name for row in rows if row.node == context.node_name}
+    return rows + [
+        CenterBackup(
+            name=file.name,
+            taken_at=rfc3339(file.taken_at_ms),
+            size_bytes=file.size_bytes,
+            node=context.node_name,
+            path=_local_path(context, file.name),
+            cluster=file.cluster,
+            daily=file.daily,
+            release=file.release,
+        )
+        for file in await asyncio.to_thread(local_files.list_archives, context.settings.root)
+        if file.name not in in_progress
+    ]
+
+
+async def _on_destination(context: NodeContext, destination: str) -> list[CenterBackup]:
+    spec = await load_destination(context, destination)
+    async with context.workers.listing_slots:
+        stored = await context.workers.run(archives.ListArchives(destination=spec))
+    rows = await context.read(lambda reader: select_backups(reader, "destination = ?", destination))
+    states = {row.name: row.state for row in rows}
+    return [
+        CenterBackup(
+            name=archive.name,
+            taken_at=_time_in_name(archive.name),
+            state=states.get(archive.name, "ready"),
+            size_bytes=archive.size_bytes,
+            destination=spec.name,
+            cluster=archive.cluster,
+        )
+        for archive in stored
+    ]
+
+
+def _time_in_name(name: str) -> str:
+    digits = "".join(filter(str.isdigit, name))[:14].ljust(14, "0")
+    try:
+        return rfc3339(1000 * int(datetime.strptime(digits, "%Y%m%d%H%M%S").replace(tzinfo=UTC).timestamp()))
+    except ValueError:
+        return rfc3339(0)
+
+
+def _local_path(context: NodeContext, name: str) -> str:
+    return str(archives.local_directory(context.settings.root) / name)
+
+
+HANDLERS: Final[dict[type, Any]] = {
+    requests.ListCenterBackups: list_backups,
+    requests.ShowCenterBackup: show_backup,
+    requests.DownloadCenterBackup: download_backup,
+}

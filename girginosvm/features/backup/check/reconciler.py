@@ -1,0 +1,70 @@
+"""Runs the checks of this node, and starts the weekly ones that are due."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.features.backup.check.records import WEEK_MS, BackupCheck, Site
+from girginosvm.features.backup.check.reports import StartWeeklyCheck
+from girginosvm.features.backup.check.service import weekly_node
+from girginosvm.features.backup.check.stages import CheckStages
+from girginosvm.features.backup.destination.records import StoredDestination
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.work_queue import WorkQueue
+from girginosvm.state.reader import Reader
+
+_SEARCH_MS: Final = 10 * 60 * 1000  # the search reads the whole list of backups
+# ?3 is whether the destination is on the own disk of each node.
+_DUE_SQL: Final = """SELECT r.repository, r.place, ifnull(s.due_at_ms, r.oldest_ms + ?4) AS due_ms
+FROM (SELECT repository, iif(?3, node, '') AS place, min(taken_at_ms) AS oldest_ms FROM vm_backup
+  WHERE destination = ?1 AND cluster = ?2 GROUP BY 1, 2) r
+LEFT JOIN repository_schedule s ON s.destination = ?1 AND s.repository = r.repository AND s.place = r.place
+WHERE due_ms <= ?5 ORDER BY r.repository, r.place"""
+
+
+class CheckReconciler:
+    """A node runs one weekly check at a time, and begins it only while a worker is free.
+
+    The repositories of other clusters are left to those: they are verified only on request.
+    """
+
+    name = "backup_check"
+    watched_tables = ("backup_check",)
+    resync_s = 60.0
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._due: list[Site] = []
+        self._searched_ms = -_SEARCH_MS
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Start the work that the database has for this node, and cancel what it no longer has."""
+        context = self._context
+        sql = "SELECT * FROM backup_check WHERE node = ? ORDER BY created_index, operation"
+        checks = await context.read(lambda reader: reader.load(BackupCheck, sql, (context.node,)))
+        for operation in queue.active() - {check.operation for check in checks}:
+            queue.cancel(operation)
+        for check in checks:
+            queue.keep_running(check.operation, CheckStages(context, check).run)
+        is_busy = any(check.is_weekly for check in checks) or not context.workers.has_free_slot()
+        if not is_busy and not context.host_shutdown.has_begun() and (site := await context.read(self._next_site)):
+            await context.propose(StartWeeklyCheck(node=context.node, **site._asdict()))
+        return None
+
+    def _next_site(self, reader: Reader) -> Site | None:
+        now_ms = self._context.log_clock.now_ms(reader.log_time_ms)
+        if not self._due and now_ms >= self._searched_ms + _SEARCH_MS:
+            self._due, self._searched_ms = self._search(reader, now_ms), now_ms
+        while self._due:
+            if weekly_node(reader, site := self._due.pop(), now_ms) == self._context.node:
+                return site
+        return None
+
+    def _search(self, reader: Reader, now_ms: int) -> list[Site]:
+        """Return the repositories whose check is due. The one that has waited longest comes last."""
+        due = []
+        for destination in reader.load(StoredDestination, "SELECT * FROM destination ORDER BY id"):
+            values = destination.id, self._context.cluster, int(destination.is_on_own_disk), WEEK_MS, now_ms
+            for row in reader.all(_DUE_SQL, values):
+                due.append((row["due_ms"], Site(destination.id, row["repository"], row["place"])))
+        return [site for _, site in sorted(due, reverse=True)]

@@ -1,0 +1,139 @@
+"""Compares the restored cluster with the backup that it was restored from."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.action import Query, action
+from girginosvm.core.fields import field
+from girginosvm.features.backup.cluster_restore.doubts import find_doubts
+from girginosvm.features.backup.cluster_restore.responses import (
+    ChangedVm,
+    DifferingSetting,
+    MissingVm,
+    RestoreStatus,
+    StoppedVm,
+    WorkingLogin,
+)
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database, Record
+
+_CHANGED: Final = """SELECT * FROM (
+  SELECT vm.name, vm.project, ifnull(node.name, vm.node) AS node, e.rival AS other_node, vm.id, trim(CASE
+    WHEN e.state = 'restored' THEN 'restored' WHEN e.is_new THEN 'new' ELSE
+      iif(node.name <> e.node_name, ' moved', '') || iif(vm.name <> e.name OR vm.project <> e.project, ' renamed', '')
+      || iif(vm.vcpu <> e.vcpu OR vm.memory_bytes <> e.memory_bytes, ' resized', '')
+      || iif(e.brought_generation <> e.generation, ' modified', '')
+    END || iif(e.rival <> '', ' twice', '')) AS changes
+  FROM expected_vm e JOIN vm ON vm.id = e.vm LEFT JOIN node ON node.id = vm.node
+) WHERE changes <> ''"""
+_STOPPED: Final = """SELECT vm.name, vm.project, ifnull(node.name, vm.node) AS node, vm.id, e.resumes
+  FROM expected_vm e JOIN vm ON vm.id = e.vm LEFT JOIN node ON node.id = vm.node WHERE e.is_held
+  ORDER BY vm.name, vm.id"""
+_MISSING: Final = """SELECT e.name, e.project, e.node_name AS node, e.vm AS id, e.was_deleted,
+  (SELECT min(node.name) FROM node JOIN vm_foreign f ON f.node = node.id AND f.id = e.vm) AS domain_on,
+  (SELECT min(node.name) FROM waiting_copy c JOIN node ON node.id = c.node WHERE c.vm = e.vm) AS copy_on,
+  b.id AS backup, b.taken_at_ms
+  FROM expected_vm e LEFT JOIN vm_backup b ON b.id = (SELECT id FROM vm_backup WHERE vm = e.vm AND damage = ''
+    AND deleter = '' ORDER BY taken_at_ms DESC, id DESC LIMIT 1)
+  WHERE e.state = 'missing' ORDER BY e.name, e.project, e.vm LIMIT ?"""
+_USERS: Final = "SELECT email AS name, role FROM user WHERE NOT disabled AND created_index < ? ORDER BY email"
+_TOKENS: Final = """SELECT name, role FROM token WHERE created_index < ? AND revoked_at_ms IS NULL
+  AND ifnull(expires_at_ms > ?, 1) ORDER BY name"""
+
+
+class _Restore(Record, frozen=True, kw_only=True):
+    created_index: int
+    backup: str
+    backup_at_ms: int
+    restored_at_ms: int
+    confirmed_at_ms: int
+
+
+class _MissingRow(Record, frozen=True, kw_only=True):
+    name: str
+    project: str
+    node: str
+    id: str
+    was_deleted: bool
+    domain_on: str | None
+    copy_on: str | None
+    backup: str | None
+    taken_at_ms: int | None
+
+
+def count_missing(db: Database) -> int:
+    """Return the number of VMs of the backup that no host has brought."""
+    return db.value("SELECT count(*) FROM expected_vm WHERE state = 'missing'") or 0
+
+
+def absent_nodes(db: Database) -> tuple[str, ...]:
+    """Return the names of the lost nodes whose hosts have not joined again."""
+    return tuple(db.column("SELECT node.name FROM node JOIN member_gone USING (id) ORDER BY node.name"))
+
+
+@action(
+    "GET /v1/cluster/restored",
+    permission="restore.read",
+    summary="Show what has returned since the center was restored",
+    response=RestoreStatus,
+)
+class ShowRestore(Query, frozen=True, kw_only=True):
+    """The VMs that are missing, new or changed since the backup, and the users and API tokens that work again."""
+
+    computes_long = True
+    etag_rows = (("cluster_restore", "one"),)
+    limit: Annotated[int, field("Maximum number of VMs in each list.", ge=1, le=100_000)] = 1000
+
+    def fetch(self, reader: Reader) -> RestoreStatus:
+        restore = reader.load_one(_Restore, "SELECT * FROM cluster_restore")
+        if restore is None:
+            return RestoreStatus(state="never-restored")
+        changed = reader.all(f"{_CHANGED} ORDER BY name, id LIMIT ?", (self.limit,))
+        notes = reader.all("SELECT kind, name, node_name AS node FROM restore_note ORDER BY kind, name, node_name")
+        logins, stopped = tuple[WorkingLogin, ...], _stopped_vms(reader)
+        return RestoreStatus(
+            state="confirmed" if restore.confirmed_at_ms else "unconfirmed",
+            backup=restore.backup,
+            backup_at=rfc3339(restore.backup_at_ms),
+            restored_at=rfc3339(restore.restored_at_ms),
+            confirmed_at=rfc3339(restore.confirmed_at_ms) if restore.confirmed_at_ms else None,
+            absent_nodes=absent_nodes(reader),
+            vms_returned=reader.value("SELECT count(*) FROM expected_vm WHERE state <> 'missing'"),
+            vms_missing=count_missing(reader),
+            vms_changed=reader.value(f"SELECT count(*) FROM ({_CHANGED})"),
+            vms_stopped=len(stopped),
+            missing=tuple(map(_missing_vm, reader.load(_MissingRow, _MISSING, (self.limit,)))),
+            changed=msgspec.convert(changed, tuple[ChangedVm, ...]),
+            stopped=tuple(stopped[: self.limit]),
+            settings=msgspec.convert(notes, tuple[DifferingSetting, ...]),
+            users=msgspec.convert(reader.all(_USERS, (restore.created_index,)), logins),
+            tokens=msgspec.convert(reader.all(_TOKENS, (restore.created_index, reader.log_time_ms)), logins),
+        )
+
+
+def _missing_vm(row: _MissingRow) -> MissingVm:
+    found = "unmanaged" if row.domain_on else "copy" if row.copy_on else "was-being-deleted" if row.was_deleted else ""
+    return MissingVm(
+        name=row.name,
+        project=row.project,
+        node=row.node,
+        found=found,
+        found_on=row.domain_on or row.copy_on or "",
+        backup=row.backup or "",
+        backup_at=rfc3339(row.taken_at_ms) if row.taken_at_ms else None,
+        id=row.id,
+    )
+
+
+def _stopped_vms(reader: Reader) -> list[StoppedVm]:
+    """VMs that were off on purpose are left out, unless it is unsafe to start them."""
+    doubts = find_doubts(reader)
+    return [
+        msgspec.convert(row | {"at_confirmation": doubts.get(row["id"], "starts")}, StoppedVm)
+        for row in reader.all(_STOPPED)
+        if row["resumes"] or row["id"] in doubts
+    ]

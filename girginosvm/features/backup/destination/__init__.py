@@ -1,0 +1,1 @@
+"""Where backups go, and the recovery key that they are encrypted with."""

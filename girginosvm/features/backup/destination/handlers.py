@@ -1,0 +1,198 @@
+"""Adds, changes and tests destinations. A worker contacts them: the agent may write only its own directories."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from girginosvm.core.access import Actor
+from girginosvm.core.backup.destination_jobs import ReadHostKey, TryDestination
+from girginosvm.core.backup.destinations import DestinationSpec
+from girginosvm.core.backup.jobs import Job
+from girginosvm.core.errors import HostError, Problem, SafetyCheckFailed, Unavailable, field_error
+from girginosvm.core.texts.phrases import clauses, phrase
+from girginosvm.features.backup.destination import records, requests, service
+from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.destination.responses import CheckedDestination, DestinationAccess
+from girginosvm.features.backup.destination.validation import fingerprint_of, with_changes
+from girginosvm.features.cluster.node.service import node_names
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.other_nodes import ask_node
+from girginosvm.features.shared.user_commands import propose_as_user
+
+R = TypeVar("R")
+# `add` waits for this node and then for the others, and the command line waits 60 s for its answer.
+_JOB_TIMEOUT_S: Final = 22
+_CATCH_UP_S: Final = 4
+_NODE_TIMEOUT_S: Final = _JOB_TIMEOUT_S + _CATCH_UP_S + 2
+_POLL_S: Final = 0.05
+# The name of each type of host key in the files of OpenSSH.
+_KEY_FILES: Final = {"ssh-rsa": "rsa", "ssh-ed25519": "ed25519"}
+# The clusters that have intact backups at a destination. With a node as ?2, only those on its own disk.
+_CLUSTERS_SQL: Final = """SELECT cluster FROM vm_backup
+WHERE destination = ?1 AND ?2 IN ('', node) AND snapshot <> '' AND damage = ''
+UNION SELECT cluster FROM center_backup WHERE destination = ?1 AND ?2 IN ('', node) AND state = 'ready'"""
+
+
+async def add_destination(context: NodeContext, request: requests.AddDestination, actor: Actor) -> CheckedDestination:
+    """Store a new destination that works on this node, and try it on the others."""
+    spec = with_changes(DestinationSpec(id="", name=request.name, kind=request.kind), _given_fields(request))
+    # If the name is taken, the command is refused, or it repeats the answer to its idempotency key.
+    if await context.read(lambda reader: records.find_destination(reader, spec.name)) is None:
+        spec = await _try_settings(context, service.on_this_node(context, spec), is_new_place=True)
+    else:
+        spec = msgspec.structs.replace(spec, host_key="")
+    return await _store(context, spec, actor, is_new_place=True)
+
+
+async def set_destination(context: NodeContext, request: requests.SetDestination, actor: Actor) -> CheckedDestination:
+    """Store new settings that work on this node, and try them on the others. A new name alone needs no server."""
+    old = await service.load_destination(context, request.destination)
+    given = _given_fields(request)
+    spec = msgspec.structs.replace(with_changes(old, given), name=request.name or old.name)
+    if not given:
+        return await _describe(context, await _propose(spec), [])
+    is_new_place = spec.path != old.path
+    clusters: tuple[str, ...] = ()
+    if spec.location != old.location:  # at a mistyped place, checks and scans would take all backups for lost
+        node = context.node if old.kind == "local" and not old.shared else ""
+        clusters = tuple(await context.read(lambda reader: reader.column(_CLUSTERS_SQL, (old.id, node))))
+    return await _store(context, await _try_settings(context, spec, is_new_place, clusters), actor, is_new_place)
+
+
+async def check_destination(
+    context: NodeContext, request: requests.CheckDestination, actor: Actor
+) -> CheckedDestination:
+    """Try a destination on all nodes. Raises HostError ``destination-failed`` if one of them cannot use it."""
+    results = await _check_nodes(context, request.destination, actor, request.create_marker, with_this_node=True)
+    if failed := [result for result in results if not result.ok]:
+        reasons = (
+            phrase("{subject}: {reason}", subject=result.node, reason=result.problem_said or result.problem)
+            for result in failed
+        )
+        detail = phrase(
+            "the test has failed on {failed} of {count} nodes: {reasons}",
+            failed=len(failed),
+            count=len(results),
+            reasons=clauses(reasons),
+        )
+        raise HostError("destination-failed", detail)
+    return await _describe(context, request.destination, results)
+
+
+async def check_access(context: NodeContext, request: requests.CheckAccess, actor: Actor) -> DestinationAccess:
+    """Try a destination on this node, once it has the settings that the asking node has."""
+    for _ in range(round(_CATCH_UP_S / _POLL_S)):
+        if await context.read(lambda reader: reader.applied_index) >= request.index:
+            break
+        await asyncio.sleep(_POLL_S)
+    else:
+        raise Unavailable("node-unreachable", phrase("node {name} lacks the latest changes", name=context.node_name))
+    spec = await service.load_destination(context, request.id)
+    try:
+        await _run(context, spec, TryDestination(spec, request.create_marker))
+    except Problem as problem:
+        return _failure(context.node_name, problem)
+    return DestinationAccess(node=context.node_name, ok=True)
+
+
+def _given_fields(request: requests.DestinationFields) -> dict[str, Any]:
+    values = {name: getattr(request, name) for name in requests.DestinationFields.__struct_fields__}
+    return {name: value for name, value in values.items() if value is not None}
+
+
+async def _try_settings(
+    context: NodeContext, spec: DestinationSpec, is_new_place: bool, clusters: tuple[str, ...] = ()
+) -> DestinationSpec:
+    """Return the destination with what only this test finds out: the host key, and whether a directory is shared."""
+    if spec.kind == "sftp" and " " not in spec.host_key:
+        spec = msgspec.structs.replace(spec, host_key=await _confirmed_host_key(context, spec))
+    if is_new_place:
+        spec = msgspec.structs.replace(spec, shared=False)
+    tried = await _run(context, spec, TryDestination(spec, creates_marker=is_new_place, clusters=clusters))
+    return msgspec.structs.replace(spec, shared=tried.is_shared)
+
+
+async def _confirmed_host_key(context: NodeContext, spec: DestinationSpec) -> str:
+    """Return the server's key if the administrator has given its fingerprint."""
+    key = (await _run(context, spec, ReadHostKey(spec))).key
+    fingerprint = fingerprint_of(key)
+    if spec.host_key == fingerprint:
+        return key
+    detail = phrase("confirm the host key of {host}: its fingerprint is {key}", host=spec.host, key=fingerprint)
+    if spec.host_key:
+        detail = phrase(
+            "{host} presents the host key {key}, not the one that you gave", host=spec.host, key=fingerprint
+        )
+    hint = phrase(
+        "if `ssh-keygen -lf /etc/ssh/ssh_host_{type}_key.pub` shows the same on the server, add --host-key {key}",
+        type=_KEY_FILES.get(key.split()[0], "ecdsa"),
+        key=fingerprint,
+    )
+    raise SafetyCheckFailed("destination-host-key", detail, hint=hint, errors=(field_error("/host_key", detail),))
+
+
+async def _run(context: NodeContext, spec: DestinationSpec, job: Job[R]) -> R:
+    try:
+        async with asyncio.timeout(_JOB_TIMEOUT_S):
+            return await context.workers.run(job)
+    except TimeoutError:
+        reason = phrase("no answer within {seconds} s", seconds=_JOB_TIMEOUT_S)
+        detail = phrase("cannot use destination {name}: {reason}", name=spec.name, reason=reason)
+        raise HostError("destination-failed", detail) from None
+
+
+async def _propose(spec: DestinationSpec) -> str:
+    result = await propose_as_user(
+        StoreDestination(id=spec.id, name=spec.name, settings=spec.settings, secrets=spec.secrets)
+    )
+    return str(result["destination"])
+
+
+async def _store(context: NodeContext, spec: DestinationSpec, actor: Actor, is_new_place: bool) -> CheckedDestination:
+    destination = await _propose(spec)
+    others = await _check_nodes(context, destination, actor, is_new_place, with_this_node=False)
+    return await _describe(context, destination, [DestinationAccess(node=context.node_name, ok=True), *others])
+
+
+async def _check_nodes(
+    context: NodeContext, destination: str, actor: Actor, create_marker: bool, *, with_this_node: bool
+) -> list[DestinationAccess]:
+    names, index = await context.read(lambda reader: (node_names(reader), reader.applied_index))
+    request = requests.CheckAccess(id=destination, index=index, create_marker=create_marker)
+
+    async def check(node: str) -> DestinationAccess:
+        try:
+            if node == context.node:
+                return await check_access(context, request, actor)
+            return await ask_node(context, node, request, actor, DestinationAccess, timeout_s=_NODE_TIMEOUT_S)
+        except Problem as problem:
+            return _failure(names[node], problem)
+
+    return await asyncio.gather(*(check(node) for node in names if with_this_node or node != context.node))
+
+
+def _failure(node: str, problem: Problem) -> DestinationAccess:
+    return DestinationAccess(node=node, ok=False, problem=problem.detail, problem_said=problem.detail_message)
+
+
+async def _describe(context: NodeContext, destination: str, nodes: list[DestinationAccess]) -> CheckedDestination:
+    row, key = await context.read(lambda db: (records.get_destination(db, destination), records.current_key(db)))
+    return CheckedDestination(
+        id=row.id,
+        name=row.name,
+        location=row.settings.location,
+        own_disk=row.is_on_own_disk,
+        key_confirmed=bool(key and key.confirmed_at_ms),
+        nodes=sorted(nodes, key=lambda result: result.node),
+    )
+
+
+HANDLERS: Final[dict[type, object]] = {
+    requests.AddDestination: add_destination,
+    requests.SetDestination: set_destination,
+    requests.CheckDestination: check_destination,
+    requests.CheckAccess: check_access,
+}

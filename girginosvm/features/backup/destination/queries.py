@@ -1,0 +1,113 @@
+"""Lists destinations and recovery keys, without their secrets."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.features.backup.destination import records
+from girginosvm.features.backup.destination.key_commands import KeyId
+from girginosvm.features.backup.destination.responses import Destination, Destinations, ListedRecoveryKey, RecoveryKeys
+from girginosvm.features.backup.destination.service import DestinationRef
+from girginosvm.features.backup.destination.validation import fingerprint_of
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.state.pagination import load_page
+from girginosvm.state.reader import Reader
+
+
+def find_id(reader: Reader, text: str) -> str | None:
+    """Find a destination by ID or name."""
+    row = records.find_destination(reader, text)
+    return row.id if row else None
+
+
+def _to_destination(row: records.StoredDestination) -> Destination:
+    settings = row.settings
+    values = msgspec.structs.asdict(settings) | {
+        "id": row.id,
+        "name": row.name,
+        "location": settings.location,
+        "port": settings.port or None,
+        "host_key": settings.host_key and fingerprint_of(settings.host_key),
+        "has_ca_cert": bool(settings.ca_cert),
+        "own_disk": row.is_on_own_disk,
+        "credentials": sorted(row.sealed_secrets),
+        "created_at": rfc3339(row.created_at_ms),
+    }
+    return msgspec.convert(values, Destination)
+
+
+def _to_key(row: records.StoredKey) -> ListedRecoveryKey:
+    return ListedRecoveryKey(
+        id=row.id,
+        current=row.is_current,
+        origin=row.origin,
+        created_at=rfc3339(row.created_at_ms),
+        confirmed_at=rfc3339(row.confirmed_at_ms) if row.confirmed_at_ms else None,
+    )
+
+
+@action(
+    "GET /v1/backup-destinations",
+    cli="backup destination list",
+    permission="destination.read",
+    summary="List the destinations for backups",
+    response=Destinations,
+)
+class ListDestinations(ListQuery, frozen=True, kw_only=True):
+    """A destination is a directory or a server where backups go."""
+
+    def fetch(self, reader: Reader) -> Destinations:
+        request, columns = msgspec.structs.replace(self, sort=self.sort or "name"), {"name": "name", "kind": "kind"}
+        rows, cursor = load_page(records.StoredDestination, reader, "SELECT * FROM destination", columns, request)
+        return Destinations([_to_destination(row) for row in rows], cursor, reader.applied_index)
+
+
+@action(
+    "GET /v1/backup-destinations/{destination}",
+    cli="backup destination show",
+    permission="destination.read",
+    summary="Show the settings of a destination",
+    response=Destination,
+)
+class ShowDestination(Query, frozen=True, kw_only=True):
+    """Passwords and keys are never shown."""
+
+    etag_rows = (("destination", "id"),)
+    destination: DestinationRef
+
+    def fetch(self, reader: Reader) -> Destination:
+        return _to_destination(records.get_destination(reader, self.destination))
+
+
+@action(
+    "GET /v1/backup-keys",
+    cli="backup key list",
+    permission="recoverykey.read",
+    summary="List the recovery keys, without their texts",
+    response=RecoveryKeys,
+)
+class ListRecoveryKeys(ListQuery, frozen=True, kw_only=True):
+    """New backups use the current one. The others read older backups."""
+
+    def fetch(self, reader: Reader) -> RecoveryKeys:
+        request = msgspec.structs.replace(self, sort=self.sort or "-current")
+        columns = {"id": "id", "current": "is_current", "origin": "origin"}
+        rows, cursor = load_page(records.StoredKey, reader, "SELECT * FROM backup_key", columns, request)
+        return RecoveryKeys([_to_key(row) for row in rows], cursor, reader.applied_index)
+
+
+@action(
+    "GET /v1/backup-keys/{id}",
+    permission="recoverykey.read",
+    summary="Describe a recovery key, without its text",
+    response=ListedRecoveryKey,
+)
+class DescribeRecoveryKey(Query, frozen=True, kw_only=True):
+    """It is what `backup key rm --dry-run` shows."""
+
+    etag_rows = (("backup_key", "id"),)
+    id: KeyId
+
+    def fetch(self, reader: Reader) -> ListedRecoveryKey:
+        return _to_key(records.get_key(reader, self.id))

@@ -1,0 +1,74 @@
+"""Gives other features destinations and recovery keys, with their secrets decrypted."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.backup.destinations import DestinationSpec, RecoveryKey
+from girginosvm.core.backup.recovery_keys import generate_key, key_id
+from girginosvm.core.fields import field
+from girginosvm.features.backup.destination import records
+from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
+from girginosvm.features.backup.destination.records import KeyOrigin, StoredDestination, StoredKey
+from girginosvm.features.shared.context import NodeContext
+
+DestinationRef = Annotated[
+    str, field("Destination, by name or ID.", resource="destination", min_length=1, max_length=63)
+]
+
+
+async def load_destination(context: NodeContext, destination: str) -> DestinationSpec:
+    """Return a destination for a worker. Raises NotFound ``destination-missing``."""
+    row = await context.read(lambda reader: records.get_destination(reader, destination))
+    return on_this_node(context, to_spec(row, context.decrypt))
+
+
+def on_this_node(context: NodeContext, spec: DestinationSpec) -> DestinationSpec:
+    """Return a destination with the directory in which the workers of this node count their connections to it."""
+    directory = context.settings.runtime_path("connections", spec.id or "new")
+    return msgspec.structs.replace(spec, connections_directory=str(directory))
+
+
+def to_spec(row: StoredDestination, decrypt: Callable[[str], str]) -> DestinationSpec:
+    """Return a destination with its secrets in plain text."""
+    plain = {name: decrypt(text) for name, text in row.sealed_secrets.items()}
+    return DestinationSpec(id=row.id, name=row.name, secrets=plain, **msgspec.structs.asdict(row.settings))
+
+
+async def ensure_key(context: NodeContext) -> RecoveryKey:
+    """Return the key for new backups. Only the first call in a cluster needs a quorum: it creates the key."""
+    row = await context.read(records.current_key)
+    if row is None:
+        await context.propose(new_key("first"))  # of two nodes that do this at once, the first one wins
+        row = await context.read(records.current_key)
+    assert row is not None
+    return to_key(row, context.decrypt)
+
+
+async def load_key(context: NodeContext, key: str) -> RecoveryKey:
+    """Return the key with this ID. Raises NotFound ``recovery-key-missing``."""
+    return to_key(await context.read(lambda reader: records.get_key(reader, key)), context.decrypt)
+
+
+async def load_keys(context: NodeContext) -> tuple[RecoveryKey, ...]:
+    """Return all keys: the current one first, then the newest."""
+    return tuple(to_key(row, context.decrypt) for row in await context.read(records.all_keys))
+
+
+def to_key(row: StoredKey, decrypt: Callable[[str], str]) -> RecoveryKey:
+    """Return a key with its text."""
+    return RecoveryKey(row.id, decrypt(row.sealed_text), row.repository_suffix)
+
+
+def new_key(origin: KeyOrigin) -> StoreRecoveryKey:
+    """Return the command that stores a new random key."""
+    text = generate_key()
+    return StoreRecoveryKey(id=key_id(text), text=text, origin=origin)
+
+
+def repository_path(cluster: str, vm: str, key: RecoveryKey | StoredKey) -> str:
+    """Return the directory for new backups of a VM below a destination. Each key has repositories of its own."""
+    return f"{cluster}/vm/{vm}{key.repository_suffix}"

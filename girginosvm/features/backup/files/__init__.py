@@ -1,0 +1,1 @@
+"""Single files in backups of VMs: listing and downloading them."""

@@ -1,0 +1,152 @@
+"""Lists and shows backup policies."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.core.fields import field
+from girginosvm.core.parsing.units import format_duration
+from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.policy import selection
+from girginosvm.features.backup.policy.records import Policy, get_policy
+from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.state.pagination import load_page
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
+
+PolicyRef = Annotated[str, field("Name of the backup policy.", resource="backup-policy", min_length=1, max_length=63)]
+
+
+class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
+    """``state``: `waiting` for ``next_at``, `running` until ``ends_at``, `disabled`, or `paused` after a restore of the
+    center. ``vms``: the single VMs that it names, as project/name. ``restore_test``: the time between two
+    restore tests of a VM, or `off`. ``keep_deleted``: how long backups outlive the deletion of their VM, or `forever`.
+    ``keep_inherited``: it deletes no backup from before the last restore of the center.
+    ``last_result``: `done`, `incomplete` or `missed` for the window that began at ``last_at``, or empty."""
+
+    name: str
+    state: str
+    destination: str
+    all_vms: bool
+    projects: tuple[str, ...]
+    tags: tuple[str, ...]
+    vms: tuple[str, ...]
+    center: bool
+    cron: str
+    window: str
+    bandwidth_mib_s: int
+    keep_last: int
+    keep_daily: int
+    keep_weekly: int
+    keep_monthly: int
+    keep_deleted: str
+    keep_inherited: bool
+    restore_test: str
+    enabled: bool
+    next_at: str | None
+    ends_at: str | None
+    last_at: str | None
+    last_result: str
+
+
+class BackupPolicyDetails(BackupPolicy, frozen=True, kw_only=True):
+    """``selected_vms``: how many VMs it selects now. ``remaining_vms``: how many of them the open window lacks.
+    ``keep_utc_days``: it also keeps what would stay if backups counted for their own day in UTC."""
+
+    selected_vms: int
+    remaining_vms: int
+    keep_utc_days: bool
+
+
+class BackupPolicies(msgspec.Struct, frozen=True):
+    """A page of backup policies."""
+
+    items: list[BackupPolicyDetails]
+    next: str
+    applied_index: int
+
+
+def describe(db: Database, policy: Policy) -> BackupPolicy:
+    """Return a policy as commands answer it. Counting its VMs would take too long in an entry."""
+    settings, chosen = policy.settings, policy.settings.selection
+    state = (
+        "disabled"
+        if not settings.enabled
+        else "paused"
+        if is_paused(db)
+        else "running"
+        if policy.ends_ms
+        else "waiting"
+    )
+    names = "SELECT project || '/' || name FROM vm WHERE id IN (SELECT value FROM json_each(?)) ORDER BY project, name"
+    return BackupPolicy(
+        name=policy.name,
+        state=state,
+        destination=get_destination(db, policy.destination).name,
+        all_vms=chosen.all,
+        projects=chosen.projects,
+        tags=chosen.tags,
+        vms=tuple(db.column(names, (msgspec.json.encode(chosen.vms).decode(),))),
+        center=chosen.center,
+        cron=settings.cron,
+        window=format_duration(settings.window_ms // 1000),
+        bandwidth_mib_s=settings.bandwidth_mib_s,
+        keep_last=settings.retention.last,
+        keep_daily=settings.retention.daily,
+        keep_weekly=settings.retention.weekly,
+        keep_monthly=settings.retention.monthly,
+        keep_deleted=format_duration(settings.keep_deleted_ms // 1000) or "forever",
+        keep_inherited=bool(policy.inherited_index),
+        restore_test=format_duration(settings.restore_test_ms // 1000) or "off",
+        enabled=settings.enabled,
+        next_at=rfc3339(policy.next_ms) if state in ("waiting", "running") else None,
+        ends_at=rfc3339(policy.ends_ms) if policy.ends_ms else None,
+        last_at=rfc3339(policy.expected_ms) if policy.expected_ms else None,
+        last_result=policy.result,
+    )
+
+
+def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
+    return BackupPolicyDetails(
+        **msgspec.structs.asdict(describe(reader, policy)),
+        selected_vms=selection.count_vms(reader, selection.selected(policy.settings.selection)),
+        remaining_vms=selection.count_vms(reader, selection.remaining(policy)) if policy.ends_ms else 0,
+        keep_utc_days=policy.settings.keep_utc_days is not False,
+    )
+
+
+@action(
+    "GET /v1/backup-policies",
+    cli="backup policy list",
+    permission="backuppolicy.read",
+    summary="List the backup policies",
+    response=BackupPolicies,
+)
+class ListBackupPolicies(ListQuery, frozen=True, kw_only=True):
+    """Each with its next window, and the result of its last one."""
+
+    def fetch(self, reader: Reader) -> BackupPolicies:
+        request = msgspec.structs.replace(self, sort=self.sort or "name")
+        rows, cursor = load_page(Policy, reader, "SELECT name AS id, * FROM backup_policy", {"name": "name"}, request)
+        return BackupPolicies([_with_counts(reader, policy) for policy in rows], cursor, reader.applied_index)
+
+
+@action(
+    "GET /v1/backup-policies/{policy}",
+    cli="backup policy show",
+    permission="backuppolicy.read",
+    summary="Show a backup policy",
+    response=BackupPolicyDetails,
+)
+class ShowBackupPolicy(Query, frozen=True, kw_only=True):
+    """With the number of VMs that its open window has not backed up yet."""
+
+    etag_rows = (("backup_policy", "name"),)
+    policy: PolicyRef
+
+    def fetch(self, reader: Reader) -> BackupPolicyDetails:
+        return _with_counts(reader, get_policy(reader, self.policy))

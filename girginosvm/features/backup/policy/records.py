@@ -1,0 +1,97 @@
+"""The rows of backup policies as records, and the functions that load them."""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import NotFound
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.policy.retention import Retention
+from girginosvm.state.records import Database, Record
+
+RESOURCE: Final = "backup-policy"
+# Stands for the center where the ID of a VM is expected.
+CENTER: Final = ""
+
+
+class Selection(msgspec.Struct, frozen=True, kw_only=True):
+    """What a policy backs up. A VM is selected if any one of these matches it. ``vms`` has IDs."""
+
+    all: bool = False
+    projects: tuple[str, ...] = ()
+    tags: tuple[str, ...] = ()
+    vms: tuple[str, ...] = ()
+    center: bool = False
+
+
+class Settings(msgspec.Struct, frozen=True, kw_only=True):
+    """What an administrator has chosen for a policy, apart from its destination."""
+
+    selection: Selection
+    cron: str
+    window_ms: int
+    bandwidth_mib_s: int
+    retention: Retention
+    enabled: bool
+    restore_test_ms: int = 30 * 86_400_000  # between two restore tests of a VM; 0: none
+    keep_deleted_ms: int = 0  # how long backups outlive the deletion of their VM; 0: for ever
+    # Retention also counts each backup for the day on which it was made. Not stored below feature level 4, where that
+    # is the only rule; so it is true unless it is False.
+    keep_utc_days: bool | msgspec.UnsetType = msgspec.UNSET
+
+
+class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_json": "settings"}):
+    """A policy. Backups name it by ``name``. All times are log time."""
+
+    name: str
+    created_index: int
+    destination: str
+    settings_json: str
+    next_ms: int  # when the next window is due
+    opened_ms: int  # when the present or last window was opened
+    ends_ms: int  # when the present window ends; 0 if none is open
+    expected_ms: int  # when the last window began that has ended or was missed
+    result: str  # of that window
+    deleted_before_ms: int  # the backups of VMs that were deleted before this have expired; set when a window opens
+    inherited_index: int  # log index of a restore of the center, as long as the backups from before it are kept
+
+    @cached_property
+    def settings(self) -> Settings:
+        """The decoded settings."""
+        return msgspec.json.decode(self.settings_json, type=Settings)
+
+    @property
+    def spared_index(self) -> int:
+        """The log index up to which it deletes no backup: those are of a former policy, or are inherited."""
+        return max(self.created_index, self.inherited_index)
+
+    def is_open(self, now_ms: int) -> bool:
+        """Whether backups may be requested."""
+        return now_ms < self.ends_ms
+
+
+def all_policies(db: Database) -> list[Policy]:
+    """Return the policies by name."""
+    return db.load(Policy, "SELECT * FROM backup_policy ORDER BY name")
+
+
+def find_policy(db: Database, name: str) -> Policy | None:
+    """Return the policy with this name, or None."""
+    return db.load_one(Policy, "SELECT * FROM backup_policy WHERE name = ?", (name,))
+
+
+def get_policy(db: Database, name: str) -> Policy:
+    """Return a policy. Raises NotFound."""
+    policy = find_policy(db, name)
+    if policy is None:
+        detail = phrase("there is no backup policy named {name}", name=name)
+        raise NotFound("backup-policy-missing", detail, hint="girginosvm backup policy list")
+    return policy
+
+
+def resolve(db: Database, text: str) -> str | None:
+    """Return the name if a policy has it. Policies have no other ID."""
+    return text if find_policy(db, text) else None

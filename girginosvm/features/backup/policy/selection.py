@@ -1,0 +1,128 @@
+"""Finds the VMs that a policy selects, and those that still need a backup."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+import msgspec
+
+from girginosvm.features.backup.policy.records import CENTER, Policy, Selection
+from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
+from girginosvm.state.records import Database
+
+FIRST_PAUSE_MS: Final = 5 * 60_000
+LONGEST_PAUSE_MS: Final = 60 * 60_000
+# The pause after an attempt ``a`` with the operation ``o`` is over. It doubles with each attempt in the window.
+_PAUSE_IS_OVER: Final = (
+    f"ifnull(o.finished_at_ms, a.at_ms) + min({FIRST_PAUSE_MS} << min(a.count - 1, 10), {LONGEST_PAUSE_MS}) <= ?"
+)
+
+
+class Condition(NamedTuple):
+    """An SQL condition, usually on the table ``vm``, with the values of its parameters."""
+
+    sql: str
+    values: tuple[str | int, ...] = ()
+
+    def also(self, sql: str, *values: str | int) -> Condition:
+        """Return the condition that both this and the other one hold."""
+        return Condition(f"{self.sql} AND {sql}", (*self.values, *values))
+
+
+class DueVm(NamedTuple):
+    """A VM that a policy has to back up. Tuples sort in the order in which their backups begin."""
+
+    last_backup_ms: int  # at the policy's destination; 0 if it has none
+    policy: str
+    vm: str
+
+
+def selected(selection: Selection) -> Condition:
+    """Return the condition for the selected VMs. Adopted ones cannot be backed up, and temporary ones need not."""
+    left_out = f"{TEMPORARY_VMS} UNION ALL SELECT vm FROM vm_task WHERE kind = 'vm.import'"
+    usable = Condition(f"vm.doomed = '' AND NOT vm.adopted AND vm.id NOT IN ({left_out})")
+    if selection.all:
+        return usable
+    in_list = "IN (SELECT value FROM json_each(?))"
+    matches = {
+        f"vm.project {in_list}": selection.projects,
+        f"vm.id {in_list}": selection.vms,
+        f"EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value {in_list})": selection.tags,
+    }
+    used = {sql: msgspec.json.encode(values).decode() for sql, values in matches.items() if values}
+    return usable.also(f"({' OR '.join(used) or 'false'})", *used.values())
+
+
+def remaining(policy: Policy) -> Condition:
+    """Return the condition for the VMs that the open window has not backed up yet.
+
+    Only its own backups count: those of another policy are deleted by other rules.
+    """
+    return _without_backup(policy, policy.opened_ms, Condition("b.policy = ?", (policy.name,)))
+
+
+def overdue(policy: Policy) -> Condition:
+    """Return the condition for the VMs whose newest backup is older than the last window, whoever made it."""
+    return _without_backup(policy, policy.expected_ms, Condition("true"))
+
+
+def _without_backup(policy: Policy, since_ms: int, counted: Condition) -> Condition:
+    return selected(policy.settings.selection).also(
+        "vm.created_at_ms <= ? AND NOT EXISTS (SELECT 1 FROM vm_backup b INDEXED BY vm_backup_vm WHERE b.vm = vm.id "
+        f"AND b.taken_at_ms >= ? AND b.destination = ? AND b.damage = '' AND b.deleter = '' AND {counted.sql})",
+        since_ms,
+        since_ms,
+        policy.destination,
+        *counted.values,
+    )
+
+
+def count_vms(db: Database, condition: Condition) -> int:
+    """Return how many VMs meet the condition."""
+    return int(db.value(f"SELECT count(*) FROM vm WHERE {condition.sql}", condition.values))
+
+
+def due_vms(db: Database, policy: Policy, node: str, now_ms: int, *, only: str = "") -> list[DueVm]:
+    """Return the VMs of a node for which an open window can request a backup now; with ``only``, at most that one."""
+    condition = (
+        remaining(policy)
+        .also("vm.node = ?", node)
+        .also("NOT EXISTS (SELECT 1 FROM backup_run r WHERE r.vm = vm.id)")
+        .also(
+            "NOT EXISTS (SELECT 1 FROM backup_attempt a LEFT JOIN operation o ON o.id = a.operation "
+            f"WHERE a.policy = ? AND a.vm = vm.id AND a.at_ms >= ? AND NOT {_PAUSE_IS_OVER})",
+            policy.name,
+            policy.opened_ms,
+            now_ms,
+        )
+    )
+    if only:
+        condition = condition.also("vm.id = ?", only)
+    rows = db.all(
+        "SELECT id, (SELECT max(taken_at_ms) FROM vm_backup b INDEXED BY vm_backup_vm WHERE b.vm = vm.id "
+        f"AND b.destination = ? AND b.damage = '') AS last_ms FROM vm WHERE {condition.sql} ORDER BY id",
+        (policy.destination, *condition.values),
+    )
+    return [DueVm(row["last_ms"] or 0, policy.name, row["id"]) for row in rows]
+
+
+def lacks_center_backup(db: Database, policy: Policy, since_ms: int) -> bool:
+    """Return whether the policy selects the center, and has made no backup of it since that time.
+
+    The time of an archive is by the clock of its node, so that of its operation is preferred.
+    """
+    return policy.settings.selection.center and not db.one(
+        "SELECT 1 FROM center_backup b LEFT JOIN operation o ON o.id = b.operation WHERE b.policy = ? "
+        "AND b.destination = ? AND b.state = 'ready' AND ifnull(o.created_at_ms, b.taken_at_ms) >= ? LIMIT 1",
+        (policy.name, policy.destination, since_ms),
+    )
+
+
+def is_center_due(db: Database, policy: Policy, now_ms: int) -> bool:
+    """Return whether an open window can request a backup of the center now. One on an unreachable node has failed."""
+    return lacks_center_backup(db, policy, policy.opened_ms) and not db.one(
+        "SELECT 1 FROM backup_attempt a LEFT JOIN operation o ON o.id = a.operation WHERE a.policy = ? AND a.vm = ? "
+        "AND (o.state = 'running' AND a.node NOT IN (SELECT node FROM node_away) "
+        f"OR a.at_ms >= ? AND NOT {_PAUSE_IS_OVER})",
+        (policy.name, CENTER, policy.opened_ms, now_ms),
+    )

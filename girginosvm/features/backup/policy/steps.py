@@ -1,0 +1,221 @@
+"""The commands with which nodes carry a policy out. Each concerns one window or one VM, however large the cluster is.
+
+A node's clock only says when to send them. They check everything again by the time of the log, so that sending one
+twice, too early or from several nodes changes nothing.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from functools import partial
+from typing import Annotated, Final
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import InUse, Problem
+from girginosvm.core.fields import field
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.stored_messages import as_value
+from girginosvm.features.backup.center_backup import service as center_backups
+from girginosvm.features.backup.center_backup.records import select_backups
+from girginosvm.features.backup.policy import legacy, selection, windows
+from girginosvm.features.backup.policy.records import CENTER, Policy, Settings, find_policy
+from girginosvm.features.backup.policy.retention import Candidate, Dating, by_own_time, expired
+from girginosvm.features.backup.vm_backup import service as vm_backups
+from girginosvm.features.backup.vm_backup.records import backups_of
+from girginosvm.features.cluster.node.service import require_own_node
+from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.vm.schedule.cron import parse_cron
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+MAX_DELETIONS: Final = 20  # in one entry
+
+Answer = dict[str, bool]
+PolicyName = Annotated[str, field("Name of the policy.", max_length=63)]
+NodeId = Annotated[str, field("ID of the reporting node.", max_length=64)]
+Subject = Annotated[str, field("ID of the VM; empty: the center.", max_length=64)]
+
+
+def get_active_policy(tx: Tx, name: str, node: str) -> Policy | None:
+    """Return the policy for which a node sends a step, or None if it does not run."""
+    require_own_node(tx, node)
+    policy = find_policy(tx, name)
+    return policy if policy is not None and policy.settings.enabled and not is_paused(tx) else None
+
+
+@action(
+    "POST /v1/backup-policies/{policy}/window/open",
+    permission="backuppolicy.report",
+    summary="Open the window of a backup policy that is due",
+    audit="open the window of backup policy {policy}",
+    response=Answer,
+    levels=(3,),
+)
+class OpenBackupWindow(Command, frozen=True, kw_only=True):
+    """A window that is over already is recorded as missed."""
+
+    policy: PolicyName
+    node: NodeId
+
+    def apply(self, tx: Tx) -> Answer:
+        policy = get_active_policy(tx, self.policy, self.node)
+        if policy is None or policy.ends_ms or tx.log_time_ms < policy.next_ms:
+            return {"changed": False}
+        windows.open_due_window(tx, policy)
+        return {"changed": True}
+
+
+@action(
+    "POST /v1/backup-policies/{policy}/window/close",
+    permission="backuppolicy.report",
+    summary="Close the window of a backup policy",
+    audit="close the window of backup policy {policy}",
+    response=Answer,
+    levels=(3,),
+)
+class CloseBackupWindow(Command, frozen=True, kw_only=True):
+    """Sent when all backups are made, when the time is over, or when the next window is due. The sender counts the
+    VMs, which would take too long in an entry."""
+
+    policy: PolicyName
+    node: NodeId
+    opened_ms: Annotated[int, field("When the window was opened.", ge=0, le=2**62)]
+    missing_vms: Annotated[int, field("Number of VMs that have no backup from it.", ge=0, le=2**31)]
+
+    def apply(self, tx: Tx) -> Answer:
+        policy = get_active_policy(tx, self.policy, self.node)
+        if policy is None or not policy.ends_ms or policy.opened_ms != self.opened_ms:
+            return {"changed": False}
+        lacks_center = selection.lacks_center_backup(tx, policy, policy.opened_ms)
+        if (self.missing_vms or lacks_center) and tx.log_time_ms < min(policy.ends_ms, policy.next_ms):
+            return {"changed": False}
+        windows.close_window(tx, policy, missing_vms=self.missing_vms, lacks_center=lacks_center)
+        return {"changed": True}
+
+
+@action(
+    "POST /v1/backup-policies/{policy}/attempts",
+    permission="backuppolicy.report",
+    summary="Request a backup that a policy needs",
+    audit="request a backup for backup policy {policy}",
+    response=Answer,
+    levels=(3,),
+)
+class AttemptPolicyBackup(Command, frozen=True, kw_only=True):
+    """Sent by the node that will make the backup. A refusal counts as a failed attempt."""
+
+    policy: PolicyName
+    node: NodeId
+    vm: Subject
+
+    def apply(self, tx: Tx) -> Answer:
+        policy = get_active_policy(tx, self.policy, self.node)
+        if policy is None or not policy.is_open(tx.log_time_ms) or not self._is_due(tx, policy):
+            return {"changed": False}
+        earlier = tx.value(
+            "SELECT count FROM backup_attempt WHERE policy = ? AND vm = ? AND at_ms >= ?",
+            (policy.name, self.vm, policy.opened_ms),
+        )
+        count = 1 + (earlier or 0)
+        tx.execute(
+            "INSERT OR REPLACE INTO backup_attempt VALUES (?, ?, ?, ?, ?, ?)",
+            (policy.name, self.vm, self.node, tx.log_time_ms, count, self._request(tx, policy, is_first=count == 1)),
+        )
+        return {"changed": True}
+
+    def _is_due(self, tx: Tx, policy: Policy) -> bool:
+        if self.vm == CENTER:
+            return selection.is_center_due(tx, policy, tx.log_time_ms)
+        return bool(selection.due_vms(tx, policy, self.node, tx.log_time_ms, only=self.vm))
+
+    def _request(self, tx: Tx, policy: Policy, *, is_first: bool) -> str:
+        """Return the operation of the backup, or an empty text if it was refused."""
+        if self.vm == CENTER:
+            return center_backups.request_center_backup(
+                tx, node=self.node, destination=policy.destination, policy=policy.name
+            ).operation
+        try:
+            return vm_backups.request_backup(
+                tx,
+                self.vm,
+                policy.destination,
+                policy=policy.name,
+                bandwidth_bytes_s=policy.settings.bandwidth_mib_s * MIB,
+                deadline_ms=policy.ends_ms,
+            ).operation
+        except Problem as problem:  # raised before any change
+            if is_first:
+                why = as_value(problem.detail, problem.detail_message)
+                text = event_text("vm.backup-failed", name=get_vm(tx, self.vm).name, why=why)
+                tx.event("vm.backup-failed", "vm", self.vm, text, code=problem.code)
+            return ""
+
+
+@action(
+    "POST /v1/backup-policies/{policy}/retention",
+    permission="backuppolicy.report",
+    summary="Delete the backups that a new one has made superfluous",
+    audit="apply the retention of backup policy {policy}",
+    response=Answer,
+    levels=(3, 4),
+)
+class ApplyRetention(Command, frozen=True, kw_only=True):
+    """Sent after a backup of the policy has succeeded. It deletes at most the oldest 20. The others, and those that
+    are being read or cannot be deleted, stay until the next success."""
+
+    policy: PolicyName
+    node: NodeId
+    vm: Subject
+
+    def apply(self, tx: Tx) -> Answer:
+        policy = get_active_policy(tx, self.policy, self.node)
+        attempt = tx.one(
+            "SELECT o.created_at_ms, o.subject_id FROM backup_attempt a JOIN operation o ON o.id = a.operation "
+            "WHERE a.policy = ? AND a.vm = ? AND o.state = 'done'",
+            (self.policy, self.vm),
+        )
+        if policy is None or attempt is None:
+            return {"changed": False}
+        if self.vm == CENTER:
+            _delete_center_backups(tx, policy, attempt["subject_id"])
+        else:
+            _delete_vm_backups(tx, policy, self.vm, attempt["created_at_ms"])
+        tx.execute("DELETE FROM backup_attempt WHERE policy = ? AND vm = ?", (self.policy, self.vm))
+        return {"changed": True}
+
+
+@since(version=2, before=legacy.datings)
+def _datings(tx: Tx, settings: Settings) -> list[Dating]:
+    """Count a backup for the day on which its window opened: across midnight, two nights would share a day."""
+    by_window = partial(parse_cron(settings.cron).day_of_window, window_ms=settings.window_ms)
+    return [by_window] if settings.keep_utc_days is False else [by_window, by_own_time]
+
+
+def _superfluous(tx: Tx, policy: Policy, candidates: list[Candidate], new: str) -> list[str]:
+    return expired(candidates, policy.settings.retention, new, _datings(tx, policy.settings))[:MAX_DELETIONS]
+
+
+def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> None:
+    own = [
+        backup
+        for backup in backups_of(tx, vm)
+        if (backup.policy, backup.destination, backup.deleter) == (policy.name, policy.destination, "")
+        and backup.created_index > policy.spared_index
+    ]
+    new = next((backup.id for backup in own if backup.taken_at_ms >= requested_ms), "")
+    candidates = [Candidate(backup.id, backup.taken_at_ms, bool(backup.damage), backup.protected) for backup in own]
+    for backup in _superfluous(tx, policy, candidates, new):
+        with contextlib.suppress(InUse):  # raised before any change
+            vm_backups.remove_backup(tx, backup)
+
+
+def _delete_center_backups(tx: Tx, policy: Policy, new: str) -> None:
+    condition = "policy = ? AND destination = ? AND state = 'ready' AND created_index > ?"
+    own = {
+        row.id: row for row in select_backups(tx, condition, policy.name, policy.destination, str(policy.spared_index))
+    }
+    candidates = [Candidate(backup.id, backup.taken_at_ms) for backup in own.values()]
+    for backup in _superfluous(tx, policy, candidates, new):
+        center_backups.remove_center_backup(tx, own[backup])

@@ -1,0 +1,1 @@
+"""Backups of VMs: making, listing, finding and deleting them."""

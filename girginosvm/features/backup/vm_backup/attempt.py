@@ -1,0 +1,154 @@
+"""One attempt to back up a VM on its node: export the disks, let a worker write them, and end the export."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Coroutine
+from typing import Any, NamedTuple, TypeVar
+
+from msgspec.structs import replace
+
+from girginosvm import __version__
+from girginosvm.core.backup.destinations import RepositorySpec
+from girginosvm.core.backup.exports import Export, ExportSpec, export_ended
+from girginosvm.core.backup.vm_jobs import DeleteBackups, WriteBackup
+from girginosvm.core.errors import Problem
+from girginosvm.core.host.host_types import DiskSpec
+from girginosvm.features.backup.destination.service import ensure_key, load_destination, repository_path
+from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, Manifest, VmSpec, disk_file, encode_manifest
+from girginosvm.features.backup.vm_backup.records import BackupRun, StoredBackup, backups_in
+from girginosvm.features.backup.vm_backup.reports import CompleteBackup
+from girginosvm.features.backup.vm_backup.scratch import scratch_pool, watch_scratch
+from girginosvm.features.backup.vm_backup.vm_spec import load_spec
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
+from girginosvm.features.vm.vm.on_host.step_executor import disk_spec
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.state.reader import Reader
+
+T = TypeVar("T")
+
+
+class _Source(NamedTuple):
+    """What the database says about the VM. ``user_data`` is encrypted."""
+
+    spec: VmSpec
+    user_data: str
+    disks: dict[int, DiskSpec]
+    scratch_pool: Pool
+    previous: StoredBackup | None
+
+
+async def back_up(context: NodeContext, run: BackupRun) -> CompleteBackup:
+    """Write the backup of a run that has begun. After an error or a cancellation the caller has to end the export."""
+    key, exports = await ensure_key(context), context.host.disk_exports
+    path = repository_path(context.cluster, run.vm, key)
+    repository = RepositorySpec(await load_destination(context, run.destination), path, key.text)
+    source = await context.read(lambda reader: _load_source(reader, context, run, path))
+    files = await context.host.firmware.read_files(run.vm)
+    export = await exports.begin(_export_spec(context, run, source))
+    source = source._replace(spec=_with_real_sizes(source.spec, export))
+    job = WriteBackup(
+        repository=repository,
+        backup=run.id,
+        vm_name=source.spec.name,
+        disks={disk_file(number): disk for number, disk in zip(source.disks, export.disks, strict=True)},
+        files={**files, MANIFEST_FILE: _manifest(context, run, source, export)},
+        parent=source.previous.snapshot if source.previous else None,
+        is_repeated=run.attempts > 1,
+        bandwidth_bytes_s=run.bandwidth_bytes_s,
+    )
+    work = context.workers.run(job, operation=run.operation)
+    if export.consistency == "stopped":
+        written = await work
+    else:
+        written = await _beside_watch(context, run, source.scratch_pool, work)
+    if not await exports.finish(run.vm, succeeded=True):
+        with contextlib.suppress(Problem):  # a scan would take it for a backup
+            await context.workers.run(
+                DeleteBackups(repository=repository, snapshots=(written.snapshot,), frees_space=False)
+            )
+        raise export_ended()
+    return CompleteBackup(
+        id=run.id,
+        cluster=context.cluster,
+        repository=path,
+        key=key.id,
+        snapshot=written.snapshot,
+        taken_at_ms=run.started_at_ms,
+        consistency=export.consistency,
+        spec=source.spec,
+        read_bytes=written.read_bytes,
+        sent_bytes=written.sent_bytes,
+        frozen_ms=export.frozen_ms,
+    )
+
+
+async def _beside_watch(context: NodeContext, run: BackupRun, pool: Pool, work: Coroutine[Any, Any, T]) -> T:
+    """Return the result of the worker, unless the watch of the scratch space fails first.
+
+    The export then ends before the worker does, which may take seconds.
+    """
+
+    async def watch() -> None:
+        try:
+            await watch_scratch(context, run.vm, pool)
+        except Problem:
+            worker.cancel()
+            with contextlib.suppress(Problem):
+                await context.host.disk_exports.finish(run.vm, succeeded=False)
+            raise
+
+    try:
+        async with asyncio.TaskGroup() as group:
+            worker, watcher = group.create_task(work), group.create_task(watch())
+            await asyncio.wait([worker])
+            if not worker.cancelled():
+                watcher.cancel()
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from None
+    return worker.result()
+
+
+def _load_source(reader: Reader, context: NodeContext, run: BackupRun, repository: str) -> _Source:
+    row, desired = get_vm(reader, run.vm), desired_vm(reader, context, run.vm)
+    newest = backups_in(reader, run.destination, repository)[-1:]
+    return _Source(
+        spec=load_spec(reader, row),
+        user_data=row.user_data,
+        disks={disk.number: disk_spec(desired, disk) for disk in desired.disks},
+        scratch_pool=scratch_pool(reader, run.vm),
+        previous=next((backup for backup in newest if not backup.damage and not backup.deleter), None),
+    )
+
+
+def _export_spec(context: NodeContext, run: BackupRun, source: _Source) -> ExportSpec:
+    return ExportSpec(
+        vm=run.vm,
+        backup=run.id,
+        destination=run.destination,
+        previous_backup=source.previous.id if source.previous else None,
+        disks={f"disk{number}": disk for number, disk in source.disks.items()},
+        scratch_directory=context.host_path(source.scratch_pool.path),
+    )
+
+
+def _with_real_sizes(spec: VmSpec, export: Export) -> VmSpec:
+    """A disk can be larger than the database says: LVM rounds up, and an enlargement can be interrupted."""
+    pairs = zip(spec.disks, export.disks, strict=True)
+    return replace(spec, disks=tuple(replace(disk, size_bytes=exported.size_bytes) for disk, exported in pairs))
+
+
+def _manifest(context: NodeContext, run: BackupRun, source: _Source, export: Export) -> bytes:
+    manifest = Manifest(
+        backup=run.id,
+        cluster=context.cluster,
+        release=__version__,
+        taken_at_ms=run.started_at_ms,
+        consistency=export.consistency,
+        vm=source.spec,
+        user_data=context.decrypt(source.user_data),
+    )
+    return encode_manifest(manifest)

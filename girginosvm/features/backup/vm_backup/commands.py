@@ -1,0 +1,120 @@
+"""Commands that make, cancel, protect and delete backups of VMs."""
+
+from typing import Annotated
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, Invalid, field_error
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup import runs, service
+from girginosvm.features.backup.vm_backup.service import BackupRef, BackupStarted
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.state.tx import Tx
+
+
+@action(
+    "POST /v1/vms/{vm}/backups",
+    cli="vm backup run",
+    permission="vmbackup.create",
+    summary="Back up a VM",
+    audit="back up VM {vm}",
+    response=BackupStarted,
+    status=202,
+    levels=(3,),
+    examples=("girginosvm vm backup run web01 --destination s3-prod",),
+)
+class RunVmBackup(Command, frozen=True, kw_only=True):
+    """The VM keeps running. With a guest agent, its file systems are frozen for a moment. Every backup is complete, but
+    only changed data is sent. Stopping, starting, deleting or moving the VM cancels the backup; snapshots and changes
+    of its disks are refused until the backup has ended."""
+
+    vm: VmRef
+    destination: Annotated[
+        str, field("Where the backup goes; empty: the only destination.", resource="destination", max_length=63)
+    ] = ""
+    bandwidth_mib_s: Annotated[
+        int,
+        field("MiB per second that are sent at most; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
+    ] = 0
+
+    def apply(self, tx: Tx) -> BackupStarted:
+        destination = self.destination or _only_destination(tx)
+        return service.request_backup(tx, self.vm, destination, bandwidth_bytes_s=self.bandwidth_mib_s * MIB)
+
+
+def _only_destination(tx: Tx) -> str:
+    destinations = tx.column("SELECT id FROM destination ORDER BY id LIMIT 2")
+    if len(destinations) == 1:
+        return str(destinations[0])
+    if destinations:
+        detail, hint = phrase("name one of the destinations with --destination"), "girginosvm backup destination list"
+    else:
+        detail, hint = phrase("there is no destination for backups yet"), "girginosvm backup destination add --help"
+    raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/destination", detail),))
+
+
+@action(
+    "POST /v1/vms/{vm}/backups/cancel",
+    cli="vm backup cancel",
+    permission="vmbackup.create",
+    summary="Cancel the backup of a VM that is being made",
+    audit="cancel the backup of VM {vm}",
+    response=dict[str, str],
+    levels=(3,),
+)
+class CancelVmBackup(Command, frozen=True, kw_only=True):
+    """The guest and the earlier backups are not affected. The next backup uses the data that was sent so far."""
+
+    vm: VmRef
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        name = get_vm(tx, self.vm).name
+        if not runs.cancel_by_user(tx, self.vm):
+            raise Conflict("not-cancellable", phrase("no backup of VM {name} is being made", name=name))
+        return {"vm": self.vm}
+
+
+@action(
+    "POST /v1/vm-backups/{backup}/protect",
+    cli="vm backup protect",
+    permission="vmbackup.protect",
+    summary="Keep a backup from being deleted; --off ends that",
+    audit="change the protection of backup {backup}",
+    response=dict[str, str | bool],
+    levels=(3,),
+)
+class ProtectVmBackup(Command, frozen=True, kw_only=True):
+    """Neither a backup policy nor `vm backup rm` deletes a protected backup."""
+
+    backup: BackupRef
+    off: Annotated[bool, field("End the protection.")] = False
+
+    def apply(self, tx: Tx) -> dict[str, str | bool]:
+        row = service.get_usable_backup(tx, self.backup)
+        if row.protected == self.off:
+            tx.execute("UPDATE vm_backup SET protected = ? WHERE id = ?", (int(not self.off), self.backup))
+            kind = "vm.backup-unprotected" if self.off else "vm.backup-protected"
+            tx.event(kind, "vm", row.vm, event_text(kind, backup=row.id, name=row.vm_name), backup=row.id)
+        return {"backup": self.backup, "protected": not self.off}
+
+
+@action(
+    "DELETE /v1/vm-backups/{backup}",
+    cli="vm backup rm",
+    permission="vmbackup.delete",
+    summary="Delete a backup at its destination",
+    audit="delete backup {backup}",
+    response=BackupStarted,
+    status=202,
+    destructive=True,
+    levels=(3,),
+)
+class RemoveVmBackup(Command, frozen=True, kw_only=True):
+    """The other backups of the VM stay complete. Data that they also need stays at the destination."""
+
+    backup: BackupRef
+
+    def apply(self, tx: Tx) -> BackupStarted:
+        return service.remove_backup(tx, self.backup)

@@ -1,0 +1,194 @@
+"""Lists and shows backups of VMs, together with those that are being made."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.core.errors import NotFound
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic
+from girginosvm.features.backup.vm_backup.records import find_backup
+from girginosvm.features.backup.vm_backup.service import BackupRef
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.state.pagination import fetch_page
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
+
+# SQLite uses the indexes of a part only if each column has the same affinity in both: hence the casts and plus signs.
+_SQL: Final = """SELECT b.id, b.created_index, b.vm, ifnull(vm.name, b.vm_name) AS vm_name, b.project, b.cluster,
+  d.name AS destination, CASE WHEN deleter <> '' THEN 'deleting' WHEN damage <> '' THEN 'damaged' ELSE 'complete' END
+  AS state, taken_at_ms, consistency, size_bytes, read_bytes, sent_bytes, protected, verified_at_ms, damage, policy,
+  vm.id IS NOT NULL AS vm_exists, '' AS operation, ifnull(t.result, '') AS restore_test,
+  ifnull(t.at_ms, 0) AS restore_tested_at_ms, ifnull(t.problem, '') AS restore_test_problem
+FROM vm_backup b JOIN destination d ON d.id = b.destination LEFT JOIN vm ON vm.id = b.vm
+  LEFT JOIN restore_test t ON t.backup = b.id
+UNION ALL SELECT r.id, r.created_index, r.vm, +vm.name, vm.project, CAST('' AS TEXT), d.name,
+  iif(attempts, 'running', 'waiting'), CAST(iif(attempts, started_at_ms, o.created_at_ms) AS INTEGER), CAST('' AS TEXT),
+  CAST((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = r.vm) AS INTEGER), CAST(0 AS INTEGER),
+  CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST('' AS TEXT), policy, 1, +r.operation, '', 0, ''
+FROM backup_run r JOIN destination d ON d.id = r.destination JOIN vm ON vm.id = r.vm
+  JOIN operation o ON o.id = r.operation"""
+# ?1 is what the user has given, and ?2 the name in it. The subquery only lets SQLite use an index.
+_IS_OF_VM: Final = """vm IN (VALUES (?1) UNION SELECT id FROM vm WHERE name = ?2 UNION SELECT vm FROM vm_backup
+  WHERE vm_name = ?2) AND ?1 IN (vm, vm_name, lower(project) || '/' || vm_name)"""
+_SAME_NAMES: Final = ("id", "vm", "vm_name", "project", "cluster", "destination", "state", "consistency", "policy")
+_COLUMNS: Final = {
+    **{name: name for name in (*_SAME_NAMES, "size_bytes", "read_bytes", "sent_bytes", "protected", "vm_exists")},
+    "taken_at": "taken_at_ms",
+    "verified_at": "verified_at_ms",
+    "restore_test": "restore_test",
+    "restore_tested_at": "restore_tested_at_ms",
+}
+
+
+class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
+    """``state``: `waiting` or `running` with an ``operation``, `complete`, `damaged` with a ``damage``, or `deleting`.
+    ``taken_at``: the moment whose data it has. ``size_bytes``: the size of the disks. ``read_bytes`` and
+    ``sent_bytes``: what was read from them and sent to the destination; 0 if a scan has found the backup. ``policy``:
+    empty if no backup policy has made it. ``restore_test``: empty, `passed`, `unconfirmed` if the guest has run
+    without a guest agent, or `failed` with a ``restore_test_problem``."""
+
+    id: str
+    vm: str
+    vm_name: str
+    vm_exists: bool
+    project: str
+    cluster: str
+    destination: str
+    state: str
+    taken_at: str
+    consistency: str
+    size_bytes: int
+    read_bytes: int
+    sent_bytes: int
+    protected: bool
+    verified_at: str | None
+    damage: str
+    restore_test: str
+    restore_tested_at: str | None
+    restore_test_problem: str
+    policy: str
+    operation: str
+
+
+class VmBackupDetails(VmBackup, frozen=True, kw_only=True):
+    """``repository`` is a path below the destination, and ``snapshot`` the ID for restic. ``key`` is the ID of the
+    recovery key that opens it. ``frozen_ms``: how long the file systems of the guest were frozen."""
+
+    repository: str = ""
+    snapshot: str = ""
+    key: str = ""
+    node: str = ""
+    frozen_ms: int = 0
+    duration_s: int = 0
+    vcpu: int = 0
+    memory_bytes: int = 0
+    disks: tuple[SavedDisk, ...] = ()
+    nics: tuple[SavedNic, ...] = ()
+
+
+class VmBackups(msgspec.Struct, frozen=True):
+    """One page of backups."""
+
+    items: list[VmBackup]
+    next: str
+    applied_index: int
+
+
+def _to_response(row: Row) -> VmBackup:
+    times = {
+        "taken_at": rfc3339(row["taken_at_ms"]),
+        "verified_at": rfc3339(row["verified_at_ms"]) if row["verified_at_ms"] else None,
+        "restore_tested_at": rfc3339(row["restore_tested_at_ms"]) if row["restore_tested_at_ms"] else None,
+    }
+    return msgspec.convert(row | times, VmBackup, strict=False)
+
+
+def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> VmBackups:
+    request = msgspec.structs.replace(request, sort=request.sort or "-taken_at")
+    sql, indexed = f"SELECT * FROM ({_SQL}) WHERE {condition}", frozenset({"taken_at"})
+    rows, cursor = fetch_page(reader, sql, _COLUMNS, request, indexed_fields=indexed, sql_params=values)
+    return VmBackups([_to_response(row) for row in rows], cursor, reader.applied_index)
+
+
+@action(
+    "GET /v1/vm-backups",
+    cli="vm backup list",
+    permission="vmbackup.read",
+    summary="List backups of VMs, newest first",
+    response=VmBackups,
+    positionals=("vm",),
+    examples=(
+        "girginosvm vm backup list web01",
+        "girginosvm vm backup list --filter destination=s3-prod",
+        "girginosvm vm backup list --filter vm_exists=false",
+    ),
+)
+class ListVmBackups(ListQuery, frozen=True, kw_only=True):
+    """Backups stay when their VM is deleted; a policy can limit that with --keep-deleted. `backup scan` adds those that
+    only a destination has."""
+
+    vm: Annotated[
+        str, field("VM, also a deleted one, by name, project/name or ID; empty: all VMs.", max_length=127)
+    ] = ""
+
+    def fetch(self, reader: Reader) -> VmBackups:
+        if not self.vm:
+            return _page(reader, self, "true")
+        vm = self.vm.strip().lower()
+        return _page(reader, self, _IS_OF_VM, vm, vm.rpartition("/")[2])
+
+
+@action(
+    "GET /v1/vms/{vm}/backups",
+    permission="vmbackup.read",
+    summary="List the backups of one VM, newest first",
+    response=VmBackups,
+)
+class ListBackupsOfVm(ListQuery, frozen=True, kw_only=True):
+    """Those at all destinations, and the one that is being made."""
+
+    vm: VmRef
+
+    def fetch(self, reader: Reader) -> VmBackups:
+        return _page(reader, self, "vm = ?", self.vm)
+
+
+@action(
+    "GET /v1/vm-backups/{backup}",
+    cli="vm backup show",
+    permission="vmbackup.read",
+    summary="Show a backup of a VM",
+    response=VmBackupDetails,
+)
+class ShowVmBackup(Query, frozen=True, kw_only=True):
+    """With the disks and interfaces that the VM had, and what restic needs to find the backup."""
+
+    etag_rows = (("vm_backup", "id"),)
+    backup: BackupRef
+
+    def fetch(self, reader: Reader) -> VmBackupDetails:
+        listed = reader.one(f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.backup,))
+        if listed is None:
+            raise NotFound("vm-backup-missing", phrase("there is no backup {backup}", backup=self.backup))
+        values, row = msgspec.structs.asdict(_to_response(listed)), find_backup(reader, self.backup)
+        if row is None:
+            return VmBackupDetails(**values)
+        spec = row.spec
+        return VmBackupDetails(
+            **values,
+            repository=row.repository,
+            snapshot=row.snapshot,
+            key=row.key,
+            node=reader.value("SELECT name FROM node WHERE id = ?", (row.node,)) or "",
+            frozen_ms=row.frozen_ms,
+            duration_s=round(row.duration_ms / 1000),
+            vcpu=spec.vcpu,
+            memory_bytes=spec.memory_bytes,
+            disks=spec.disks,
+            nics=spec.nics,
+        )

@@ -1,0 +1,137 @@
+"""Compares the repositories at a destination with the list of backups, and reports the differences in batches."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from girginosvm.core import codec
+from girginosvm.core.backup.vm_jobs import FoundRepository, ListRepositories, ReadRepositories
+from girginosvm.core.errors import HostError, Invalid, PreconditionFailed, as_problem
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.destination.service import load_destination, load_keys
+from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, decode_manifest
+from girginosvm.features.backup.vm_backup.records import BackupScan, StoredBackup, backups_in
+from girginosvm.features.backup.vm_backup.reporting import deliver
+from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure
+from girginosvm.features.backup.vm_backup.scan_commands import MAX_ROWS, ReportScan
+from girginosvm.features.backup.vm_backup.service import NOT_FOUND, has_lost_its_node, needed_node
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.state.reader import Reader
+
+_REPOSITORIES_IN_A_JOB: Final = 25
+_MAX_REPORT_BYTES: Final = codec.MAX_COMMAND_BYTES // 2
+
+
+async def scan_destination(context: NodeContext, scan: BackupScan) -> None:
+    """Carry out a scan and report its end. It can be repeated."""
+    with contextlib.suppress(PreconditionFailed):
+        scanner, failure = _Scanner(context, scan), None
+        try:
+            await scanner.run()
+        except Exception as error:
+            failure = Failure.of(as_problem(error))
+        await deliver(context, scanner.report(is_last=True, failure=failure))
+
+
+class _Scanner:
+    def __init__(self, context: NodeContext, scan: BackupScan) -> None:
+        self._context = context
+        self._scan = scan
+        self._unreadable: dict[str, tuple[str, Message | str]] = {}  # error code and reason, by repository
+        self.report = partial(ReportScan, destination=scan.destination, node=scan.node, scan=scan.created_index)
+
+    async def run(self) -> None:
+        """Raises HostError at the end if some repositories could not be read."""
+        context = self._context
+        destination, keys = await load_destination(context, self._scan.destination), await load_keys(context)
+        found = await context.workers.run(ListRepositories(destination))
+        paths = sorted({*found, *await context.read(self._load_paths)})
+        for start in range(0, len(paths), _REPOSITORIES_IN_A_JOB):
+            # Read before the destination is, so that a backup that is completed meanwhile does not count as missing.
+            listed = await context.read(partial(self._load_backups, paths[start : start + _REPOSITORIES_IN_A_JOB]))
+            known = await context.read(partial(_known_snapshots, listed))
+            job = ReadRepositories(destination=destination, keys=keys, known=known, manifest_name=MANIFEST_FILE)
+            await self._report_differences(listed, await context.workers.run(job))
+        if self._unreadable:
+            path, (code, reason) = next(iter(self._unreadable.items()))
+            detail = phrase(
+                "repositories that could not be read: {count}; the backups in all others are listed. {path}: {reason}",
+                count=len(self._unreadable),
+                path=path,
+                reason=reason,
+            )
+            raise HostError(code, detail)
+
+    def _load_paths(self, reader: Reader) -> list[str]:
+        sql = "SELECT DISTINCT repository FROM vm_backup WHERE destination = ?"
+        return reader.column(sql, (self._scan.destination,))
+
+    def _load_backups(self, paths: list[str], reader: Reader) -> dict[str, list[StoredBackup]]:
+        return {path: backups_in(reader, self._scan.destination, path) for path in paths}
+
+    async def _report_differences(self, listed: dict[str, list[StoredBackup]], found: list[FoundRepository]) -> None:
+        for batch in _batches([backup for repository in found for backup in self._new_backups(repository)]):
+            await deliver(self._context, self.report(found=batch))
+        unseen = [row for each in found for row in listed[each.path] if row.snapshot not in each.snapshots]
+        missing = await self._context.read(
+            lambda reader: [row.id for row in unseen if needed_node(reader, row) in ("", self._scan.node)]
+        )
+        for start in range(0, len(missing), MAX_ROWS):
+            await deliver(self._context, self.report(missing=tuple(missing[start : start + MAX_ROWS])))
+
+    def _new_backups(self, repository: FoundRepository) -> Iterator[CompleteBackup]:
+        if (problem := repository.problem) is not None:
+            self._unreadable[repository.path] = problem.code, problem.detail_message or problem.detail
+        for snapshot, content in repository.manifests.items():
+            try:
+                yield _to_backup(repository, snapshot, content)
+            except Invalid as error:
+                self._unreadable[repository.path] = error.code, error.cause
+
+
+def _known_snapshots(listed: dict[str, list[StoredBackup]], reader: Reader) -> dict[str, tuple[str, ...]]:
+    """A backup that has lost its node is reported again, so that it gets the one that has found it.
+
+    So is one that the last scan has not found.
+    """
+    return {
+        path: tuple(row.snapshot for row in backups if row.damage != NOT_FOUND and not has_lost_its_node(reader, row))
+        for path, backups in listed.items()
+    }
+
+
+def _to_backup(repository: FoundRepository, snapshot: str, content: bytes) -> CompleteBackup:
+    manifest = decode_manifest(content)
+    if repository.path.partition(".")[0] != f"{manifest.cluster}/vm/{manifest.vm.id}":
+        raise Invalid("backup-unusable", phrase("it has a backup of another VM: {name}", name=manifest.vm.name))
+    return CompleteBackup(
+        id=manifest.backup,
+        cluster=manifest.cluster,
+        repository=repository.path,
+        key=repository.key,
+        snapshot=snapshot,
+        taken_at_ms=manifest.taken_at_ms,
+        consistency=manifest.consistency,
+        spec=manifest.vm,
+    )
+
+
+def _batches(backups: list[CompleteBackup]) -> Iterator[tuple[CompleteBackup, ...]]:
+    """Split backups into reports that fit into a log entry."""
+    batch: list[CompleteBackup] = []
+    batch_bytes = 0
+    for backup in backups:
+        size = len(msgspec.msgpack.encode(backup))
+        if batch and (len(batch) == MAX_ROWS or batch_bytes + size > _MAX_REPORT_BYTES):
+            yield tuple(batch)
+            batch, batch_bytes = [], 0
+        batch.append(backup)
+        batch_bytes += size
+    if batch:
+        yield tuple(batch)

@@ -1,0 +1,143 @@
+"""The commands that build the list of backups from what a destination has."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, Unavailable
+from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.vm_backup.records import BackupScan, find_backup, find_scan, resolve
+from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure, NodeId, insert_backup, work_ended
+from girginosvm.features.backup.vm_backup.service import (
+    NOT_FOUND,
+    clear_damage,
+    has_lost_its_node,
+    mark_damaged,
+    user_of,
+)
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.operation import service as operations
+from girginosvm.state.tx import Tx
+
+MAX_ROWS: Final = 100  # of each kind in one report
+
+
+class ScanStarted(msgspec.Struct, frozen=True):
+    """The request was accepted. ``operation`` ends when ``node`` has read all repositories."""
+
+    destination: str
+    operation: str
+    node: str
+
+
+@action(
+    "POST /v1/backup-destinations/{destination}/scan",
+    cli="backup scan",
+    permission="vmbackup.scan",
+    summary="List the backups of VMs that a destination has",
+    audit="scan destination {destination}",
+    response=ScanStarted,
+    status=202,
+    levels=(3,),
+    examples=("girginosvm backup scan s3-prod",),
+)
+class ScanDestination(Command, frozen=True, kw_only=True):
+    """Backups that `vm backup list` lacks are added to it, also those of another cluster if its recovery key was added.
+    Backups that the destination no longer has leave the list. Nothing is changed at the destination."""
+
+    destination: Annotated[NameOrId, field("Destination, by name or ID.", resource="destination")]
+    node: Annotated[
+        str, field("Node that reads the destination; empty: the one that is asked.", resource="node", max_length=63)
+    ] = ""
+
+    def apply(self, tx: Tx) -> ScanStarted:
+        name, node = get_destination(tx, self.destination).name, nodes.get_node(tx, self.node or tx.node)
+        if nodes.unreachable_name(tx, node.id):
+            raise Conflict("node-unheard", phrase("node {name} is unreachable", name=node.name))
+        if find_scan(tx, self.destination) is not None:
+            detail = phrase("destination {name} is being scanned", name=name)
+            raise Unavailable("backup-in-use", detail, hint="girginosvm operation list")
+        operation = operations.start(
+            tx,
+            kind="backup.scan",
+            resource="destination",
+            subject_id=self.destination,
+            name=name,
+            node=node.id,
+            generation=tx.index,
+        )
+        tx.insert(
+            "backup_scan", destination=self.destination, created_index=tx.index, node=node.id, operation=operation
+        )
+        return ScanStarted(self.destination, operation, node.id)
+
+
+@action(
+    "POST /v1/backup-destinations/{destination}/scan/report",
+    permission="vmbackup.report",
+    summary="Report backups that a scan has found, or its end",
+    audit="report the scan of destination {destination}",
+    response=dict[str, str],
+    levels=(3,),
+)
+class ReportScan(Command, frozen=True, kw_only=True):
+    """A report can be repeated: backups that are in the list already stay as they are."""
+
+    destination: Annotated[str, field("ID of the destination.", max_length=64)]
+    node: NodeId
+    scan: Annotated[int, field("Log index of the request.", ge=0)]
+    found: Annotated[tuple[CompleteBackup, ...], field("Backups that the list lacks.", max_length=MAX_ROWS)] = ()
+    missing: Annotated[tuple[str, ...], field("IDs of backups that the destination lacks.", max_length=MAX_ROWS)] = ()
+    is_last: Annotated[bool, field("The scan has ended.")] = False
+    failure: Annotated[Failure | None, field("What it could not read.")] = None
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        nodes.require_own_node(tx, self.node)
+        scan = find_scan(tx, self.destination)
+        if scan is None or (scan.created_index, scan.node) != (self.scan, self.node):
+            raise work_ended(self.destination)
+        added, removed = scan.added, scan.removed
+        for backup in self.found:
+            if resolve(tx, backup.id) is None:
+                insert_backup(tx, backup, destination=self.destination, node=self.node, policy="")
+                added += 1
+            elif (row := find_backup(tx, backup.id)) and row.destination == self.destination:
+                node = self.node if has_lost_its_node(tx, row) else row.node
+                tx.execute("UPDATE vm_backup SET node = ? WHERE id = ?", (node, row.id))
+                if (row.damage, row.snapshot) == (NOT_FOUND, backup.snapshot):
+                    clear_damage(tx, (row.id,))
+        removed += sum(self._remove(tx, backup) for backup in self.missing)
+        tx.execute(
+            "UPDATE backup_scan SET added = ?, removed = ? WHERE destination = ?", (added, removed, self.destination)
+        )
+        if self.is_last:
+            self._finish(tx, msgspec.structs.replace(scan, added=added, removed=removed))
+        return {"destination": self.destination}
+
+    def _remove(self, tx: Tx, backup: str) -> int:
+        """Return how many rows were deleted.
+
+        Running work needs its row. A protection and a policy are only in the row, and have to outlast an empty share.
+        """
+        row = find_backup(tx, backup)
+        if row is None or row.destination != self.destination or row.deleter:
+            return 0
+        if row.protected or row.policy or user_of(tx, backup):
+            mark_damaged(tx, (backup,), row.damage or NOT_FOUND)
+            return 0
+        return tx.execute("DELETE FROM vm_backup WHERE id = ?", (backup,))
+
+    def _finish(self, tx: Tx, scan: BackupScan) -> None:
+        failure, subject = self.failure or Failure("", ""), self.destination
+        operations.finish(
+            tx, subject, self.scan, code=failure.code, problem=failure.detail, problem_message=failure.message
+        )
+        name = get_destination(tx, self.destination).name
+        text = event_text("backup.scanned", name=name, added=scan.added, removed=scan.removed)
+        tx.event("backup.scanned", "destination", self.destination, text)

@@ -1,0 +1,60 @@
+"""Watches the space for what a guest overwrites during its backup. When that runs out, the guest's writes fail."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, NoReturn
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import PoolFacts
+from girginosvm.core.host.pool_paths import pool_kind
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.pool.records import Pool, find_pool_by_name
+from girginosvm.features.storage.pool.service import get_pool
+from girginosvm.features.vm.vm.records import disks_of
+from girginosvm.state.reader import Reader
+
+INTERVAL_S: Final = 1.0
+# Stays free also in a pool without a reserve.
+MIN_FREE_BYTES: Final = 256 * MIB
+# Noticing a shortage and ending the export may take so many intervals, in which the guest continues to write.
+_INTERVALS_TO_STOP: Final = 5
+
+
+def scratch_pool(reader: Reader, vm: str) -> Pool:
+    """Return the first directory among the pools of a VM's disks, the default pool, and all others."""
+    pools = [get_pool(reader, disk.pool) for disk in disks_of(reader, vm)]
+    pools += filter(None, [find_pool_by_name(reader, "default")])
+    pools += reader.load(Pool, "SELECT * FROM pool ORDER BY name")
+    for pool in pools:
+        if pool_kind(pool.path) == "directory":
+            return pool
+    raise HostError("pool-missing", phrase("a backup needs a storage pool that is a directory"))
+
+
+def is_short_of_space(facts: PoolFacts, reserve_percent: int, growth_bytes: int) -> bool:
+    """Whether scratch files that have grown by so much in one interval would soon use the reserve of their pool."""
+    reserve_bytes = max(facts.capacity_bytes * reserve_percent // 100, MIN_FREE_BYTES)
+    return facts.free_bytes - _INTERVALS_TO_STOP * growth_bytes < reserve_bytes
+
+
+async def watch_scratch(context: NodeContext, vm: str, pool: Pool) -> NoReturn:
+    """Raise HostError when the pool gets too full for the export of a running VM, or if the export was interrupted."""
+    used_bytes = 0
+    while True:
+        before = used_bytes
+        try:
+            used_bytes = await context.host.disk_exports.scratch_bytes(vm)
+        except HostError as error:
+            if error.code == "disk-export-failed":  # after others, such as a restart of libvirt, it continues
+                raise
+        facts = await context.host.volumes.facts(context.host_path(pool.path))
+        if facts.capacity_bytes and is_short_of_space(facts, pool.reserve_percent, max(0, used_bytes - before)):
+            detail = phrase(
+                "the backup was stopped: pool {pool} has too little free space for what the guest overwrites meanwhile",
+                pool=pool.name,
+            )
+            raise HostError("backup-scratch-full", detail)
+        await asyncio.sleep(INTERVAL_S)

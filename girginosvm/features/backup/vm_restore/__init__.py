@@ -1,0 +1,1 @@
+"""Restores of backups: as a new VM, or in place."""

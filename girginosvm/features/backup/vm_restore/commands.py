@@ -1,0 +1,162 @@
+"""The command that restores a backup, and the reports of the node that does it."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from msgspec.structs import replace
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.records import find_backup
+from girginosvm.features.backup.vm_backup.service import BackupRef
+from girginosvm.features.backup.vm_restore.in_place import InPlaceTask, keep_user_data
+from girginosvm.features.backup.vm_restore.new_vm import LiveTask, NewVmTask
+from girginosvm.features.backup.vm_restore.ownership import may_inherit_login
+from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted
+from girginosvm.features.backup.vm_restore.service import start_restore
+from girginosvm.features.backup.vm_restore.task import RestoreTask
+from girginosvm.features.vm.vm import rows, tasks
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.state.tx import Tx
+
+_MAX_NETWORKS: Final = 64
+NewName = Annotated[
+    str,
+    field(
+        "Name of the new VM; empty: the name in the backup.",
+        pattern=r"^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)?$",
+        pattern_help="lowercase letters, digits and hyphens, no hyphen at either end, at most 63 characters",
+        max_length=63,
+    ),
+]
+InPlace = Annotated[bool, field("Replace the disks of the VM that was backed up. Its old disks are retained.")]
+TargetNode = Annotated[
+    str, field("Node for the new VM; empty: the cluster chooses one.", resource="node", max_length=63)
+]
+TargetPool = Annotated[
+    str, field("Storage pool for all disks; empty: each keeps its own.", resource="pool", max_length=63)
+]
+NetworkPair = Annotated[str, field("", max_length=127)]
+Start = Annotated[bool, field("Start the VM when it is restored.")]
+Live = Annotated[bool, field("Start the new VM at once; it reads from the backup until its disks are complete.")]
+
+
+def to_request(
+    backup: str, *, name: str, in_place: bool, node: str, pool: str, networks: tuple[str, ...], start: bool, live: bool
+) -> RestoreRequest:
+    """Return the request for these options. Raises Invalid if they contradict each other."""
+    for option, value in (("name", name), ("node", node), ("networks", networks)):
+        if in_place and value:
+            detail = phrase("--replace keeps the name, the node and the networks of the VM")
+            raise Invalid("body-invalid", detail, errors=(field_error(f"/{option}", detail),))
+    if in_place and live:
+        detail = phrase("--live creates a VM; to replace one, delete it first and keep its disks")
+        raise Invalid("body-invalid", detail, errors=(field_error("/live", detail),))
+    replacements: dict[str, str] = {}
+    for pair in networks:
+        old, _, new = (part.strip().lower() for part in pair.partition("="))
+        if not (old and new) or replacements.setdefault(old, new) != new:
+            detail = phrase("expected OLD=NEW, once for each network, and not {value}", value=repr(pair))
+            raise Invalid("body-invalid", detail, errors=(field_error("/networks", detail),))
+    return RestoreRequest(
+        backup=backup, name=name, replace=in_place, node=node, pool=pool, networks=replacements, start=start, live=live
+    )
+
+
+@action(
+    "POST /v1/vm-backups/{backup}/restore",
+    cli="vm backup restore",
+    permission="vmbackup.restore",
+    summary="Restore a backup as a new VM, or in place",
+    audit="restore backup {backup}",
+    response=RestoreStarted,
+    status=202,
+    levels=(3,),
+    destructive=True,
+    preview_path="/v1/vm-backups/{backup}/restore",
+    examples=(
+        "girginosvm vm backup restore 5d0c9a1e --name web01-check",
+        "girginosvm vm backup restore 5d0c9a1e --replace",
+        "girginosvm vm backup restore 5d0c9a1e --live",
+        "girginosvm vm backup restore 5d0c9a1e --pool fast --network public=lan --start",
+    ),
+)
+class RestoreBackup(Command, frozen=True, kw_only=True):
+    """While the VM of the backup exists, this creates a copy with new addresses, switched off. A VM that was deleted
+    gets its ID back, and its addresses if they are free. With `--replace` the VM runs until the new disks are complete,
+    is then powered off, and starts from them. If a restore fails or is cancelled, everything is as before. With
+    `--live` a new VM starts before its data has arrived; only the deletion of that VM cancels its restore."""
+
+    backup: BackupRef
+    name: NewName = ""
+    replace: InPlace = False
+    purge: Annotated[bool, field("With --replace: delete the old disks, with all data on them.")] = False
+    node: TargetNode = ""
+    pool: TargetPool = ""
+    networks: Annotated[
+        tuple[NetworkPair, ...],
+        field(
+            "OLD=NEW: put the interfaces of network OLD into network NEW.",
+            flag="network",
+            separated=True,
+            max_length=_MAX_NETWORKS,
+        ),
+    ] = ()
+    start: Start = False
+    live: Live = False
+
+    def validate(self) -> None:
+        self._request()
+
+    def apply(self, tx: Tx) -> RestoreStarted:
+        return start_restore(tx, self._request())
+
+    def _request(self) -> RestoreRequest:
+        if self.purge and not self.replace:
+            detail = phrase("--purge has no effect without --replace")
+            raise Invalid("body-invalid", detail, errors=(field_error("/purge", detail),))
+        request = to_request(
+            self.backup,
+            name=self.name,
+            in_place=self.replace,
+            node=self.node,
+            pool=self.pool,
+            networks=self.networks,
+            start=self.start,
+            live=self.live,
+        )
+        return replace(request, purge=self.purge)
+
+
+@action(
+    "POST /v1/vms/{vm}/restore/report",
+    permission="vm.report",
+    summary="Report that the disks of a restore are complete",
+    audit="report the restored disks of VM {vm}",
+    response=dict[str, str],
+    levels=(3, 4),
+)
+class ReportRestoredDisks(Command, frozen=True, kw_only=True):
+    """They are not written again after a crash. The user-data is a secret, so only the backup itself has it."""
+
+    vm: Annotated[str, field("ID of the VM.", max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    task: Annotated[int, field("Log index of the request.", ge=0)]
+    user_data: Annotated[str, field("cloud-init user-data of the backup.", secret="seal")] = ""
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        task = tasks.get_running_task(tx, self.vm, self.node, self.task)
+        if not isinstance(task, RestoreTask):
+            raise tasks.task_ended(self.vm)
+        tasks.update_task(tx, self.vm, replace(task, has_disks=True))
+        backup, project = find_backup(tx, task.backup), get_vm(tx, self.vm).project
+        if isinstance(task, NewVmTask) and (backup is None or may_inherit_login(tx, backup, project)):
+            rows.update_vm(tx, self.vm, user_data=self.user_data)
+        if isinstance(task, InPlaceTask):
+            keep_user_data(tx, self.vm, self.user_data)
+        if isinstance(task, LiveTask):
+            task.start_guest(tx, get_vm(tx, self.vm))
+        return {"vm": self.vm}

@@ -1,0 +1,204 @@
+"""Restores a backup on the node of its VM."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from typing import Final
+
+from msgspec.structs import replace
+
+from girginosvm.core.backup.firmware_files import FIRMWARE_FILES
+from girginosvm.core.backup.restores import RestoreDisks, TargetDisk
+from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavailable
+from girginosvm.core.host.host_types import DiskSpec
+from girginosvm.core.texts.messages import message
+from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, check_manifest, disk_file
+from girginosvm.features.backup.vm_backup.records import get_backup
+from girginosvm.features.backup.vm_backup.repositories import repository_of
+from girginosvm.features.backup.vm_restore import firmware
+from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
+from girginosvm.features.backup.vm_restore.in_place import InPlaceTask
+from girginosvm.features.backup.vm_restore.live_pull import LivePull
+from girginosvm.features.backup.vm_restore.new_vm import LiveTask, NewVmTask
+from girginosvm.features.backup.vm_restore.task import RestoreTask
+from girginosvm.features.storage.pool.service import get_pool
+from girginosvm.features.vm.vm.desired_state import DesiredDisk
+from girginosvm.features.vm.vm.on_host import plan as plans
+from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler
+from girginosvm.features.vm.vm.tasks import decode_task
+from girginosvm.state.reader import Reader
+
+_REPORT_RETRY_S: Final = 2.0
+_RESTART_PAUSE_S: Final = 15.0
+
+
+async def _restore_new_vm(work: TaskContext, task: NewVmTask) -> None:
+    files = await fill_new_vm(work, task)
+    work.commit()
+    await _set_up_firmware(work, task, files)
+
+
+async def fill_new_vm(work: TaskContext, task: NewVmTask) -> dict[str, bytes]:
+    """Write the disks, and return the files for the VM's firmware. The task can still be cancelled afterwards."""
+    files = None
+    if not await _has_disks(work):
+        await work.show(message("step.restoring"))
+        files = await _write_disks(work, task)
+    await work.reload()
+    if firmware.has_firmware_state(work.vm):
+        files = files or await _read_backup(work, task, ())
+    return files or {}
+
+
+async def _set_up_firmware(work: TaskContext, task: RestoreTask, files: dict[str, bytes]) -> None:
+    backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
+    if backup.vm == work.vm.id:
+        await firmware.keep_files_of_deleted_vm(work)
+    if firmware.has_firmware_state(work.vm):
+        await firmware.install_files(work, work.vm, files)
+
+
+async def _restore_live(work: TaskContext, task: LiveTask) -> None:
+    """The guest changes disks, UEFI variables and TPM from the report on. So they are set up only before it."""
+    pull = LivePull(work, task)
+    try:
+        if not await _has_disks(work):
+            files = await _create_disks(work, task)
+            report = await _build_report(work, task, files)
+            await pull.attach()
+            await work.reload()
+            await _set_up_firmware(work, task, files)
+            await _report(work, report)
+        await pull.run()
+    finally:
+        work.node.host.overlays.forget(work.vm.id)
+
+
+async def _restore_in_place(work: TaskContext, task: InPlaceTask) -> None:
+    files = None
+    if not await _has_disks(work):
+        async with work.beside_guest(message("step.restoring")):
+            files = await _write_disks(work, task)
+    restored = replace(work.vm, firmware=task.firmware, options=task.with_firmware(work.vm.options))
+    changes_firmware = firmware.has_firmware_state(work.vm) or firmware.has_firmware_state(restored)
+    if changes_firmware:
+        files = files or await _read_backup(work, task, ())
+    work.commit()
+    await work.reload()
+    await work.steps.run(work.vm, plans.PowerOff("it is restored from a backup"))
+    if changes_firmware:
+        await firmware.keep_old_files(work)
+        await firmware.install_files(work, replace(restored, generation=work.vm.generation), files or {})
+
+
+async def _has_disks(work: TaskContext) -> bool:
+    """Read the task again: after a power failure, this node has only now caught up with the log."""
+    await work.reload()
+    task = work.vm.task and decode_task(work.vm.task)
+    return isinstance(task, RestoreTask) and task.has_disks
+
+
+async def _write_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]:
+    """Write all disks and record that in the log. Returns the other files of the backup."""
+    files = await _create_disks(work, task)
+    await _report(work, await _build_report(work, task, files))
+    return files
+
+
+async def _create_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]:
+    """Returns the other files of the backup. The disks of a live restore get only their zeros, which takes seconds."""
+    volumes, disks = work.node.host.volumes, await _new_disks(work, task)
+    async with contextlib.AsyncExitStack() as writing:
+        if not task.has_incomplete_disks:
+            await _wait_for_turn(work, writing)
+        targets = []
+        for disk in disks:
+            await volumes.remove(disk.path)  # a crash may have left its tables inconsistent
+            await work.steps.run(work.vm, plans.EnsureVolume(disk))
+            opened = await writing.enter_async_context(volumes.fill(DiskSpec(disk.path, disk.format, "")))
+            name = disk_file(disk.number)
+            targets.append(TargetDisk(name=name, path=opened.path, format=opened.format, size_bytes=disk.size_bytes))
+        return await _read_backup(work, task, tuple(targets))
+
+
+async def _build_report(work: TaskContext, task: RestoreTask, files: dict[str, bytes]) -> ReportRestoredDisks:
+    """Raises an error if the files are not those of the task's backup."""
+    backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
+    content = files.get(MANIFEST_FILE, b"")
+    manifest = check_manifest(content, backup=backup.id, vm=backup.vm, taken_at_ms=backup.taken_at_ms)
+    return ReportRestoredDisks(vm=work.vm.id, node=work.node.node, task=work.index, user_data=manifest.user_data)
+
+
+async def _wait_for_turn(work: TaskContext, writing: contextlib.AsyncExitStack) -> None:
+    slots = work.node.workers.restore_slots
+    must_wait = slots.locked()
+    if must_wait:
+        await work.show(message("step.restore-queued"))
+    await writing.enter_async_context(slots)
+    if must_wait:
+        await work.show(message("step.restoring"))
+
+
+async def _read_backup(work: TaskContext, task: RestoreTask, disks: tuple[TargetDisk, ...]) -> dict[str, bytes]:
+    backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
+    job = RestoreDisks(
+        repository=await repository_of(work.node, backup),
+        snapshot=backup.snapshot,
+        disks=disks,
+        files=(MANIFEST_FILE, *FIRMWARE_FILES),
+        only_zeros=task.has_incomplete_disks,
+    )
+    return await work.node.workers.run(job, operation=work.vm.task.operation if work.vm.task else None)
+
+
+async def _report(work: TaskContext, report: ReportRestoredDisks) -> None:
+    """Wait for a quorum, so that an election does not cost the work of hours."""
+    while True:
+        with contextlib.suppress(NoQuorum, OutcomeUnknown, Unavailable):
+            await work.node.propose(report)
+            return
+        await asyncio.sleep(_REPORT_RETRY_S)
+
+
+async def _new_disks(work: TaskContext, task: RestoreTask) -> list[DesiredDisk]:
+    def load(reader: Reader) -> list[DesiredDisk]:
+        return [
+            DesiredDisk(
+                path=work.node.host_path(disk.path),
+                format=disk.format,
+                size_bytes=disk.size_bytes,
+                pool=work.node.host_path(get_pool(reader, disk.pool).path),
+                number=disk.n,
+            )
+            for disk in task.new_disks(reader, work.vm.id)
+        ]
+
+    return await work.node.read(load)
+
+
+async def _remove_new_disks(work: TaskContext, task: RestoreTask) -> None:
+    """They may have filled the file system that the log needs. The end of the task lets the node try again."""
+    for disk in await _new_disks(work, task):
+        with contextlib.suppress(HostError):
+            await work.node.host.volumes.remove(disk.path)
+
+
+async def _undo_live(work: TaskContext, task: LiveTask) -> None:
+    """Disks that a guest may have written go only with their VM."""
+    if not await _has_disks(work):
+        await _remove_new_disks(work, task)
+    elif not work.vm.deletion:  # the log starts the task again, and an error that lasts must not fill it
+        await asyncio.sleep(_RESTART_PAUSE_S)
+
+
+async def _undo_in_place(work: TaskContext, task: InPlaceTask) -> None:
+    await _remove_new_disks(work, task)
+    await firmware.put_old_files_back(work)
+
+
+HANDLERS: Final[dict[type, object]] = {
+    NewVmTask: TaskHandler(_restore_new_vm, undo=_remove_new_disks),
+    LiveTask: TaskHandler(_restore_live, undo=_undo_live),
+    InPlaceTask: TaskHandler(_restore_in_place, undo=_undo_in_place),
+}

@@ -1,0 +1,221 @@
+"""Restores the disks of a VM that exists. It runs from its old disks until the new ones are complete."""
+
+from __future__ import annotations
+
+import msgspec
+from msgspec.structs import replace
+
+from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic
+from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
+from girginosvm.features.backup.vm_backup.service import needed_node
+from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
+from girginosvm.features.backup.vm_restore.ownership import may_return_login
+from girginosvm.features.backup.vm_restore.request import (
+    RestoreRequest,
+    bytes_by_pool,
+    choose_pools,
+    has_same_interfaces,
+    new_disks,
+    with_network_reset,
+)
+from girginosvm.features.backup.vm_restore.task import RestoreTask
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.replication.firmware.tpm_service import forget_tpm
+from girginosvm.features.replication.firmware.uefi_service import forget_variables
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.storage.pool.space import bytes_on_file_system
+from girginosvm.features.vm.snapshot import service as snapshots
+from girginosvm.features.vm.vm import rows, tasks
+from girginosvm.features.vm.vm.capacity import require_space
+from girginosvm.features.vm.vm.options import VmOptions, get_options, platform_of, store_options
+from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, find_vm
+from girginosvm.features.vm.vm.requirements import missing_firmware, require_uefi
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
+    """Writes new disks and powers the VM off. They then replace the old ones, which are retained without ``purge``.
+
+    The other fields are the settings that belong to the data on the disks, as the backup has them.
+    """
+
+    kind = "vm.restore-in-place"
+    operation_kind = "vm.restore"
+
+    firmware: str
+    image_name: str
+    options: VmOptions
+    nics: tuple[SavedNic, ...]
+    purge: bool = False
+
+    def new_disks(self, db: Database, vm: str) -> list[Disk]:
+        sql = "SELECT *, '' AS image, '' AS image_format, 1 AS full_copy FROM restore_disk WHERE vm = ? ORDER BY n"
+        return db.load(Disk, sql, (vm,))
+
+    def with_firmware(self, options: VmOptions) -> VmOptions:
+        """Return the options with Secure Boot, TPM and devices as the restored system needs them."""
+        return replace(options, secure_boot=self.options.secure_boot, tpm=self.options.tpm, **platform_of(self.options))
+
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        disks = self._take_new_disks(tx, vm)
+        _release_old_disks(tx, vm, purge=self.purge)
+        for disk in disks:
+            rows.insert_disk(tx, disk)
+        image = vm.image if vm.image_name == self.image_name else ""
+        rows.update_vm(tx, vm.id, firmware=self.firmware, image=image, image_name=self.image_name)
+        store_options(tx, vm.id, self._new_options(tx, vm))
+        self._restore_login(tx, vm)
+        forget_variables(tx, vm.id)
+        forget_tpm(tx, vm.id)
+        code = "vm.restored.purged" if self.purge else "vm.restored.in-place"
+        tx.event("vm.restored", "vm", vm.id, event_text(code, name=vm.name, backup=self.backup))
+        return True
+
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        """Let the node delete the new disks. After a failover it has had no chance to do that."""
+        _take_user_data(tx, vm.id)
+        for disk in self._take_new_disks(tx, vm):
+            rows.discard_disk(tx, vm, disk)
+
+    def list_leftovers(self, tx: Tx, vm: Vm) -> None:
+        """Keep the VM off if it may have the UEFI variables and the TPM of the backup with its old disks."""
+        if self.has_disks and (
+            self.options.tpm or "uefi" in (self.firmware, vm.firmware) or get_options(tx, vm.id).tpm
+        ):
+            rows.next_generation(tx, vm.id, power="off")
+
+    def _take_new_disks(self, tx: Tx, vm: Vm) -> list[Disk]:
+        disks = self.new_disks(tx, vm.id)
+        tx.execute("DELETE FROM restore_disk WHERE vm = ?", (vm.id,))
+        return disks
+
+    def _restore_login(self, tx: Tx, vm: Vm) -> None:
+        """Give the VM the SSH keys and user-data of the backup. Those of a rebuild would run in the old system."""
+        user_data, backup = _take_user_data(tx, vm.id), find_backup(tx, self.backup)
+        if user_data is not None and backup is not None and may_return_login(tx, backup, vm):
+            rows.update_vm(tx, vm.id, user_data=user_data, ssh_keys=msgspec.json.encode(backup.spec.ssh_keys).decode())
+            store_options(tx, vm.id, replace(get_options(tx, vm.id), is_clone=self.options.is_clone))
+
+    def _new_options(self, tx: Tx, vm: Vm) -> VmOptions:
+        """cloud-init must find the instance that the disks know, or it would set the guest up again."""
+        present, saved = self.with_firmware(get_options(tx, vm.id)), self.options
+        present = replace(present, was_adopted=saved.was_adopted)
+        if not has_same_interfaces(self.nics, saved_nics(tx, vm.id)):
+            return with_network_reset(present, max(present.instance, saved.instance) + 1)
+        return replace(
+            present,
+            instance=saved.instance,
+            network_only=saved.network_only,
+            has_reset_hook=saved.has_reset_hook,
+        )
+
+
+@since(version=2)
+def keep_user_data(tx: Tx, vm: str, user_data: str) -> None:
+    """Keep the encrypted user-data of a backup until the VM switches to its disks."""
+    tx.execute("INSERT OR REPLACE INTO restore_user_data VALUES (?, ?)", (vm, user_data))
+
+
+def _take_user_data(tx: Tx, vm: str) -> str | None:
+    user_data: str | None = tx.value("SELECT user_data FROM restore_user_data WHERE vm = ?", (vm,))
+    tx.execute("DELETE FROM restore_user_data WHERE vm = ?", (vm,))
+    return user_data
+
+
+def _release_old_disks(tx: Tx, vm: Vm, *, purge: bool) -> None:
+    """Replicated disks are retained or deleted when their nodes have taken them out of DRBD."""
+    snapshots.leave_in_disks(tx, vm, purge=purge)
+    is_replicated = replicas.uses_replicas(tx, vm.id)
+    if is_replicated:
+        standby = replicas.other_node(tx, vm.id, vm.node)
+        tx.execute("INSERT OR REPLACE INTO restore_replication VALUES (?, ?)", (vm.id, standby))
+        replicas.end_protection(tx, vm.id)
+        replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=not purge)
+    for disk in disks_of(tx, vm.id):
+        if is_replicated:
+            rows.delete_disk(tx, vm.id, disk.n)
+        else:
+            rows.release_disk(tx, vm, disk, purge=purge)
+
+
+class InPlacePlan(msgspec.Struct, frozen=True, kw_only=True):
+    """The VM, and the pool of each of its new disks."""
+
+    vm: Vm
+    pools: dict[SavedDisk, Pool]
+    remarks: tuple[Message, ...]
+
+
+def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) -> InPlacePlan:
+    """Raises the reason if the VM is gone, or its node lacks the backup, the firmware or the space. Changes nothing."""
+    spec, vm = backup.spec, find_vm(db, backup.vm)
+    if vm is None:
+        if db.one("SELECT 1 FROM vm WHERE project = ? AND name = ?", (backup.project, backup.vm_name)):
+            raise NotFound(
+                "vm-missing",
+                phrase("the VM of this backup no longer exists, and another VM has its name {vm}", vm=backup.vm_name),
+                hint=phrase("leave out --replace, and name the new VM with --name"),
+            )
+        raise NotFound(
+            "vm-missing",
+            phrase("there is no VM {vm}", vm=backup.vm_name),
+            hint=phrase("leave out --replace to create it again"),
+        )
+    if (owner := needed_node(db, backup)) not in ("", vm.node):
+        raise Conflict(
+            "backup-unusable",
+            phrase(
+                "the backup is on the own disk of node {node}, but VM {name} is on another node",
+                node=nodes.node_name(db, owner),
+                name=vm.name,
+            ),
+            hint=phrase("migrate the VM to that node, or restore a copy with --name"),
+        )
+    require_uefi(spec.firmware, spec.options)
+    if reason := missing_firmware(db, vm.node, spec.firmware, spec.options):
+        detail = phrase("node {node} {reason}", node=nodes.node_name(db, vm.node), reason=reason.message)
+        raise Conflict("firmware-missing", detail)
+    present = {disk.n: disk.pool for disk in disks_of(db, vm.id)}
+    chosen = {disk.number: request.pool or present.get(disk.number, "") for disk in spec.disks}
+    pools = choose_pools(db, spec.disks, chosen)
+    needs = bytes_by_pool(pools)
+    for pool in needs:
+        require_space(db, vm.node, pool, bytes_on_file_system(db, vm.node, pool, needs))
+    remarks = [
+        phrase("the backup has no disk {number}, so the VM loses it; it is retained", number=number)
+        for number in present
+        if number not in chosen and not request.purge
+    ]
+    if snapshots.snapshots_of(db, vm.id) and not request.purge:
+        remarks.append(phrase("the VM loses its snapshots; they stay in the retained disks"))
+    if replicas.uses_replicas(db, vm.id):
+        remarks.append(phrase("the new disks are replicated after the restore; until then the VM is not protected"))
+    return InPlacePlan(vm=vm, pools=pools, remarks=tuple(remarks))
+
+
+def book_new_disks(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, InPlaceTask, list[Message]]:
+    """Book the new disks. Returns the VM with the task to start, and the remarks for the user."""
+    if find_vm(tx, backup.vm):
+        tasks.get_own_vm(tx, backup.vm)
+    plan, spec = plan_in_place(tx, backup, request), backup.spec
+    for disk in new_disks(tx, plan.vm.id, plan.pools):
+        columns = {name: getattr(disk, name) for name in ("vm", "n", "pool", "path", "format", "size_bytes")}
+        tx.insert("restore_disk", node=plan.vm.node, **columns)
+    task = InPlaceTask(
+        backup=backup.id,
+        start=request.start,
+        generation=plan.vm.generation,
+        firmware=spec.firmware,
+        image_name=spec.image_name,
+        options=spec.options,
+        nics=spec.nics,
+        purge=request.purge,
+    )
+    return plan.vm, task, list(plan.remarks)

@@ -1,0 +1,184 @@
+"""Creates a VM from a backup. Its task keeps it from starting until its disks are complete."""
+
+from __future__ import annotations
+
+import contextlib
+from itertools import product
+
+from msgspec.structs import replace
+
+from girginosvm.core.access import TENANT_KIND
+from girginosvm.core.errors import Problem
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.manifest import SavedNic, VmSpec
+from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
+from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan, placement_inputs, plan_new_vm
+from girginosvm.features.backup.vm_restore.ownership import may_inherit_login, without_security_groups
+from girginosvm.features.backup.vm_restore.request import (
+    RestoreRequest,
+    has_same_interfaces,
+    new_disks,
+    with_network_reset,
+)
+from girginosvm.features.backup.vm_restore.task import RestoreTask
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.processor import pinning_service as pinnings
+from girginosvm.features.cluster.processor import service as processors
+from girginosvm.features.ha.guest_probe.service import set_probe
+from girginosvm.features.network.firewall import service as firewalls
+from girginosvm.features.network.network import service as networks
+from girginosvm.features.network.network.leases import macs
+from girginosvm.features.network.network.leases.changes import regain_secondary
+from girginosvm.features.network.network.projects import check_project
+from girginosvm.features.network.network.records import Network
+from girginosvm.features.vm.expected_vm import service as expected_vms
+from girginosvm.features.vm.schedule.service import insert_schedule
+from girginosvm.features.vm.vm import rows, tasks
+from girginosvm.features.vm.vm.desired_state import tap_name
+from girginosvm.features.vm.vm.options import store_options
+from girginosvm.features.vm.vm.records import Disk, Nic, Vm, disks_of
+from girginosvm.features.vm.vm.service import get_vm, save_placement
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+
+class NewVmTask(RestoreTask, frozen=True, kw_only=True):
+    """Fills the disks of a new VM. If that fails, the VM is deleted."""
+
+    kind = "vm.restore"
+
+    def new_disks(self, db: Database, vm: str) -> list[Disk]:
+        return disks_of(db, vm)
+
+    def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
+        tx.event("vm.restored", "vm", vm.id, event_text("vm.restored", name=vm.name, backup=self.backup))
+        return True
+
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        rows.next_generation(tx, vm.id, power="off", doomed="purge")
+
+
+class LiveTask(NewVmTask, frozen=True, kw_only=True):
+    """Lets a new VM run while its disks are filled (ADR 0049). ``has_disks``: they exist, and the guest may write.
+
+    From then on only the deletion of the VM gives them up.
+    """
+
+    kind = "vm.restore-live"
+    operation_kind = "vm.restore"
+    is_cancellable = False
+    has_incomplete_disks = True
+
+    def start_guest(self, tx: Tx, vm: Vm) -> None:
+        """Start the VM, unless a user has asked for something else since the request."""
+        if vm.generation == self.generation:
+            rows.next_generation(tx, vm.id, power="on")
+
+    def next_power(self, tx: Tx, vm: Vm) -> str:
+        return tasks.kept_power(tx, vm)
+
+    def cancel(self, tx: Tx, vm: Vm) -> None:
+        """A VM that stays needs its task, also if the node has given up for a deletion that was taken back since."""
+        if not self.has_disks:
+            super().cancel(tx, vm)
+        elif not vm.deletion:
+            tasks.start_task(tx, vm, self)
+
+
+def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, NewVmTask, list[Message]]:
+    """Insert the rows of the VM. Returns it with the task to start, and the remarks for the user."""
+    if tx.actor.kind == TENANT_KIND:
+        backup = without_security_groups(tx, backup)
+    plan = plan_new_vm(tx, backup, request)
+    spec = plan.spec
+    check_project(tx, spec.project)
+    if not may_inherit_login(tx, backup, spec.project):
+        spec = replace(spec, ssh_keys=())
+    vm, generation = tx.new_id(), 1
+    if plan.returns:
+        expected_vms.take_over(tx, spec.id)
+        # Above every generation that the VM has had. Hosts may still know those, and retained disks have them in
+        # their paths.
+        vm, generation = spec.id, max(tx.log_time_ms // 1000, tx.index)
+    placement = nodes.place(tx, *placement_inputs(tx, backup, plan, request.node))
+    save_placement(tx, vm, placement.node, generation, placement.candidates)
+    _insert_vm(tx, vm, spec, placement.node, generation)
+    for disk in new_disks(tx, vm, plan.pools):
+        rows.insert_disk(tx, disk)
+    for nic, network in plan.networks.items():
+        lease = _lease(tx, vm, plan, nic, network)
+        tap = tap_name(vm, nic.number)
+        rows.insert_nic(tx, Nic(vm=vm, n=nic.number, network=network.id, mac=lease.mac, address=lease.address, tap=tap))
+        regain_secondary(tx, lease.mac, nic.secondary if plan.returns else ())
+    pinnings.book(tx, vm, placement.node, plan.demand)
+    _store_settings(tx, vm, plan)
+    task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
+    return get_vm(tx, vm), task, [*plan.remarks, *(_lost_addresses(tx, spec) if plan.returns else ())]
+
+
+def _insert_vm(tx: Tx, vm: str, spec: VmSpec, node: str, generation: int) -> None:
+    copied = ("name", "project", "vcpu", "memory_bytes", "firmware", "image_name", "notes", "external_id")
+    rows.insert_vm(
+        tx,
+        vm,
+        node=node,
+        generation=generation,
+        power="off",
+        ssh_keys=spec.ssh_keys,
+        tags=spec.tags,
+        created_at_ms=tx.log_time_ms,
+        anti_affinity=spec.anti_affinity,
+        anti_affinity_soft=int(spec.anti_affinity_soft),
+        **{name: getattr(spec, name) for name in copied},
+    )
+
+
+def _lease(tx: Tx, vm: str, plan: NewVmPlan, nic: SavedNic, network: Network) -> networks.Lease:
+    """Give an interface of a VM that returns each of its former addresses that is free, and new ones otherwise."""
+    mac = ""
+    with contextlib.suppress(Problem):
+        mac = macs.check_chosen(tx, nic.mac) if plan.returns else ""
+
+    def lease(address: str, address6: str) -> networks.Lease:
+        project = plan.spec.project
+        return networks.lease(
+            tx, network.id, vm=vm, nic=nic.number, project=project, address=address, address6=address6, mac=mac
+        )
+
+    for addresses in product((nic.address, ""), (nic.address6, "")) if plan.returns else ():
+        with contextlib.suppress(Problem), tx.savepoint():
+            return lease(*addresses)
+    return lease("", "")
+
+
+def _lost_addresses(tx: Tx, spec: VmSpec) -> list[Message]:
+    present = {nic.number: (nic.address, nic.address6, *nic.secondary) for nic in saved_nics(tx, spec.id)}
+    return [
+        phrase("its former address {address} is not available; girginosvm vm show has the new one", address=address)
+        for nic in spec.nics
+        for address in (nic.address, nic.address6, *nic.secondary)
+        if address and address not in present[nic.number]
+    ]
+
+
+def _store_settings(tx: Tx, vm: str, plan: NewVmPlan) -> None:
+    spec = plan.spec
+    options = spec.options.without_isos()
+    if not plan.returns:  # cloud-init runs for the new ID, as in a clone
+        options = replace(
+            options, instance=0, network_only=False, has_reset_hook=False, was_adopted=False, is_clone=True
+        )
+    elif not has_same_interfaces(spec.nics, saved_nics(tx, vm)):
+        options = with_network_reset(options, options.instance + 1)
+    store_options(tx, vm, options)
+    processors.store_settings(tx, vm, plan.processor)
+    if spec.firewall is not None:
+        firewalls.store(tx, vm, spec.firewall)
+    elif other := [new for nic, new in plan.networks.items() if new.name != nic.network and new.firewall != "open"]:
+        firewalls.apply_preset_to_new_vm(tx, vm, "auto", other[0].id)
+    for schedule in spec.schedules:
+        insert_schedule(tx, vm, replace(schedule, id=tx.new_id()))
+    if spec.guest_probe and (spec.nics or not spec.guest_probe.startswith("tcp:")):
+        set_probe(tx, vm, spec.guest_probe)

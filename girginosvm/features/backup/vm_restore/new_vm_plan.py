@@ -1,0 +1,229 @@
+"""Finds out what a VM that is created from a backup gets in this cluster. Changes nothing."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
+from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.features.backup.vm_backup.service import needed_node
+from girginosvm.features.backup.vm_restore.live_requirements import require_possible
+from girginosvm.features.backup.vm_restore.request import RestoreRequest, bytes_by_pool, choose_pools
+from girginosvm.features.cluster.membership.service import membership_of
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.placement_types import GroupMembers, PlacementRequest, PoolSpace
+from girginosvm.features.cluster.processor import service as processors
+from girginosvm.features.cluster.processor.allocation import Demand
+from girginosvm.features.cluster.processor.compatibility import ProcessorSettings
+from girginosvm.features.network.firewall.rules import named_groups
+from girginosvm.features.network.network import service as networks
+from girginosvm.features.network.network.records import Network, find_network, network_named
+from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.storage.pool.space import with_space
+from girginosvm.features.vm.expected_vm.records import find_expected
+from girginosvm.features.vm.expected_vm.service import require_name_not_reserved
+from girginosvm.features.vm.vm.records import find_vm
+from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
+from girginosvm.features.vm.vm.service import group_members_by_node
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+# A node that has a domain or files under the ID of a VM that the cluster no longer has.
+_NODE_WITH_REMAINS: Final = """SELECT name FROM node WHERE id IN (SELECT node FROM vm_foreign WHERE id = ?1
+  UNION SELECT node FROM vm_leftover WHERE vm = ?1 UNION SELECT node FROM replica WHERE vm = ?1) ORDER BY name, id"""
+
+
+class NewVmPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """``spec`` has the settings as the VM gets them. ``returns``: it is the VM of the backup, with its ID."""
+
+    spec: VmSpec
+    returns: bool
+    pools: dict[SavedDisk, Pool]
+    networks: dict[SavedNic, Network]
+    remarks: tuple[Message, ...]
+
+    @property
+    def processor(self) -> ProcessorSettings:
+        """The CPU model and the machine type."""
+        return ProcessorSettings(cpu_model=self.spec.cpu_model, machine_type=self.spec.machine_type)
+
+    @property
+    def demand(self) -> Demand | None:
+        """The dedicated cores, if the VM has any."""
+        return Demand(self.spec.vcpu, self.spec.memory_bytes) if self.spec.has_dedicated_cores else None
+
+
+def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) -> NewVmPlan:
+    """Raises the reason if the name, a pool or a network does not fit. Other settings give way, with a remark."""
+    spec = backup.spec
+    require_uefi(spec.firmware, spec.options)
+    returns = _returns(db, spec, request)
+    spec = replace(spec, name=request.name or spec.name, project=backup.project)
+    _require_free_name(db, spec, returns=returns)
+    if not returns:
+        spec = replace(spec, external_id="", anti_affinity="", anti_affinity_soft=False, schedules=(), guest_probe="")
+    if request.is_isolated:
+        options = replace(spec.options, plan="", watchdog=False)
+        spec = replace(spec, nics=(), firewall=None, tags=(), has_dedicated_cores=False, options=options)
+    remarks = []
+    for adapt in (_adapt_plan, _adapt_firewall, _adapt_machine_type, _adapt_cpu_model):
+        if adapted := adapt(db, spec):
+            spec = adapted[0]
+            remarks.append(adapted[1])
+    if returns and spec.is_replicated:
+        remarks.append(
+            phrase("its disks were replicated; to have that again: girginosvm ha prepare {name}", name=spec.name)
+        )
+    pools = choose_pools(db, spec.disks, {disk.number: request.pool for disk in spec.disks})
+    if request.live:
+        require_possible(backup, pools.values())
+    return NewVmPlan(
+        spec=spec,
+        returns=returns,
+        pools=pools,
+        networks=_choose_networks(db, spec, request.networks),
+        remarks=tuple(remarks),
+    )
+
+
+def placement_inputs(
+    db: Reader | Tx, backup: StoredBackup, plan: NewVmPlan, node: str
+) -> tuple[PlacementRequest, dict[str, PoolSpace], dict[str, GroupMembers]]:
+    """Return the arguments for placement."""
+    spec, needs = plan.spec, bytes_by_pool(plan.pools)
+    node = _required_node(db, backup, node)
+    request = PlacementRequest(
+        memory_bytes=spec.memory_bytes,
+        disk_bytes=needs.total(),
+        pool="",
+        firmware=spec.firmware,
+        node=node,
+        group=spec.anti_affinity,
+        required=not spec.anti_affinity_soft,
+        excluded=networks.nodes_to_avoid(db, [network.id for network in plan.networks.values()], named=node),
+    )
+    request = with_processor(db, with_requirements(db, request, spec.options, plan.demand), plan.processor)
+    members = group_members_by_node(db, spec.project, spec.anti_affinity, with_copies=True)
+    return *with_space(db, request, needs), members
+
+
+def _required_node(db: Reader | Tx, backup: StoredBackup, chosen: str) -> str:
+    """Return the only node that may get the VM, if any. No other one can read a backup on a node's own disk.
+
+    The disk of a lost node may be in another host by now.
+    """
+    owner = needed_node(db, backup)
+    if membership_of(db, owner) == "gone":
+        owner = ""
+    if chosen:
+        nodes.get_node(db, chosen)
+    if chosen and owner not in ("", chosen):
+        raise Conflict(
+            "backup-unusable",
+            phrase(
+                "the backup is on the own disk of node {node}, and no other node can read it",
+                node=nodes.node_name(db, owner),
+            ),
+            hint=phrase("restore it on that node, and migrate the VM afterwards"),
+        )
+    return chosen or owner
+
+
+def _returns(db: Reader | Tx, spec: VmSpec, request: RestoreRequest) -> bool:
+    """Return whether the VM gets its ID back. While the original may still come back, another name gives a copy."""
+    if request.is_isolated or find_vm(db, spec.id):
+        return False
+    is_renamed = request.name not in ("", spec.name)
+    if node := db.value(_NODE_WITH_REMAINS, (spec.id,)):
+        if is_renamed:
+            return False
+        raise Conflict(
+            "vm-in-use",
+            phrase("node {node} still has VM {name}, or a part of it", node=node, name=spec.name),
+            hint=phrase("see girginosvm vm list --foreign, or restore a copy with --name"),
+        )
+    return not (is_renamed and find_expected(db, spec.id))
+
+
+def _require_free_name(db: Reader | Tx, spec: VmSpec, *, returns: bool) -> None:
+    original = find_vm(db, spec.id)
+    if db.one("SELECT 1 FROM vm WHERE project = ? AND name = ?", (spec.project, spec.name)):
+        raise Conflict(
+            "name-taken",
+            phrase("project {project} already has a VM named {name}", project=spec.project, name=spec.name),
+            hint=phrase("name the new VM with --name, or restore in place with --replace")
+            if original
+            else phrase("name the new VM with --name"),
+        )
+    expected = find_expected(db, spec.id) if returns else None
+    if expected is None or (expected.project, expected.name) != (spec.project, spec.name):
+        require_name_not_reserved(db, spec.project, spec.name)
+
+
+def _choose_networks(db: Reader | Tx, spec: VmSpec, replacements: dict[str, str]) -> dict[SavedNic, Network]:
+    for name in replacements:
+        if all(nic.network != name for nic in spec.nics):
+            detail = phrase("VM {name} had no interface in network {network}", name=spec.name, network=name)
+            names = ", ".join(dict.fromkeys(nic.network for nic in spec.nics if nic.network))
+            hint = phrase("its networks were: {names}", names=names) if names else ""
+            raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/networks", detail),))
+    found = {}
+    for nic in spec.nics:
+        name = replacements.get(nic.network, nic.network)
+        network = network_named(db, name) or find_network(db, name)
+        if network is None:
+            raise NotFound(
+                "network-missing",
+                phrase("there is no network {name}", name=name),
+                hint=phrase("create it, or choose another one with --network {old}=NETWORK", old=nic.network),
+            )
+        found[nic] = network
+    return found
+
+
+def _adapt_plan(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message] | None:
+    plan, sql = spec.options.plan, "SELECT 1 FROM plan WHERE name = ? AND vcpu = ? AND memory_mb = ?"
+    if not plan or db.one(sql, (plan, spec.vcpu, spec.memory_bytes // MIB)):
+        return None
+    remark = phrase("plan {plan} is missing or has another size; the VM keeps its size without a plan", plan=plan)
+    return replace(spec, options=replace(spec.options, plan="")), remark
+
+
+def _adapt_firewall(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message] | None:
+    policy = spec.firewall
+    used = sorted({*policy.groups, *named_groups(policy.rules)}) if policy else []
+    missing = [name for name in used if not db.one("SELECT 1 FROM security_group WHERE name = ?", (name,))]
+    if not missing or spec.plain_firewall is None:
+        return None
+    remark = phrase(
+        "security group {name} is missing; the VM is in no group, and has their former rules as its own",
+        name=", ".join(missing),
+    )
+    return replace(spec, firewall=spec.plain_firewall), remark
+
+
+def _adapt_machine_type(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message] | None:
+    if _is_offered(db, ProcessorSettings(machine_type=spec.machine_type)):
+        return None
+    remark = phrase("no node offers the machine type {name}; the VM gets that of a new VM", name=spec.machine_type)
+    return replace(spec, machine_type=""), remark
+
+
+def _adapt_cpu_model(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message] | None:
+    if _is_offered(db, ProcessorSettings(cpu_model=spec.cpu_model)):
+        return None
+    remark = phrase("no node offers the CPU model {name}; the VM gets that of a new VM", name=spec.cpu_model)
+    return replace(spec, cpu_model=processors.default_model(db)), remark
+
+
+def _is_offered(db: Reader | Tx, settings: ProcessorSettings) -> bool:
+    unsuitable = processors.unsuitable_nodes(db, settings)
+    sql = "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) ORDER BY id"
+    return not unsuitable or any(node not in unsuitable for node in db.column(sql))

@@ -1,0 +1,129 @@
+"""Shows what a restore would do. Nothing is reserved: the restore decides again."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from girginosvm.core.action import Query, action
+from girginosvm.core.errors import Problem
+from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.manifest import SavedDisk
+from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.features.backup.vm_backup.service import BackupRef, get_usable_backup
+from girginosvm.features.backup.vm_restore.commands import (
+    InPlace,
+    Live,
+    NewName,
+    Start,
+    TargetNode,
+    TargetPool,
+    to_request,
+)
+from girginosvm.features.backup.vm_restore.in_place import plan_in_place
+from girginosvm.features.backup.vm_restore.new_vm_plan import placement_inputs, plan_new_vm
+from girginosvm.features.backup.vm_restore.request import Remark, RestoreRequest, as_remarks
+from girginosvm.features.backup.vm_restore.service import damage_remarks
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.storage.pool.records import Pool
+from girginosvm.state.reader import Reader
+
+
+class RestoredDisk(msgspec.Struct, frozen=True):
+    """A disk that a restore would write, with the name of its pool."""
+
+    number: int
+    size_bytes: int
+    pool: str
+
+
+class RestorePreview(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """``result``: a copy with a new ID, the deleted VM with its ID, or new disks for the VM. ``refused`` has the reason
+    and the error code if the restore is not possible now. ``original_networks``: those that the VM had."""
+
+    name: str
+    taken_at: str
+    result: Literal["copy", "recreated", "replaced"] | None = None
+    node: str = ""
+    disks: list[RestoredDisk] = []
+    networks: list[str] = []
+    original_networks: list[str] = []
+    remarks: list[Remark] = []
+    refused: str = ""
+
+
+@action(
+    "GET /v1/vm-backups/{backup}/restore",
+    permission="vmbackup.read",
+    summary="Show what a restore of a backup would do",
+    response=RestorePreview,
+)
+class PreviewRestore(Query, frozen=True, kw_only=True):
+    """Changes nothing, and does not read the destination. `vm backup restore --dry-run` shows this."""
+
+    etag_rows = (("vm_backup", "id"),)
+    backup: BackupRef
+    name: NewName = ""
+    replace: InPlace = False
+    node: TargetNode = ""
+    pool: TargetPool = ""
+    networks: Annotated[str, field("Pairs OLD=NEW of networks, separated by commas.", max_length=8192)] = ""
+    start: Start = False
+    live: Live = False
+
+    def fetch(self, reader: Reader) -> RestorePreview:
+        request = to_request(
+            self.backup,
+            name=self.name,
+            in_place=self.replace,
+            node=self.node,
+            pool=self.pool,
+            networks=tuple(filter(None, self.networks.split(","))),
+            start=self.start,
+            live=self.live,
+        )
+        backup = get_usable_backup(reader, self.backup)
+        preview = RestorePreview(
+            name=self.name or backup.vm_name,
+            taken_at=rfc3339(backup.taken_at_ms),
+            original_networks=list(dict.fromkeys(nic.network for nic in backup.spec.nics if nic.network)),
+        )
+        try:
+            return (_in_place if self.replace else _new_vm)(reader, backup, request, preview)
+        except Problem as error:
+            reason = "; ".join(filter(None, (error.detail, error.hint)))
+            return msgspec.structs.replace(preview, refused=f"{reason} ({error.code})")
+
+
+def _in_place(reader: Reader, backup: StoredBackup, request: RestoreRequest, preview: RestorePreview) -> RestorePreview:
+    plan = plan_in_place(reader, backup, request)
+    lost = phrase("the VM is powered off, and continues without all that it has written since the backup")
+    return msgspec.structs.replace(
+        preview,
+        name=plan.vm.name,
+        result="replaced",
+        node=nodes.node_name(reader, plan.vm.node),
+        disks=_disks(plan.pools),
+        remarks=as_remarks((*damage_remarks(backup), lost, *plan.remarks)),
+    )
+
+
+def _new_vm(reader: Reader, backup: StoredBackup, request: RestoreRequest, preview: RestorePreview) -> RestorePreview:
+    plan = plan_new_vm(reader, backup, request)
+    placement = nodes.preview_placement(reader, *placement_inputs(reader, backup, plan, request.node))
+    nodes.require_placed(placement)
+    return msgspec.structs.replace(
+        preview,
+        result="recreated" if plan.returns else "copy",
+        node=nodes.node_name(reader, placement.node),
+        disks=_disks(plan.pools),
+        networks=[network.name for network in plan.networks.values()],
+        remarks=as_remarks((*damage_remarks(backup), *plan.remarks)),
+    )
+
+
+def _disks(pools: dict[SavedDisk, Pool]) -> list[RestoredDisk]:
+    return [RestoredDisk(disk.number, disk.size_bytes, pool.name) for disk, pool in pools.items()]

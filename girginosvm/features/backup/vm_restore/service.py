@@ -1,0 +1,27 @@
+"""Starts restores, for the command of users and for other features."""
+
+from __future__ import annotations
+
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.features.backup.vm_backup.service import get_usable_backup
+from girginosvm.features.backup.vm_restore.in_place import book_new_disks
+from girginosvm.features.backup.vm_restore.new_vm import create_vm
+from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
+from girginosvm.features.vm.vm import tasks
+from girginosvm.state.tx import Tx
+
+
+def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
+    """Let a node restore a backup, which cannot be deleted meanwhile. A new VM is deleted again if that fails."""
+    backup = get_usable_backup(tx, request.backup)
+    vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
+    started = tasks.start_task(tx, vm, task)
+    tx.event("vm.restore-asked", "vm", vm.id, event_text("vm.restore-asked", name=vm.name, backup=backup.id))
+    return RestoreStarted(vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *remarks]))
+
+
+def damage_remarks(backup: StoredBackup) -> list[Message]:
+    """A damaged backup is tried nevertheless: its destination may have been repaired, and every chunk is checked."""
+    return [phrase("the backup was found damaged: {reason}", reason=backup.damage)] if backup.damage else []

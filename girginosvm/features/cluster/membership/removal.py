@@ -1,0 +1,55 @@
+"""Removes a node from the cluster. With ``--lost`` this declares it lost, and deletes its VMs from the cluster."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.stored_messages import encode_message
+from girginosvm.features.cluster.membership import legacy, service
+from girginosvm.features.cluster.membership.removal_preview import check_removable
+from girginosvm.features.cluster.membership.responses import RemovalResult
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+@action(
+    "DELETE /v1/membership/members/{member}",
+    cli="membership remove",
+    permission="membership.remove",
+    summary="Remove another node from the cluster",
+    audit="remove node {member} from the cluster",
+    response=RemovalResult,
+    destructive=True,
+    preview_path="/v1/membership/members/{member}/parting",
+    levels=(1, 2),
+    examples=("girginosvm membership remove n3", "girginosvm membership remove n3 --lost --dry-run"),
+)
+class RemoveMember(Command, frozen=True, kw_only=True):
+    """The node loses its vote, and a CA rotation invalidates its keys. The host can join again later, as a new member.
+    A node with VMs is removed only with `--lost`, which deletes these VMs from the cluster, too: use it only if the
+    host is switched off for good. After a recovery of the cluster, this also deletes the data of lost nodes."""
+
+    member: Annotated[NameOrId, field("Node to remove.", resource="member")]
+    lost: Annotated[bool, field("The host is switched off for good: remove the node together with the VMs on it.")] = (
+        False
+    )
+
+    def apply(self, tx: Tx) -> RemovalResult:
+        name = check_removable(tx, tx.holdings, self.member, lost=self.lost)
+        vms = nodes.vm_names_on(tx, self.member)
+        nodes.delete_node(tx, self.member)
+        if service.membership_of(tx, self.member) == "member":
+            service.remove_member(tx, self.member, name, tx.reason)
+        text = event_text("membership.removed.lost" if vms else "membership.removed", name=name, names=", ".join(vms))
+        tx.event("membership.removed", "membership", self.member, encode_message(text, tx.level, max_length=2000))
+        return RemovalResult(self.member, name, vms, _unreachable_members(tx))
+
+
+@since(version=2, before=legacy.name_no_members)
+def _unreachable_members(tx: Tx) -> tuple[str, ...]:
+    """Return the names of the members that the CA rotation after a removal has to wait for."""
+    return tuple(tx.column("SELECT m.name FROM member m JOIN node_away a ON a.node = m.id ORDER BY m.name"))

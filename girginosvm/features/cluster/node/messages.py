@@ -1,0 +1,124 @@
+"""Messages that explain the result of placement for one node. Pure.
+
+Each is the end of a sentence that begins with the node, such as "node h2 is cordoned". The panel has translations, as
+``placed.CODE``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.texts.messages import Message, register_messages
+from girginosvm.features.cluster.node.stored_messages import STORED_MESSAGES
+
+_SHARE_NOW: Final = "{share} % of its memory is provisioned, this VM included"
+_SHARE_THEN: Final = "{share} % of its memory would be provisioned"
+_GROUP_TEXTS: Final = {
+    "": "",
+    "-node": "VMs of anti-affinity group {group} on it: {count}, ",
+    "-domain": "VMs of anti-affinity group {group} in failure domain {domain}: {count}, ",
+}
+MESSAGES: Final = {
+    "elsewhere": "is not the requested node",
+    "closed": "{why}",
+    "cordoned": "is cordoned",
+    "cordoned-why": "is cordoned: {why}",
+    "maintenance": "is in maintenance",
+    "maintenance-why": "is in maintenance: {why}",
+    "drained": "is drained",
+    "drained-why": "is drained: {why}",
+    "shutting-down": "is shutting down",
+    "kvm-lost": "has lost KVM, and does not emulate VMs",
+    "witness": "is a witness and runs no VMs",
+    "joining": "is still joining",
+    "gone": "is no longer a member of the cluster",
+    "away-s": "has been unreachable for {count} s",
+    "away-min": "has been unreachable for {count} min",
+    "away-h": "has been unreachable for {count} h",
+    "silent-min": "has sent no report for {count} min",
+    "silent-h": "has sent no report for {count} h",
+    "firmware": "has no {firmware} firmware",
+    "secure-boot": "has no UEFI firmware with the keys for Secure Boot",
+    "tpm": "cannot emulate a TPM: swtpm is not installed",
+    "cpu-model": "does not offer the CPU model {model}",
+    "machine-type": "does not offer the machine type {type}",
+    "cpu-acceleration": "runs VMs with {has}, but the guest was started with {needs}",
+    "cpu-unknown": "has not reported its processor yet; try again in a moment",
+    "cpu-vendor": "has a processor of {has}, but the guest was started on one of {needs}",
+    "cpu-features": "lacks CPU features that the guest was started with: {features}",
+    "more-cpu-incompatible": "other nodes with an unsuitable processor or QEMU: {count}",
+    "cores": "has too few free processors on one NUMA node: {free} free, {asked} requested",
+    "numa-memory": "has too little memory on a NUMA node with enough processors: {free} free, {asked} requested",
+    "huge-pages": "has too few huge pages on a NUMA node with enough processors: {free} free, {asked} requested",
+    "more-numa-node-full": "other nodes without a NUMA node that is large enough: {count}",
+    "network-faulty": "cannot set up network {network}: {why}",
+    "network-no-link": "has no link in network {network}",
+    "address-taken": "has another VM with the address {address}",
+    "network-elsewhere": "does not have network {network}",
+    "more-network-unavailable": "other nodes without the network: {count}",
+    "pool-unknown": "has not reported storage pool {pool} yet",
+    "pool-faulty": "cannot use storage pool {pool}: {why}",
+    "iso-missing": "does not have the ISO image {image} yet",
+    "memory": "has too little memory: {free} free, {asked} requested",
+    "memory-reserved": "has too little memory: {free} free beside {reserved} reserved for failovers, {asked} requested",
+    "pool-full": "has too little space in storage pool {pool}: {left} free above its reserve of {reserve}, {asked} "
+    "requested",
+    "group": "already has {names} of anti-affinity group {group}",
+    "group-more": "already has {names} and {more} more VMs of anti-affinity group {group}",
+    "group-standby": "is the standby node of {name} of anti-affinity group {group}",
+    "adopted": "had the VM when it was adopted",
+    "brought": "joined the cluster with this VM",
+    "left": "has the VM now",
+    # Counts of the nodes beyond the first ones. These are whole sentences.
+    "more-fit": "other suitable nodes: {count}",
+    "more-elsewhere": "other nodes that were not requested: {count}",
+    "more-node-cordoned": "other nodes that get no new VMs: {count}",
+    "more-node-unheard": "other unreachable nodes: {count}",
+    "more-firmware-missing": "other nodes without this firmware: {count}",
+    "more-pool-unknown": "other nodes that have not reported the storage pool yet: {count}",
+    "more-pool-faulty": "other nodes that cannot use the storage pool: {count}",
+    "more-memory-short": "other nodes with too little memory: {count}",
+    "more-pool-full": "other nodes with too little space in the storage pool: {count}",
+    "more-group-apart": "other nodes with a VM of the anti-affinity group: {count}",
+} | {
+    f"{code}{suffix}": f"{text}: {group}{share}"
+    for code, text, share in (
+        ("could", "is suitable, too", _SHARE_THEN),
+        ("asked", "was requested", _SHARE_NOW),
+        ("only", "is the only suitable node", _SHARE_NOW),
+        ("best", "is the best of {of} suitable nodes", _SHARE_NOW),
+    )
+    for suffix, group in _GROUP_TEXTS.items()
+}
+
+register_messages("placed", MESSAGES)
+
+
+class PlacementMessage(msgspec.Struct, frozen=True):
+    """A message by its code, with its values. Numbers stay numbers, so that the panel can format them."""
+
+    code: str
+    values: dict[str, str | int] = {}
+
+    @property
+    def text(self) -> str:
+        """In English."""
+        return MESSAGES[self.code].format(**self.values)
+
+    @property
+    def message(self) -> Message:
+        """The same as a part of an error."""
+        return Message(f"placed.{self.code}", {**self.values})
+
+    @property
+    def stored_text(self) -> str:
+        """The text as it is written into the database."""
+        return STORED_MESSAGES[self.code].format(**self.values)
+
+
+def shown_text(stored_text: str, code: str, values: Mapping[str, str | int]) -> str:
+    """The English text of a stored message for users; the stored text if a newer release has stored it."""
+    return MESSAGES[code].format(**values) if code in MESSAGES else stored_text

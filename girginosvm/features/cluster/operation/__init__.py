@@ -1,0 +1,1 @@
+"""Operations: work that continues after its request was answered."""

@@ -1,0 +1,130 @@
+"""These queries list and show operations."""
+
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.core.errors import ErrorInfo, NotFound
+from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.stored_messages import decode_message
+from girginosvm.features.cluster.operation import records
+from girginosvm.features.cluster.operation.responses import Operation, Operations
+from girginosvm.features.cluster.operation.service import part_of
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.state.pagination import load_page
+from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import SHOWN_TEXT
+
+_SQL: Final = "SELECT operation.*, node.name AS node_name FROM operation LEFT JOIN node ON node.id = operation.node"
+# How users see problems that commands store, by their beginning. Stored texts never change.
+_SHOWN_PROBLEMS: Final = {
+    "overtaken by a later request: ": "replaced by a newer request: ",
+    "given up by ": "marked as failed by ",
+}
+_SHOWN_PROBLEM_SQL: Final = ", ".join(f"replace(problem, '{old}', '{new}')" for old, new in _SHOWN_PROBLEMS.items())
+COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "subject_name", "state", "actor")} | {
+    "step": f"{SHOWN_TEXT}(step, 'step')",
+    "node": "node_name",
+    "created_at": "created_at_ms",
+    "finished_at": "finished_at_ms",
+    # This is all that a row shows, for `search~word`.
+    "search": f"concat_ws(' ', kind, subject_name, subject_id, node, node_name, actor, {SHOWN_TEXT}(step, 'step'), "
+    f"{_SHOWN_PROBLEM_SQL})",
+}
+
+
+class _ListedOperation(records.Operation, frozen=True, kw_only=True):
+    """A row of ``_SQL``. ``node_name`` is None if the node was removed, or if the work belongs to no node."""
+
+    node_name: str | None
+
+
+def shown_problem(text: str) -> str:
+    """Return the text for users of a problem that a command has stored."""
+    for stored, shown in _SHOWN_PROBLEMS.items():
+        if text.startswith(stored):
+            return shown + text.removeprefix(stored)
+    return text
+
+
+def _problem(row: records.Operation) -> ErrorInfo | None:
+    if not row.problem_code:
+        return None
+    message = msgspec.json.decode(row.problem_message, type=Message) if row.problem_message else None
+    return ErrorInfo(row.problem_code, shown_problem(row.problem), message)
+
+
+def _to_response(row: _ListedOperation) -> Operation:
+    """Convert a row to a response. Progress is not replicated: the node that does the work adds it."""
+    message = decode_message(row.step, "step")
+    return Operation(
+        id=row.id,
+        kind=row.kind,
+        noun=row.resource,
+        subject_id=row.subject_id,
+        subject_name=row.subject_name,
+        node=row.node_name or row.node,
+        state=row.state,
+        step=message.text if message else row.step,
+        step_said=message,
+        progress=None,
+        problem=_problem(row),
+        actor=row.actor,
+        why=row.reason,
+        created_at=rfc3339(row.created_at_ms),
+        finished_at=rfc3339(row.finished_at_ms) if row.finished_at_ms is not None else None,
+    )
+
+
+def recent_operations(reader: Reader, vm: str) -> list[Operation]:
+    """Return the last 20 operations of a VM and of its tasks, newest first."""
+    rows = reader.load(
+        _ListedOperation,
+        f"{_SQL} WHERE subject_id = ? OR subject_id BETWEEN ? AND ? "
+        "ORDER BY operation.created_index DESC, operation.id LIMIT 20",
+        (vm, part_of(vm, "task"), part_of(vm, "task~")),
+    )
+    return [_to_response(row) for row in rows]
+
+
+def resolve(reader: Reader, text: str) -> str | None:
+    """Return the ID if there is such an operation. Operations have no names."""
+    return text if reader.one("SELECT 1 FROM operation WHERE id = ?", (text,)) else None
+
+
+@action(
+    "GET /v1/operations",
+    cli="operation list",
+    permission="operation.read",
+    summary="List operations, oldest first",
+    response=Operations,
+)
+class ListOperations(ListQuery, frozen=True, kw_only=True):
+    """An operation is a change that takes time, such as creating a VM."""
+
+    def fetch(self, reader: Reader) -> Operations:
+        rows, next_cursor = load_page(_ListedOperation, reader, _SQL, COLUMNS, self)
+        return Operations([_to_response(row) for row in rows], next_cursor, reader.applied_index)
+
+
+@action(
+    "GET /v1/operations/{operation}",
+    cli="operation show",
+    permission="operation.read",
+    summary="Show an operation",
+    response=Operation,
+)
+class ShowOperation(Query, frozen=True, kw_only=True):
+    """State, current step and progress of an operation; if it has failed, the reason."""
+
+    etag_rows = (("operation", "id"),)
+    operation: Annotated[NameOrId, field("ID of the operation.", resource="operation")]
+
+    def fetch(self, reader: Reader) -> Operation:
+        row = reader.load_one(_ListedOperation, f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.operation,))
+        if row is None:
+            raise NotFound("operation-missing", phrase("there is no operation {operation}", operation=self.operation))
+        return _to_response(row)

@@ -1,0 +1,89 @@
+"""Commands that set the default CPU model, and the one with which a node reports its processor."""
+
+from typing import Annotated
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.fields import ReportNumber, field
+from girginosvm.core.host.processor_types import HOST_MODEL, HostProcessor
+from girginosvm.core.texts.messages import event_text
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.processors import host_processor
+from girginosvm.features.cluster.processor import service
+from girginosvm.features.cluster.processor.compatibility import name_features
+from girginosvm.features.cluster.processor.overview import describe_default
+from girginosvm.features.cluster.processor.responses import DefaultCpuModel
+from girginosvm.state.tx import Tx
+
+
+def _set_default(tx: Tx, model: str) -> DefaultCpuModel:
+    if model != service.default_model(tx):
+        tx.execute("UPDATE processor_default SET cpu_model = ? WHERE one = 1", (model,))
+        tx.event("processor.default-set", "cluster", "", event_text("processor.default-set", model=model))
+    return describe_default(tx)
+
+
+@action(
+    "POST /v1/cpu-models/default",
+    cli="cpu-model set",
+    permission="processor.set",
+    summary="Set the CPU model of new VMs",
+    audit="set the CPU model of new VMs to {cpu_model}",
+    response=DefaultCpuModel,
+    levels=(3,),
+    positionals=("cpu_model",),
+    examples=("girginosvm cpu-model set Skylake-Server-v5",),
+)
+class SetDefaultCpuModel(Command, frozen=True, kw_only=True):
+    """With a model that all nodes offer, VMs can move between hosts of different generations. Existing VMs keep their
+    model; `vm set --cpu-model default` gives this one to a VM."""
+
+    cpu_model: Annotated[service.QemuName, field("CPU model, as `cpu-model list` shows it, or host.")]
+
+    def apply(self, tx: Tx) -> DefaultCpuModel:
+        return _set_default(tx, service.find_model(tx, self.cpu_model))
+
+
+@action(
+    "DELETE /v1/cpu-models/default",
+    cli="cpu-model reset",
+    permission="processor.set",
+    summary="Give new VMs the processor of their host again",
+    audit="reset the CPU model of new VMs",
+    response=DefaultCpuModel,
+    levels=(3,),
+)
+class ResetDefaultCpuModel(Command, frozen=True, kw_only=True):
+    """New VMs get the CPU model host, as in a new cluster. Existing VMs keep their model."""
+
+    def apply(self, tx: Tx) -> DefaultCpuModel:
+        return _set_default(tx, HOST_MODEL)
+
+
+@action(
+    "POST /v1/nodes/processor",
+    permission="processor.report",
+    summary="Report the processor and the machine types of a node",
+    audit="report the processor of node {node}",
+    response=dict[str, str],
+    levels=(3,),
+)
+class ReportProcessor(Command, frozen=True, kw_only=True):
+    """Each node reports this for itself after a change. It is too long to be a part of the heartbeat."""
+
+    node: Annotated[str, field("Member ID of the node.", max_length=64)]
+    processor: Annotated[HostProcessor, field("What the host offers to guests.")]
+    sequence: ReportNumber = 0
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        nodes.require_own_node(tx, self.node)
+        name, before = nodes.get_node(tx, self.node).name, host_processor(tx, self.node)
+        nodes.reject_stale_report(tx, self.node, "processor", self.sequence)
+        encoded = msgspec.json.encode(self.processor).decode()
+        tx.execute("INSERT OR REPLACE INTO node_processor VALUES (?, ?)", (self.node, encoded))
+        # An update of microcode or kernel can take features away. VMs that left before it then cannot return.
+        if before and (lost := set(before.features).difference(self.processor.features)):
+            text = event_text("processor.features-lost", name=name, features=name_features(lost))
+            tx.event("processor.features-lost", "node", self.node, text)
+        return {"node": self.node}

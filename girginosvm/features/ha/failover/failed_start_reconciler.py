@@ -1,0 +1,48 @@
+"""Asks for the move of each VM of this node whose start has failed for a while."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from girginosvm.features.ha.failover.failed_starts import RETRY_FOR_MS, MoveAfterFailedStart, failed_starts
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.watches import own_vms
+from girginosvm.features.shared.work_queue import WorkQueue
+from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.state.reader import Reader
+
+_CHECK_INTERVAL_S: Final = 5.0
+
+
+class FailedStartReconciler:
+    """Measures how long each VM has failed to start. It asks only when the standby node can take the VM."""
+
+    name = "failed-starts"
+    watched_tables = ("network_problem", "ha_policy", *own_vms("vm_found", "replica_found", "ha_vm"))
+    resync_s = 30.0
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._failing_since_ms: dict[tuple[str, int], int] = {}  # by VM and generation
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Run one round. Returns the seconds until the next one while a VM does not start."""
+        node, now_ms = self._context.node, self._context.clock.monotonic_ms()
+        starts = await self._context.read(lambda reader: failed_starts(reader, node))
+        keys = [(start.id, start.generation) for start in starts]
+        self._failing_since_ms = {key: self._failing_since_ms.get(key, now_ms) for key in keys}
+        for (vm, generation), since_ms in self._failing_since_ms.items():
+            is_due = now_ms - since_ms >= RETRY_FOR_MS and vm not in queue.active()
+            if is_due and await self._context.read(partial(_can_move, vm=vm)):
+                queue.submit(vm, partial(self._propose, MoveAfterFailedStart(vm=vm, node=node, generation=generation)))
+        return _CHECK_INTERVAL_S if starts else None
+
+    async def _propose(self, command: MoveAfterFailedStart) -> None:
+        await self._context.propose(command)
+
+
+def _can_move(reader: Reader, vm: str) -> bool:
+    row = get_vm(reader, vm)
+    return has_target(reader, row) and not address_conflict(reader, vm, standby_of(reader, row))

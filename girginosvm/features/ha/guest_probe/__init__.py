@@ -1,0 +1,1 @@
+"""Finds guests that hang while their host works, and resets them."""

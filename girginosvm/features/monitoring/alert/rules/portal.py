@@ -1,0 +1,65 @@
+"""Rules about the tenant portal. They are not checks of `doctor`, whose failure would undo an update."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.portal import service as portal
+from girginosvm.features.monitoring.alert.lifecycle import Cause
+from girginosvm.features.monitoring.alert.rules.rule import DAY_MS, Rule, Situation, command
+from girginosvm.features.shared.timestamps import rfc3339
+
+_NOTICE_MS: Final = 21 * DAY_MS
+
+
+def _down(situation: Situation) -> Iterator[Cause]:
+    if not portal.public_url(situation.db):
+        return
+    for node in situation.db.column("SELECT node FROM portal_found ORDER BY node"):
+        if (report := portal.get_report(situation.db, node)).problem:
+            name = situation.node_names.get(node, node)
+            yield Cause(
+                resource="node",
+                object=node,
+                name=name,
+                node=node,
+                message=phrase("the tenant portal does not answer on {name} ({bind})", name=name, bind=report.bind),
+                advice=command("girginosvm portal status"),
+                is_hidden=situation.is_excused(node),
+            )
+
+
+def _certificate_ending(situation: Situation) -> Iterator[Cause]:
+    certificate = portal.get_certificate(situation.db) if portal.public_url(situation.db) else None
+    if certificate is not None and certificate.valid_until_ms - _NOTICE_MS <= situation.now_ms:
+        date = rfc3339(certificate.valid_until_ms)[:10]
+        yield Cause(
+            resource="cluster",
+            object="portal certificate",
+            name="portal certificate",
+            message=phrase("the last day of the tenant portal's certificate is {date}", date=date),
+            advice=command("girginosvm portal certificate set --cert fullchain.pem --key privkey.pem"),
+        )
+
+
+RULES: Final = (
+    Rule(
+        name="portal-down",
+        description=phrase("the tenant portal does not answer on a center"),
+        severity="critical",
+        delay_s=60,
+        find=_down,
+        overview="girginosvm portal status",
+    ),
+    Rule(
+        name="portal-certificate-expiring",
+        description=phrase("the certificate of the tenant portal has expired, or expires within 21 days"),
+        severity="warning",
+        delay_s=0,
+        find=_certificate_ending,
+        overview="girginosvm portal status",
+        interval_s=60,
+    ),
+)

@@ -1,0 +1,1 @@
+"""Diagnostics: the quorum of the cluster, and the checks of `doctor`."""

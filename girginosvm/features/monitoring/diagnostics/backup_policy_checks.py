@@ -1,0 +1,22 @@
+"""The check of backup policies. Pure."""
+
+from __future__ import annotations
+
+from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.messages import check_result
+from girginosvm.features.monitoring.diagnostics.responses import Check
+
+
+def check_backup_policies(facts: Facts) -> list[Check]:
+    """Everything that a policy selects has had a backup since its last window began."""
+    if facts.late_policies is None:
+        return []
+    results = []
+    for name, vm_count, lacks_center in facts.late_policies:
+        if vm_count:
+            results.append(
+                check_result("backup policies", "warn", "policies.vms", "policies.vms", policy=name, count=vm_count)
+            )
+        if lacks_center:
+            results.append(check_result("backup policies", "warn", "policies.center", "policies.center", policy=name))
+    return results or [check_result("backup policies", "ok", "policies.ok")]

@@ -1,0 +1,183 @@
+"""Checks of the cluster as this node sees it: Raft, keys, clocks, releases and tokens. Pure."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.messages import check_result
+from girginosvm.features.monitoring.diagnostics.responses import Check, State
+
+LEADER_LATE_MS: Final = 1_000  # a leader sends ten messages a second
+MAX_LAG_ENTRIES: Final = 200  # as ``CAUGHT_UP_ENTRIES`` of the Raft layer
+CLOCK_OFFSET_WARN_MS: Final = 5_000
+CLOCK_OFFSET_FAIL_MS: Final = 60_000
+LOG_AHEAD_WARN_MS: Final = 600_000
+
+
+def check_raft(facts: Facts) -> list[Check]:
+    """Changes are possible, and this node is a working member of the cluster."""
+    quorum = facts.quorum
+    if quorum is None:
+        return [check_result("raft", "fail", "raft.away", "raft", why=facts.raft_error)] if facts.raft_error else []
+    if facts.removed_notice:
+        return [check_result("raft", "fail", "raft.removed", "raft.removed", why=facts.removed_notice)]
+    if facts.split_notice:  # a leader and a majority do not help: there are two clusters
+        return [check_result("raft", "fail", "raft.removed", "raft.parted", why=facts.split_notice)]
+    if quorum.code == "quorum.halted":
+        return [check_result("raft", "fail", "quorum.halted", "raft", **quorum.values)]
+    if quorum.code == "quorum.lacking":
+        return [check_result("raft", "fail", "raft.lacking", "raft.lacking", **quorum.values)]
+    if not quorum.quorum:
+        return [check_result("raft", "fail", quorum.code, "raft.stands", **quorum.values)]
+    others = [member for member in quorum.members if not member.here]
+    unreachable = ", ".join(member.name for member in others if member.reached is False)
+    if unreachable:
+        values: dict[str, str | int] = {
+            "leader": quorum.leader,
+            "reached": quorum.voters_reached,
+            "voters": quorum.voters,
+        }
+        return [check_result("raft", "warn", "raft.unreached", "raft.unreached", names=unreachable, **values)]
+    if quorum.leader_age_ms is not None and quorum.leader_age_ms >= LEADER_LATE_MS:
+        return [check_result("raft", "warn", "raft.late", "raft.late", seconds=f"{quorum.leader_age_ms / 1000:.1f}")]
+    api_unreachable = ", ".join(member.name for member in others if member.reached and member.panel is False)
+    if api_unreachable:
+        return [check_result("raft", "warn", "raft.closed", "raft.closed", names=api_unreachable)]
+    return [check_result("raft", "ok", quorum.code, **quorum.values)]
+
+
+def unknown_results(checks: list[str]) -> Check:
+    """Return the warning that stands for the results of these checks while no report can be stored."""
+    return check_result("stored data", "warn", "stored.outdated", "raft.stands", names=", ".join(dict.fromkeys(checks)))
+
+
+def check_lag(facts: Facts) -> list[Check]:
+    """No member lacks many entries, and this node has applied its own."""
+    if facts.quorum is None:
+        return []
+    lag = {member.name: member.lag for member in facts.quorum.members if not member.here and member.lag is not None}
+    results = [
+        check_result("lag", "warn", "lag.lacks", "lag", name=name, count=count)
+        for name, count in sorted(lag.items())
+        if count > MAX_LAG_ENTRIES
+    ]
+    if facts.unapplied_entries > MAX_LAG_ENTRIES:
+        results.insert(0, check_result("lag", "warn", "lag.not-applied", "lag", count=facts.unapplied_entries))
+    return results or ([check_result("lag", "ok", "lag.ok")] if lag else [])
+
+
+def check_cluster_key(facts: Facts) -> list[Check]:
+    """The keys of removed nodes are not accepted any more; and the age of the cluster key."""
+    if facts.old_keys and facts.old_keys_wait:
+        values = {
+            "names": ", ".join(facts.old_keys),
+            "waits": ", ".join(facts.old_keys_wait),
+            "node": facts.old_keys_wait[0],
+        }
+        return [check_result("cluster key", "fail", "key.old", "key.old", **values)]
+    if facts.cluster_key_days is None:
+        return []
+    return [check_result("cluster key", "ok", "key.age", days=facts.cluster_key_days)]
+
+
+def check_center_certificate(facts: Facts) -> list[Check]:
+    """Browsers trust the centers, also in the coming weeks."""
+    certificate = facts.center_certificate
+    if certificate is None:
+        return []
+    days, advice = certificate.days_left, "center.renewed" if certificate.is_renewed else "center"
+    results = []
+    if days is not None and days < 0:
+        results.append(check_result("center certificate", "fail", "center.ended", advice, days=-days))
+    elif days is not None and certificate.ends_soon:
+        results.append(check_result("center certificate", "warn", "center.ends", advice, days=days))
+    if certificate.known_to:
+        names = ", ".join(certificate.known_to)
+        results.append(check_result("center certificate", "warn", "center.known", advice, names=names))
+    if certificate.uncovered:
+        hosts = ", ".join(certificate.uncovered)
+        results.append(check_result("center certificate", "warn", "center.names", advice, names=hosts))
+    if certificate.problem:
+        results.append(check_result("center certificate", "warn", "center.problem", advice, why=certificate.problem))
+    if results or days is None:
+        return results
+    return [check_result("center certificate", "ok", "center.ok", days=days)]
+
+
+def check_clock(facts: Facts) -> list[Check]:
+    """The nodes' clocks agree. Raft does not need that, but tokens, certificates and timestamps do."""
+    results = _check_log_time(facts)
+    if not facts.clock_offsets:
+        return results
+    worst = max(facts.clock_offsets, key=lambda offset: (abs(offset.offset_ms), offset.node))
+    certain_ms = max(0, abs(worst.offset_ms) - worst.uncertainty_ms)
+    if certain_ms < CLOCK_OFFSET_WARN_MS:
+        limit_s, count = CLOCK_OFFSET_WARN_MS // 1000, len(facts.clock_offsets)
+        return [*results, check_result("clock", "ok", "clock.ok", seconds=limit_s, count=count)]
+    state: State = "fail" if certain_ms >= CLOCK_OFFSET_FAIL_MS else "warn"
+    code = "clock.ahead" if worst.offset_ms > 0 else "clock.behind"
+    seconds = int(f"{certain_ms / 1000:.0f}")
+    return [*results, check_result("clock", state, code, "clock", name=worst.node, seconds=seconds)]
+
+
+def _check_log_time(facts: Facts) -> list[Check]:
+    """The log's time never goes back: a leader that started with a wrong clock has an effect for long."""
+    if facts.log_ahead_ms < LOG_AHEAD_WARN_MS:
+        return []
+    return [check_result("clock", "warn", "clock.log", "clock.log", minutes=facts.log_ahead_ms // 60_000)]
+
+
+def check_nodes(facts: Facts) -> list[Check]:
+    """Every node is reachable and reports its state."""
+    if facts.unreachable_nodes:
+        names = ", ".join(facts.unreachable_nodes)
+        vm_counts = {member.name: member.vms for member in facts.quorum.members} if facts.quorum else {}
+        vms = ", ".join(f"{count} ({name})" for name in facts.unreachable_nodes if (count := vm_counts.get(name)))
+        if vms:
+            return [check_result("nodes", "warn", "nodes.silent-vms", "nodes", names=names, vms=vms)]
+        return [check_result("nodes", "warn", "nodes.silent", "nodes", names=names)]
+    return [] if facts.unreachable_nodes is None else [check_result("nodes", "ok", "nodes.ok")]
+
+
+def check_failover(facts: Facts) -> list[Check]:
+    """VMs with replicated disks would be taken over, and this node would not fail together with another one."""
+    state = facts.failover
+    if state is None:
+        return []
+    results = []
+    if state.hosted_by:
+        results.append(check_result("failover", "fail", "failover.nested", "failover.nested", node=state.hosted_by))
+    if not state.armed:
+        results.append(check_result("failover", "warn", "failover.off", "failover.off"))
+    elif state.unprotected:
+        names = ", ".join(state.unprotected)
+        results.append(check_result("failover", "warn", "failover.unprotected", "failover", names=names))
+    return results or [check_result("failover", "ok", "failover.ok", count=state.protected)]
+
+
+def check_releases(facts: Facts) -> list[Check]:
+    """Every node runs the same release. Not checked on a removed node: its rows are out of date."""
+    releases = facts.releases
+    if releases is None or facts.removed_notice:
+        return []
+    nodes_by_release: dict[str, list[str]] = {}
+    for name, release in sorted(releases.by_node.items()):
+        nodes_by_release.setdefault(release or "?", []).append(name)
+    if len(nodes_by_release) > 1:
+        runs = "; ".join(f"{', '.join(names)}: {release}" for release, names in sorted(nodes_by_release.items()))
+        return [check_result("releases", "warn", "releases.differ", "releases", runs=runs, why=[releases.level_reason])]
+    return [check_result("releases", "ok", "releases.ok", level=releases.level)]
+
+
+def check_tokens(facts: Facts) -> list[Check]:
+    """No old token is valid for ever, and the token of the settings is hard to guess."""
+    results = []
+    if facts.token_weakness:
+        results.append(check_result("tokens", "fail", "tokens.weak", "tokens.weak", why=facts.token_weakness))
+    if facts.tokens_without_expiry:
+        names = ", ".join(facts.tokens_without_expiry)
+        results.append(check_result("tokens", "warn", "tokens.endless", "tokens", names=names))
+    if results or facts.tokens_without_expiry is None:
+        return results
+    return [check_result("tokens", "ok", "tokens.ok")]

@@ -1,0 +1,24 @@
+"""The check of the recovery key. Pure."""
+
+from __future__ import annotations
+
+from girginosvm.features.monitoring.diagnostics.facts import Facts
+from girginosvm.features.monitoring.diagnostics.messages import check_result
+from girginosvm.features.monitoring.diagnostics.responses import Check
+
+
+def check_recovery_key(facts: Facts) -> list[Check]:
+    """An administrator has a copy of the key, and no removed node has one.
+
+    Older keys are not checked: they are in each backup of the center, which the current key opens.
+    """
+    key = facts.recovery_key
+    if key is None:
+        return []
+    results = []
+    if not key.is_confirmed:
+        results.append(check_result("recovery key", "warn", "recovery-key.unconfirmed", "recovery-key"))
+    if key.known_to:
+        names = ", ".join(key.known_to)
+        results.append(check_result("recovery key", "warn", "recovery-key.known", "recovery-key.known", names=names))
+    return results or [check_result("recovery key", "ok", "recovery-key.ok")]

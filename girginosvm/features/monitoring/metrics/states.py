@@ -1,0 +1,70 @@
+"""Reads the states that a node exports for Prometheus: of itself, of VMs, and as leader of nodes and alerts.
+
+Each state is exported by one node only, so that sums over all nodes are right. A node exports its own VMs, and the
+leader those of the nodes that do not respond. A node without a leader exports none, since another one may do that.
+"""
+
+from __future__ import annotations
+
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.monitoring.alert.records import SEVERITIES
+from girginosvm.features.monitoring.alert.service import active_alerts
+from girginosvm.features.monitoring.metrics.prometheus import Gauge
+from girginosvm.features.vm.vm.queries import states_on
+from girginosvm.state.reader import Reader
+
+
+def own_gauges(node_name: str, *, has_leader: bool, is_leader: bool, has_counters: bool) -> list[Gauge]:
+    """Return what a node says about itself, also without a database."""
+    values = {
+        "node_has_quorum": (has_leader, "1 if the node is the leader of a quorum, or in contact with that leader."),
+        "node_is_leader": (is_leader, "1 if the node is the leader."),
+        "node_has_counters": (has_counters, "1 if the counters of the host and its VMs could be read."),
+    }
+    return [Gauge(name, text, [({"node": node_name}, int(value))]) for name, (value, text) in values.items()]
+
+
+def cluster_gauges(reader: Reader, node: str, *, is_leader: bool) -> list[Gauge]:
+    """Return this node's share of the states in the database."""
+    names = nodes.node_names(reader)
+    lost = reader.column(f"SELECT id FROM node WHERE {nodes.UNRESPONSIVE_SQL} ORDER BY id")
+    exported = [each for each in names if (is_leader if each in lost else each == node)]
+    vms = [
+        (row | {"node": names[each]} | ({"state": "unknown"} if each in lost and each != node else {}), 1)
+        for each in exported
+        for row in states_on(reader, each)
+    ]
+    gauges = [Gauge("vm_state", "1 for each VM; its labels have the present and the desired state.", vms)]
+    if is_leader:
+        reachable = [({"node": name}, int(each not in lost)) for each, name in names.items()]
+        gauges.append(Gauge("node_reachable", "1 if the leader reaches the node and gets its reports.", reachable))
+        gauges += _alert_gauges(reader, names)
+    return gauges
+
+
+def _alert_gauges(reader: Reader, node_names: dict[str, str]) -> list[Gauge]:
+    alerts = active_alerts(reader, reader.log_time_ms)
+    each = [
+        (
+            {
+                "id": alert.id,
+                "rule": alert.rule,
+                "severity": alert.severity,
+                "resource": alert.resource,
+                "name": alert.object_name,
+                "node": node_names.get(alert.node, ""),
+                "silenced": "true" if alert.silenced_until_ms else "false",
+                "acknowledged": "true" if alert.acknowledged_ms else "false",
+            },
+            1,
+        )
+        for alert in alerts
+    ]
+    counts: list[tuple[dict[str, str], int]] = [
+        ({"severity": severity}, sum(alert.severity == severity and not alert.silenced_until_ms for alert in alerts))
+        for severity in SEVERITIES
+    ]
+    return [
+        Gauge("alert", "1 for each active alert.", each),
+        Gauge("alerts", "Number of active alerts that are not silenced.", counts),
+    ]

@@ -1,0 +1,1 @@
+"""The filters of VMs: anti-spoofing, firewalls and security groups."""

@@ -1,0 +1,35 @@
+"""Reads the network devices of this node's host, and finds the networks that they do not connect."""
+
+from __future__ import annotations
+
+import msgspec
+
+from girginosvm.features.network.host_network.requests import NetworkDevices, NetworkWithoutCard, NodeNetworkDevice
+from girginosvm.features.network.network.records import all_networks
+from girginosvm.features.shared.context import NodeContext
+
+
+async def own_devices(context: NodeContext) -> NetworkDevices:
+    """Return what this host has now. Raises HostError if that cannot be read.
+
+    A bridge that does not exist yet counts as one without a card, since the node will create it so. The card of a
+    VLAN is the node's own work, whose failure is a problem of the network.
+    """
+    if context.settings.witness:
+        return NetworkDevices()
+    node, devices = context.node_name, await context.host.routing.devices()
+    networks = [each for each in await context.read(all_networks) if each.node in ("", context.node)]
+    internal = {each.bridge for each in networks if each.kind != "bridge"}
+    connected = {device.name for device in devices if device.ports}
+    return NetworkDevices(
+        items=[
+            NodeNetworkDevice(node=node, **msgspec.structs.asdict(device))
+            for device in devices
+            if not (device.managed and device.name in internal)
+        ],
+        without_card=[
+            NetworkWithoutCard(network=each.name, bridge=each.bridge, node=node)
+            for each in networks
+            if each.kind == "bridge" and not each.vlan and each.bridge not in connected
+        ],
+    )

@@ -1,0 +1,1 @@
+"""Addresses: their history, reservations and announcements, their reverse DNS names, and forwarded ports."""

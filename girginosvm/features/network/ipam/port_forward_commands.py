@@ -1,0 +1,160 @@
+"""Commands that add, change and delete port forwards."""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, Invalid, NotFound
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.network.ipam.port_forward_ports import StoredForward, require_free
+from girginosvm.features.network.network.records import IS_BEHIND_NAT, interfaces
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+ForwardRef = Annotated[
+    str, field("Port forward, by a name such as tcp-2222, or by ID.", resource="forward", min_length=1, max_length=63)
+]
+Port = Annotated[int, field("", ge=1, le=65535)]
+Protocol = Literal["tcp", "udp"]
+NicNumber = Annotated[int, field("", ge=0, le=63)]
+
+
+def get_forward(db: Database, forward: str) -> StoredForward:
+    """Return the forward with this ID. Raises NotFound ``forward-missing``."""
+    found = db.load_one(StoredForward, "SELECT * FROM port_forward WHERE id = ?", (forward,))
+    if found is None:
+        raise NotFound("forward-missing", phrase("there is no port forward {forward}", forward=forward))
+    return found
+
+
+def _choose_interface(tx: Tx, vm: str, number: int | None) -> int:
+    """Return the interface with this number, or the first one behind NAT. Raises Conflict if it is not behind NAT."""
+    name = get_vm(tx, vm, allow_deleting=False).name
+    suitable = [nic.n for nic in interfaces(tx, f"vm.id = ? AND {IS_BEHIND_NAT}", vm) if number in (None, nic.n)]
+    if suitable:
+        return min(suitable)
+    if number is None:
+        detail = phrase("VM {name} has no interface in a NAT network or in a VPC with a gateway", name=name)
+    else:
+        detail = phrase(
+            "VM {name} has no interface {number} in a NAT network or in a VPC with a gateway", name=name, number=number
+        )
+    hint = phrase("girginosvm vm show {name} lists its interfaces", name=name)
+    raise Conflict("forward-unsupported", detail, hint=hint)
+
+
+def _record_removal(tx: Tx, forward: StoredForward) -> None:
+    text = event_text("vm.forward-removed", forward=forward.name, name=get_vm(tx, forward.vm).name)
+    tx.event("vm.forward-removed", "vm", forward.vm, text)
+
+
+@action(
+    "POST /v1/port-forwards",
+    cli="net forward add",
+    permission="forward.change",
+    summary="Forward a port of all nodes to a VM in a VPC or NAT network",
+    audit="forward port {port} to VM {vm}",
+    response=dict[str, str],
+    status=201,
+    levels=(3,),
+    positionals=("vm",),
+    examples=(
+        "girginosvm net forward add web01 --port 2222 --vm-port 22",
+        "girginosvm net forward add vpn01 --port 51820 --protocol udp",
+    ),
+)
+class AddForward(Command, frozen=True, kw_only=True):
+    """Clients use an IPv4 address of any node, wherever the VM runs. The VM sees their addresses, and its firewall has
+    to allow the VM's port."""
+
+    vm: VmRef
+    port: Annotated[Port, field("Port on the nodes.")]
+    vm_port: Annotated[Port | None, field("Port of the VM; default: the same.")] = None
+    protocol: Annotated[Protocol, field("Protocol.")] = "tcp"
+    nic: Annotated[NicNumber | None, field("Number of the interface; default: the first one behind NAT.")] = None
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        nic, vm_port = _choose_interface(tx, self.vm, self.nic), self.vm_port or self.port
+        new = StoredForward(
+            id=tx.new_id(), protocol=self.protocol, port=self.port, vm=self.vm, nic=nic, vm_port=vm_port
+        )
+        require_free(tx, new)
+        tx.insert("port_forward", created_index=tx.index, **msgspec.structs.asdict(new))
+        text = event_text("vm.forward-added", forward=new.name, vm_port=str(vm_port), name=get_vm(tx, self.vm).name)
+        tx.event("vm.forward-added", "vm", self.vm, text)
+        return {"forward": new.id, "name": new.name}
+
+
+@action(
+    "PATCH /v1/port-forwards/{forward}",
+    cli="net forward set",
+    permission="forward.change",
+    summary="Change a port forward",
+    audit="change port forward {forward}",
+    response=dict[str, str],
+    levels=(3,),
+    examples=("girginosvm net forward set tcp-2222 --vm web02",),
+)
+class ChangeForward(Command, frozen=True, kw_only=True):
+    """What you leave out stays, but another VM gets it at its first interface behind NAT. Open connections end."""
+
+    forward: ForwardRef
+    vm: Annotated[VmRef | None, field("Another VM, by name, project/name or ID.", resource="vm")] = None
+    port: Annotated[Port | None, field("Port on the nodes.")] = None
+    vm_port: Annotated[Port | None, field("Port of the VM.")] = None
+    protocol: Annotated[Protocol | None, field("Protocol.")] = None
+    nic: Annotated[NicNumber | None, field("Number of the interface.")] = None
+
+    def validate(self) -> None:
+        if {self.vm, self.port, self.vm_port, self.protocol, self.nic} == {None}:
+            raise Invalid("body-invalid", phrase("nothing to change"), hint="girginosvm net forward set --help")
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        old = get_forward(tx, self.forward)
+        vm = self.vm or old.vm
+        new = StoredForward(
+            id=old.id,
+            protocol=self.protocol or old.protocol,
+            port=self.port or old.port,
+            vm=vm,
+            nic=old.nic if vm == old.vm and self.nic is None else _choose_interface(tx, vm, self.nic),
+            vm_port=self.vm_port or old.vm_port,
+        )
+        require_free(tx, new)
+        tx.execute(
+            "UPDATE port_forward SET protocol = ?, port = ?, vm = ?, nic = ?, vm_port = ? WHERE id = ?",
+            (new.protocol, new.port, vm, new.nic, new.vm_port, old.id),
+        )
+        if vm != old.vm:
+            _record_removal(tx, old)
+        text = event_text(
+            "vm.forward-changed", former=old.name, forward=new.name, vm_port=str(new.vm_port), name=get_vm(tx, vm).name
+        )
+        tx.event("vm.forward-changed", "vm", vm, text)
+        return {"forward": old.id, "name": new.name}
+
+
+@action(
+    "DELETE /v1/port-forwards/{forward}",
+    cli="net forward rm",
+    permission="forward.change",
+    summary="Delete a port forward",
+    audit="delete port forward {forward}",
+    response=dict[str, str],
+    levels=(3,),
+    examples=("girginosvm net forward rm tcp-2222",),
+)
+class RemoveForward(Command, frozen=True, kw_only=True):
+    """Its open connections end."""
+
+    forward: ForwardRef
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        old = get_forward(tx, self.forward)
+        tx.execute("DELETE FROM port_forward WHERE id = ?", (old.id,))
+        _record_removal(tx, old)
+        return {"forward": old.id, "name": old.name}

@@ -1,0 +1,37 @@
+"""Ports of all nodes that lead to VMs in VPCs and NAT networks. The reconciler of networks sets them up."""
+
+from typing import Final
+
+from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding
+from girginosvm.core.registry import Feature
+from girginosvm.features.network.ipam import (
+    port_forward_commands,
+    port_forward_ports,
+    port_forward_queries,
+    port_forward_schema,
+)
+
+MANIFEST: Final = Feature(
+    name="port_forward",
+    resolvers={"forward": port_forward_queries.find_id},
+    object_names={"forward": "SELECT id, protocol || '-' || port AS name FROM port_forward"},
+    actions=(
+        port_forward_queries.ListForwards,
+        port_forward_queries.ShowForward,
+        port_forward_commands.AddForward,
+        port_forward_commands.ChangeForward,
+        port_forward_commands.RemoveForward,
+    ),
+    schema=port_forward_schema.CHANGES,
+    holdings=(
+        Holding("port_forward", vm=Delete(), clone=LEFT_OUT, join=Copy(store=port_forward_ports.store_imported)),
+    ),
+    # A forward opens a port on every host.
+    admin_permissions=("forward.change",),
+    event_messages={
+        "vm.forward-added": "the port {forward} is forwarded to port {vm_port} of VM {name}",
+        "vm.forward-changed": "the port forward {former} was changed: {forward} leads to port {vm_port} of VM {name}",
+        "vm.forward-removed": "the port {forward} is no longer forwarded to VM {name}",
+        "vm.forward-dropped": "VM {name} has lost the port {forward}, which is in use in this cluster",
+    },
+)

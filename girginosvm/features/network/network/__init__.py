@@ -1,0 +1,1 @@
+"""Networks: bridges for VMs, VLANs, routing, VPCs, and the addresses assigned in them."""

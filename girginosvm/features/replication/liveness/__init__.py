@@ -1,0 +1,1 @@
+"""Finds failed hosts within a second, by probes that their kernels answer."""

@@ -1,0 +1,1 @@
+"""Replicated disks: DRBD keeps the disks of a VM equal on two nodes."""

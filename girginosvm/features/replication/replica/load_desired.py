@@ -1,0 +1,199 @@
+"""Reads from the database which replicated disks a node has to have."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.host.leases import LeaseSpec
+from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
+from girginosvm.core.parsing.host_port import parse_host_port
+from girginosvm.features.network.network.service import routed_addresses
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.replica.addresses import replication_addresses
+from girginosvm.features.replication.replica.disks import changes_volumes, volumes_on
+from girginosvm.features.replication.replica.failover_policy import Policy, has_enough_nodes, lease_wait_ms, load_policy
+from girginosvm.features.replication.replica.plan import DesiredReplica
+from girginosvm.features.replication.replica.records import ObservedCopy, ReplicaSet
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
+from girginosvm.state.versions import since
+
+_OTHER_COPY: Final = (
+    "SELECT * FROM replica WHERE vm = ?1 AND node <> ?2 "
+    "AND NOT (removing AND node IN (SELECT node FROM replica_replaced WHERE vm = ?1))"
+)
+
+
+class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
+    """This node's copy of the disks of a VM. ``vm_node`` is empty if the VM was deleted."""
+
+    removing: bool
+    keeps: bool
+    created: bool
+    detached: bool
+    vm_node: str
+    can_be_protected: bool
+    moves: bool
+    is_handed_over: bool
+    stops: bool
+    is_replaced: bool
+    is_restorable: bool
+    awaits_promotion: bool
+    is_held: bool
+    attach_requested: bool | None = None
+    undecided: bool = False
+    wrote_alone: bool = False
+
+
+class _OtherCopy(Record, frozen=True, kw_only=True):
+    detached: bool
+    undecided: bool = False
+
+
+class _Peer(Record, frozen=True, kw_only=True):
+    node: str
+    number: int
+    address: str
+    api: str
+
+
+class ReplicaRows(msgspec.Struct, frozen=True):
+    """What the database has of the copies on a node: what is desired, and the last report on each."""
+
+    desired: tuple[DesiredReplica, ...] = ()
+    reports: dict[str, ObservedCopy] = {}
+
+
+def load_replicas(reader: Reader, context: NodeContext, vm: str = "") -> ReplicaRows:
+    """Return all copies on the context's node in order of VM, or that of one VM.
+
+    Secrets are still encrypted, and addresses may be names.
+    """
+    rows = reader.load(
+        _OwnCopy,
+        "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, ifnull(vm.power = 'off' OR vm.doomed <> '', 1) AS stops, "
+        "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
+        "EXISTS (SELECT 1 FROM expected_vm e WHERE e.vm = r.vm AND e.is_held) AS is_held, "
+        "old.vm IS NOT NULL AS is_replaced, ifnull(old.waits, 0) AS is_restorable, "
+        "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves, "
+        "ifnull((SELECT promoted_at_ms = 0 AND facts ->> 'rule' IS NOT NULL "
+        "AND d.standby = (SELECT name FROM node WHERE id = vm.node) FROM ha_decision d "
+        "WHERE d.vm = r.vm AND action = 'failover' ORDER BY d.number DESC LIMIT 1), 0) AS awaits_promotion "
+        "FROM replica r JOIN replica_set s ON s.vm = r.vm "
+        "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
+        "LEFT JOIN vm_handover o ON o.vm = r.vm LEFT JOIN replica_replaced old ON old.vm = r.vm AND old.node = r.node "
+        "LEFT JOIN ha_vm h ON h.vm = r.vm WHERE r.node = ? AND ? IN ('', r.vm) ORDER BY r.vm",
+        (context.node, vm),
+    )
+    reports = reader.load(ObservedCopy, "SELECT * FROM replica_found WHERE node = ? ORDER BY vm", (context.node,))
+    found = {row.vm: row for row in reports}
+    policy = load_policy(reader)
+    policy = msgspec.structs.replace(policy, armed=policy.armed and has_enough_nodes(reader))
+    wait_ms = lease_wait_ms(reader)
+    return ReplicaRows(tuple(_desired(reader, context, row, policy, wait_ms) for row in rows), found)
+
+
+@since(level=3, before=lambda reader: False)
+def _closes_interfaces(reader: Reader) -> bool:
+    """An older release would not close them when its VM is taken over."""
+    return True
+
+
+@since(level=4, before=lambda reader: False)
+def _can_end_discarding(reader: Reader) -> bool:
+    """An older release would drop that part of the report, which would then be repeated for ever."""
+    return True
+
+
+def _is_other_alone(reader: Reader, row: _OwnCopy) -> bool:
+    """Return whether the VM's node has reported that it is the primary without this copy. If it is held, it cannot
+    become the primary before a user has chosen a copy."""
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND is_primary AND connection <> 'connected'"
+    return row.is_held or reader.one(sql, (row.vm, row.vm_node)) is not None
+
+
+def _with_port_of(host: str, member_address: str) -> str:
+    """Return an address of the replication network with the port of Raft, on which leases are exchanged there too."""
+    port = parse_host_port(member_address)[1]
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy, wait_ms: int) -> DesiredReplica:
+    vm = row.vm
+    # After a recovery of the cluster, the other copy can be on a node that is no longer a member.
+    copies = reader.load(
+        _Peer,
+        "SELECT node, number, address, api FROM replica JOIN member ON member.id = replica.node "
+        "WHERE vm = ? AND removing = 0 ORDER BY number",
+        (vm,),
+    )
+    addresses, settings = replication_addresses(reader, vm), context.settings
+    second = {copy.node: _with_port_of(addresses[copy.node], copy.address) for copy in copies if copy.node in addresses}
+    disks = volumes_on(reader, vm, context.node, with_spares=not (row.removing or row.is_replaced))
+    spec = ReplicaSpec(
+        vm=vm,
+        node=context.node,
+        nodes=tuple(ReplicaNode(copy.node, copy.number, second.get(copy.node, copy.api)) for copy in copies),
+        port=row.port,
+        secret=row.secret,
+        disks=tuple(
+            ReplicaDisk(disk.volume_number, disk.minor, context.host_path(disk.backing), disk.size_bytes, disk.n < 0)
+            for disk in disks
+        ),
+        verifiable=row.verifiable,
+        resync_min_mib_s=min(settings.resync_min_mib_s, settings.resync_max_mib_s),
+        resync_max_mib_s=settings.resync_max_mib_s,
+    )
+    other = None if row.is_replaced else reader.load_one(_OtherCopy, _OTHER_COPY, (vm, context.node))
+    # The end of a migration chooses the copy of the VM's node. That choice does not count once this copy has failed.
+    is_needed = row.vm_node != context.node and other is not None and other.detached
+    lease = LeaseSpec(
+        vm=vm,
+        role="none",
+        address=next((copy.address for copy in copies if copy.node == context.node), ""),
+        peer_address=next((copy.address for copy in copies if copy.node != context.node), ""),
+        second_address=second.get(context.node, ""),
+        second_peer_address=next((address for node, address in second.items() if node != context.node), ""),
+        secret="",
+        taps=tuple(reader.column("SELECT tap FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))),
+        routed=routed_addresses(reader, vm),
+        wait_ms=wait_ms,
+    )
+    is_taken_over = row.awaits_promotion and row.vm_node == context.node
+    return DesiredReplica(
+        spec=spec,
+        pools=tuple(context.host_path(disk.pool_path) for disk in disks),
+        name=row.name,
+        is_removed=row.removing or row.is_replaced,
+        is_replaced=row.is_replaced,
+        is_restorable=row.is_restorable,
+        is_kept=row.keeps,
+        has_vm=row.vm_node == context.node,
+        has_two_primaries=row.moves,
+        is_handed_over=row.is_handed_over,
+        is_new=not replicas.uses_replicas(reader, vm),
+        is_known=row.created,
+        was_detached=row.detached,
+        attempt=row.attempt,
+        discarded_node="" if is_needed and row.discards == context.node else row.discards,
+        is_forced=row.forced == context.node == row.vm_node and not row.moves,
+        wants_protection=policy.armed and row.can_be_protected and not changes_volumes(reader, vm),
+        is_protected=row.protected,
+        epoch=row.epoch,
+        lease=lease,
+        is_stopping=row.stops,
+        attach_requested=row.attach_requested,
+        waits_for_other=row.undecided and other is not None,
+        other_waits=other is not None and other.undecided,
+        # A failover sets ``wrote_alone`` in advance, while the old node may still be writing to both copies.
+        other_is_behind=other is None or other.detached or (row.wrote_alone and not is_taken_over),
+        closes_interfaces=_closes_interfaces(reader),
+        is_taken_over=is_taken_over,
+        other_may_lack_write=row.vm_node != context.node and (row.awaits_promotion or not _is_other_alone(reader, row)),
+        stale_after_ms=policy.stale_after_s * 1000,
+        can_end_discarding=_can_end_discarding(reader),
+        is_held=row.is_held and not row.forced,
+    )

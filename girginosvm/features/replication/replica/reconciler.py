@@ -1,0 +1,337 @@
+"""Keeps the replicated disks of this node as the database describes them, and reports their state."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import (
+    HostError,
+    NoQuorum,
+    OutcomeUnknown,
+    PreconditionFailed,
+    Problem,
+    Unavailable,
+    as_problem,
+)
+from girginosvm.core.host.leases import ObservedLease
+from girginosvm.core.host.pool_space import is_full
+from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.features.replication.replica import permissions
+from girginosvm.features.replication.replica import plan as plans
+from girginosvm.features.replication.replica.failures import (
+    Failure,
+    describe_boot_wait,
+    describe_doubt,
+    describe_failure,
+    next_failure,
+    reported_failure,
+)
+from girginosvm.features.replication.replica.load_desired import ReplicaRows, load_replicas
+from girginosvm.features.replication.replica.plan import DesiredReplica, LocalState
+from girginosvm.features.replication.replica.records import ObservedCopy
+from girginosvm.features.replication.replica.reports import ReportReplica
+from girginosvm.features.replication.replica.step_executor import run_step
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.watches import own_vms
+from girginosvm.features.shared.work_queue import WorkQueue
+
+# Progress of a synchronization is reported in steps, since each report is an entry of the log.
+_PERCENT_STEP: Final = 5
+_CHECK_INTERVAL_S: Final = 2.0
+_LEASE_INTERVAL_S: Final = 0.5
+_QUORUM_RETRY_S: Final = 0.5
+_OPENING: Final = " opening"  # after the ID of a VM, the subject of the task that opens its interfaces
+_REPORTED: Final = (
+    "is_primary",
+    "disk",
+    "connection",
+    "synced_percent",
+    "changed_bytes",
+    "problem_code",
+    "problem",
+    "peer_disk",
+    "peer",
+)
+
+
+class ReplicaReconciler:
+    """Reconciles the copies on this node.
+
+    Each VM has a task of its own, so that a slow or broken one delays no other.
+    """
+
+    name = "replica"
+    watched_tables = (
+        "member",
+        "member_vote",
+        "node_away",
+        "ha_policy",
+        "cluster_restore",
+        *own_vms("replica", "replica_set", "replica_disk", "replica_replaced", "replica_address", "disk_change"),
+        *own_vms("vm", "vm_nic", "vm_migration", "ha_vm"),
+    )
+    resync_s = 30.0
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._states: dict[str, LocalState] = {}
+        self._problems: dict[str, Problem] = {}
+        self._openings_ms: list[int] = []
+        self._fresh_leases: set[str] = set()  # IDs of VMs, as the last round or check has seen them
+
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Run one round. Returns the seconds until the next one while something changes without an event."""
+        active = queue.active()  # read first: what is observed of these VMs may be older than the end of their task
+        active |= {subject.removesuffix(_OPENING) for subject in active if not queue.is_backing_off(subject)}
+        rows: ReplicaRows = await self._context.read(partial(load_replicas, context=self._context))
+        for vm in self._states.keys() - {desired.spec.vm for desired in rows.desired} - active:
+            del self._states[vm]
+        if not rows.desired:
+            return None
+        for subject, follow in (("events", self._follow_events), ("leases", self._follow_leases)):
+            if subject not in active:
+                queue.submit(subject, follow)
+        observation = asyncio.ensure_future(self._observe(rows, queue))
+        try:
+            while await self._opening_is_due_before(observation):
+                active |= self._open_interfaces(rows, await self._context.host.leases.observe(), active, queue)
+            observed = await observation
+        finally:
+            observation.cancel()
+        leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
+        self._fresh_leases = _fresh_leases(leases, now_ms)
+        active |= self._open_interfaces(rows, leases, active, queue)
+        waits_s = [(opening_ms - now_ms) / 1000 for opening_ms in self._openings_ms]
+        for desired in rows.desired:
+            with queue.isolate(f"VM {desired.name}"):
+                vm = desired.spec.vm
+                replica, lease = observed.get(vm), leases.get(vm, ObservedLease())
+                state = self._states.setdefault(vm, _first_state(desired, rows.reports.get(vm), now_ms))
+                if desired.is_taken_over and not state.boot_wait_ends_ms:  # this host may have booted since it asked
+                    state.boot_wait_ends_ms = now_ms + plans.BOOT_WAIT_S * 1000
+                if replica is not None and replica.has_failed:
+                    if f"{vm} pools" not in active and state.failure is not Failure.ERROR:
+                        queue.submit(f"{vm} pools", partial(self._check_pools, desired, state))
+                elif vm not in active:
+                    state.failure = None
+                if replica is not None and replica.is_connected and vm not in active:
+                    state.may_discard = False
+                steps = plans.plan(desired, replica, lease, state, now_ms)
+                if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
+                    queue.cancel(vm)  # a guest may be waiting for the new steps
+                elif vm not in active:
+                    state.planned = steps
+                    if steps:
+                        queue.submit(vm, partial(self._run, desired, steps))
+                    else:
+                        self._problems.pop(vm, None)
+                problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
+                is_idle = not steps and vm not in active
+                self._report_if_changed(desired, replica, problem, rows.reports.get(vm), queue, is_idle=is_idle)
+                is_changing = replica is None or replica.disk != "up-to-date" or desired.has_vm != replica.primary
+                if is_changing or now_ms < state.next_reconnect_ms:  # there may be no event
+                    waits_s.append(_CHECK_INTERVAL_S)
+        return min(waits_s, default=None)
+
+    async def _opening_is_due_before(self, observation: asyncio.Future[dict[str, ObservedReplica]]) -> bool:
+        """Wait until DRBD has answered, or until the closed interfaces of a VM may open. Returns whether they may."""
+        if not self._openings_ms:
+            return False
+        left_ms = min(self._openings_ms) - self._context.clock.monotonic_ms()
+        if left_ms > 0:
+            await asyncio.wait([observation], timeout=left_ms / 1000)
+        return left_ms <= 0 or not observation.done()
+
+    def _open_interfaces(
+        self, rows: ReplicaRows, leases: dict[str, ObservedLease], active: frozenset[str], queue: WorkQueue
+    ) -> set[str]:
+        """Open the interfaces of the VMs whose wait after a takeover has ended. Returns the IDs of these VMs.
+
+        A VM's own task may be waiting for DRBD meanwhile, unless it is one that changes the lease. After a failure
+        that task tries it again, and reports the error.
+        """
+        now_ms, opened = self._context.clock.monotonic_ms(), set()
+        self._openings_ms = _openings_ms(rows, leases, now_ms)
+        for desired in rows.desired:
+            vm, state = desired.spec.vm, self._states.get(desired.spec.vm)
+            step = plans.plan_opening(desired, leases.get(vm, ObservedLease()), now_ms)
+            if step is None or state is None or queue.is_backing_off(vm + _OPENING):
+                continue
+            if vm not in active or not plans.changes_lease(state.planned):
+                queue.keep_running(vm + _OPENING, partial(run_step, self._context, desired, step, state))
+                opened.add(vm)
+        return opened
+
+    async def _observe(self, rows: ReplicaRows, queue: WorkQueue) -> dict[str, ObservedReplica]:
+        """Return the copies on the host. If that fails, the error ends each `ha prepare` that waits for this node."""
+        try:
+            return {replica.vm: replica for replica in await self._context.host.replicas.observe()}
+        except Exception as error:
+            for desired in rows.desired:
+                if desired.is_new:
+                    self._report_if_changed(desired, None, as_problem(error), rows.reports.get(desired.spec.vm), queue)
+            raise
+
+    async def _check_pools(self, desired: DesiredReplica, state: LocalState) -> None:
+        """Find out whether a pool of a detached copy is full. It is a task of its own: a failed disk may hang."""
+        are_full = False
+        for pool in sorted(set(desired.pools)):
+            with contextlib.suppress(HostError):  # a pool that cannot be read has another fault
+                are_full |= is_full(await self._context.host.volumes.facts(pool))
+        before, state.failure = state.failure, next_failure(state.failure, is_full=are_full)
+        if state.failure is before:
+            await asyncio.sleep(_CHECK_INTERVAL_S)  # the end of a task starts the next round
+
+    async def _follow_events(self) -> None:
+        """Start a round when DRBD reports a change."""
+        async for _ in self._context.host.replicas.events():
+            self._context.trigger("replica")
+
+    async def _follow_leases(self) -> None:
+        """Start a round when the guard has got a first lease, or could not renew one.
+
+        What a round has seen counts, too: it may have acted on a state that began and ended between two checks.
+        """
+        while True:
+            leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
+            fresh = _fresh_leases(leases, now_ms)
+            if fresh != self._fresh_leases:
+                self._context.trigger("replica")
+            self._fresh_leases = fresh
+            await asyncio.sleep(_LEASE_INTERVAL_S)
+
+    async def _run(self, desired: DesiredReplica, steps: tuple[plans.Step, ...]) -> None:
+        vm, state = desired.spec.vm, self._states[desired.spec.vm]
+        try:
+            for step in steps:
+                if permissions.needs_check(step, steps) and not await self._is_permitted(desired, step, state):
+                    break
+                await run_step(self._context, desired, step, state)
+                self._context.log.info("replica.step", vm=desired.name, step=repr(step))
+        except (NoQuorum, OutcomeUnknown, Unavailable) as problem:
+            # This retries without the queue's growing pause, since a guest may be waiting for the entry.
+            if not state.waits_for_quorum:
+                self._context.log.warning("replica.waits-for-quorum", vm=desired.name, detail=problem.detail)
+            state.waits_for_quorum = True
+            await asyncio.sleep(_QUORUM_RETRY_S)
+            return
+        except Exception as error:  # bugs, too: a request that waits for this copy has to end
+            failure = self._problems[vm] = as_problem(error)
+            self._context.log.warning("replica.failed", vm=desired.name, code=failure.code, detail=failure.detail)
+            raise
+        state.waits_for_quorum = False
+        self._problems.pop(vm, None)
+
+    async def _is_permitted(self, desired: DesiredReplica, step: plans.Step, state: LocalState) -> bool:
+        """Return whether the log still permits a step that destroys data. Raises the problem if it does not answer."""
+        context, vm = self._context, desired.spec.vm
+        if permissions.needs_entry(step):
+            replica = next((each for each in await context.host.replicas.observe() if each.vm == vm), None)
+            now_ms = context.clock.monotonic_ms()
+            problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
+            with contextlib.suppress(PreconditionFailed):  # a newer report has overtaken it, in the log
+                await context.propose(_report(context.node, vm, replica, problem))
+        rows: ReplicaRows = await context.read(partial(load_replicas, context=context, vm=vm))
+        return any(permissions.is_unchanged(desired, now) for now in rows.desired)
+
+    def _report_if_changed(
+        self,
+        desired: DesiredReplica,
+        replica: ObservedReplica | None,
+        problem: Problem | None,
+        before: ObservedCopy | None,
+        queue: WorkQueue,
+        *,
+        is_idle: bool = False,
+    ) -> None:
+        vm = desired.spec.vm
+        subject = f"{vm} report"
+        is_reported = not desired.is_removed or desired.is_restorable
+        if not is_reported or subject in queue.active() or (replica is None and problem is None):
+            return
+        report = _report(self._context.node, vm, replica, problem)
+        # A late report of the other node can mark this copy as detached when it has caught up already.
+        has_caught_up = desired.was_detached and not desired.is_removed and report.shows_current_copy()
+        ends_permission = False
+        if replica is not None and is_idle and not desired.is_removed:
+            ends_permission = permissions.has_needless_permission(desired, replica)
+            report = msgspec.structs.replace(report, equal_in_attempt=permissions.equal_in_attempt(desired, replica))
+        if before is None or _differs(report, before) or has_caught_up or ends_permission:
+            queue.submit(subject, partial(self._propose, report))
+
+    async def _propose(self, report: ReportReplica) -> None:
+        try:
+            with contextlib.suppress(PreconditionFailed):  # the report before a step has overtaken it
+                await self._context.propose(report)
+        except (NoQuorum, OutcomeUnknown):  # a growing pause would let commands rely on an old report
+            await asyncio.sleep(_CHECK_INTERVAL_S)
+
+
+def _fresh_leases(leases: dict[str, ObservedLease], now_ms: int) -> set[str]:
+    return {vm for vm, lease in leases.items() if lease.is_fresh(now_ms)}
+
+
+def _openings_ms(rows: ReplicaRows, leases: dict[str, ObservedLease], now_ms: int) -> list[int]:
+    """Return the times at which the last grants end that this node has given for VMs that are now its own."""
+    own = (desired for desired in rows.desired if desired.has_vm)
+    left = (plans.granted_left_ms(desired, leases.get(desired.spec.vm, ObservedLease()), now_ms) for desired in own)
+    return [now_ms + left_ms for left_ms in left if left_ms > 0]
+
+
+def _first_state(desired: DesiredReplica, report: ObservedCopy | None, now_ms: int) -> LocalState:
+    """Return what a new process knows. Below feature level 3 it takes the last request for carried out."""
+    return LocalState(
+        applied_attempt=desired.attempt if desired.attach_requested is None else -1,
+        failure=reported_failure(report.problem_code) if report else None,
+        # A VM that comes later was given to this node by a user or a migration, which has chosen this copy.
+        boot_wait_ends_ms=now_ms + plans.BOOT_WAIT_S * 1000 if desired.has_vm else 0,
+    )
+
+
+def _lasting_problem(
+    desired: DesiredReplica, replica: ObservedReplica | None, state: LocalState, now_ms: int
+) -> Problem | None:
+    """Return what is wrong with a copy although no step has failed."""
+    if replica is None:
+        return None
+    if replica.has_failed:
+        return describe_failure(state.failure, desired.name) if state.failure else None
+    waits = desired.has_vm and desired.was_detached and not replica.primary and replica.peer_disk != "up-to-date"
+    if waits:
+        return describe_doubt(desired.name)
+    if plans.waits_after_boot(desired, replica, state, now_ms):
+        return describe_boot_wait(desired.name, plans.BOOT_WAIT_S)
+    return None
+
+
+def _differs(report: ReportReplica, before: ObservedCopy) -> bool:
+    """Return whether a report says something new. What the cluster's feature level does not store is None."""
+    return any(getattr(before, name) not in (getattr(report, name), None) for name in _REPORTED)
+
+
+def _report(node: str, vm: str, replica: ObservedReplica | None, problem: Problem | None) -> ReportReplica:
+    peers = replica.peers if replica else ()
+    percent = min((peer.synced_percent for peer in peers), default=100)
+    return ReportReplica(
+        vm=vm,
+        node=node,
+        is_primary=bool(replica and replica.primary),
+        disk=replica.known_disk if replica else "missing",
+        connection=replica.connection if replica else "",
+        synced_percent=percent if percent in (0, 100) else percent // _PERCENT_STEP * _PERCENT_STEP,
+        changed_bytes=_rounded(max((peer.out_of_sync_bytes for peer in peers), default=0)),
+        problem_code=problem.code if problem else "",
+        problem=problem.detail[:1000] if problem else "",
+        peer_disk=replica.peer_disk if replica else "unknown",
+        peer=peers[0].node if peers else "",
+    )
+
+
+def _rounded(size: int) -> int:
+    """Round a size up to a power of two, so that a busy disk without its copy is not reported all the time."""
+    return 1 << (size - 1).bit_length() if size else 0

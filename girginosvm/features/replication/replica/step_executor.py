@@ -1,0 +1,197 @@
+"""Carries out the steps for one copy of replicated disks on the host."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ipaddress
+import os
+import socket
+import sys
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.backoff import retry_delay_s
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import VolumeSpec
+from girginosvm.core.host.leases import LeaseSpec
+from girginosvm.core.host.replica_size import backing_bytes
+from girginosvm.core.host.replica_types import ReplicaSpec
+from girginosvm.core.parsing.host_port import parse_host_port
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.replication.replica import plan as plans
+from girginosvm.features.replication.replica.plan import DesiredReplica, LocalState
+from girginosvm.features.replication.replica.protection import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplicaRemoved
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.hypervisor.storage import pool_users
+
+# The wait for a power-off is limited: QEMU stops the guest at once, but cannot end while it waits for a suspended disk.
+_POWER_OFF_TIMEOUT_S: Final = 5.0
+_ANY_GENERATION: Final = sys.maxsize  # drivers refuse only a generation that is older than the domain's
+_SOURCE_RETRY_S: Final = 0.3
+_OTHER_HOLDERS: Final = """SELECT node FROM replica WHERE vm = ?1 AND node <> ?2 AND (keeps OR NOT removing)
+UNION SELECT node FROM disk_kept WHERE node <> ?2 AND substr(?3, -length(path)) = path"""
+
+
+async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.Step, state: LocalState) -> None:
+    """Run one step. Raises the problem with which the host or the cluster refuses it."""
+    vm, replicas = desired.spec.vm, context.host.replicas
+    match step:
+        case plans.Ensure():
+            await _ensure(context, desired)
+            state.applied, state.applied_attempt, state.two_primaries = desired.spec, desired.attempt, None
+            state.failure = None
+        case plans.TakeDown():
+            await replicas.remove(vm)
+        case plans.AllowTwoPrimaries(allowed):
+            await replicas.allow_two_primaries(vm, allowed=allowed)
+            state.two_primaries = allowed
+        case plans.SkipFirstSync():
+            await replicas.skip_first_sync(vm)
+        case plans.Promote(force):
+            await _promote(context, desired, force=force)
+        case plans.Demote():
+            await replicas.demote(vm)
+        case plans.Reconnect(discard):
+            await replicas.reconnect(vm, discard_own_data=discard)
+            state.reconnects = state.reconnects + 1 if state.attempt == desired.attempt else 1
+            state.attempt, state.two_primaries, state.may_discard = desired.attempt, None, discard
+            delay_s = retry_delay_s(state.reconnects, first_s=1, max_s=60)
+            state.next_reconnect_ms = context.clock.monotonic_ms() + int(delay_s * 1000)
+        case plans.ConfirmKept(is_current):
+            await context.propose(ReportKeptCopy(vm=vm, node=context.node, is_current=is_current))
+        case plans.Remove():
+            await _remove(context, desired)
+        case _:
+            await _run_protection_step(context, desired, step)
+
+
+async def _run_protection_step(context: NodeContext, desired: DesiredReplica, step: plans.ProtectionStep) -> None:
+    vm, host = desired.spec.vm, context.host
+    match step:
+        case plans.SetFencing(enabled):
+            await host.replicas.set_fencing(vm, enabled=enabled)
+        case plans.ResumeWrites():
+            await host.replicas.resume_writes(vm)
+        case plans.SetLease(role, closed):
+            await _set_lease(context, desired, msgspec.structs.replace(desired.lease, role=role, closed=closed))
+        case plans.CloseInterfaces(lease):
+            await _set_lease(context, desired, msgspec.structs.replace(lease, closed=True))
+        case plans.ConfirmTakeover():
+            if not await context.own_takeovers.confirms(vm, desired.epoch):
+                await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=False))
+        case plans.Disconnect():
+            await host.replicas.disconnect(vm)
+        case plans.BeginProtection():
+            # The copies are checked again, since their connection may have been lost before fencing was enabled.
+            if any(replica.vm == vm and replica.has_current_secondary for replica in await host.replicas.observe()):
+                await context.propose(ReportProtected(vm=vm, node=context.node, epoch=desired.epoch))
+        case plans.EndProtection(connected):
+            await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=connected))
+        case plans.StopGuest():
+            # A failure is ignored, since safety does not depend on this step: the guest has no network, and this copy
+            # will be overwritten.
+            with contextlib.suppress(HostError, TimeoutError):
+                async with asyncio.timeout(_POWER_OFF_TIMEOUT_S):
+                    await host.domains.power_off(vm, generation=_ANY_GENERATION)
+
+
+async def _set_lease(context: NodeContext, desired: DesiredReplica, lease: LeaseSpec) -> None:
+    await context.host.leases.ensure(msgspec.structs.replace(lease, secret=context.decrypt(desired.spec.secret)))
+    if desired.has_vm and not lease.closed:
+        _announce_opening(context)
+
+
+def _announce_opening(context: NodeContext) -> None:
+    """Let the VM's addresses be announced, and the history of its failover be completed."""
+    for feature in ("ipam", "ha"):
+        context.hurry(feature)
+
+
+async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool) -> None:
+    try:
+        await context.host.replicas.promote(desired.spec.vm, force=force)
+    except HostError as error:
+        if error.code != "replica-refused":
+            raise
+        if not desired.has_vm:  # the source of the migration does not allow two primaries yet
+            await asyncio.sleep(_SOURCE_RETRY_S)
+            return
+        advice = phrase(
+            "if VM {vm} was on another host that has failed, make sure that this host is off", vm=desired.name
+        )
+        raise HostError("replica-refused", phrase("{reason}; {advice}", reason=error.cause, advice=advice)) from error
+    context.hurry("vm")
+
+
+async def _ensure(context: NodeContext, desired: DesiredReplica) -> None:
+    replicas, volumes = context.host.replicas, context.host.volumes
+    if reason := await replicas.problem():
+        raise HostError("drbd-unavailable", reason)
+    spec: ReplicaSpec = await asyncio.to_thread(_resolve_spec, desired.spec, context)
+    for disk, pool in zip(spec.disks, desired.pools, strict=True):
+        present = await volumes.observe(os.path.dirname(disk.backing)) if desired.is_known else ()
+        if desired.is_known and disk.backing not in {volume.path for volume in present}:
+            raise HostError(
+                "volume-lost",
+                phrase("the copy {backing} is missing; its storage pool may not be mounted", backing=disk.backing),
+            )
+        if desired.is_known:  # it is smaller than the disk if the host has failed during an enlargement
+            continue
+        await volumes.ensure_pool(pool)
+        if names := await _nodes_with_same_file(context, spec.vm, disk.backing):
+            detail = phrase(
+                "node {name} has mounted the directory {path} too, so both copies would be one file; "
+                "give each node a directory of its own",
+                name=names[0],
+                path=pool,
+            )
+            raise HostError("replica-refused", detail)
+        size_bytes = backing_bytes(disk.size_bytes)
+        await volumes.ensure(VolumeSpec(path=disk.backing, format="raw", size_bytes=size_bytes, pool=pool))
+    await replicas.ensure(spec)
+
+
+async def _remove(context: NodeContext, desired: DesiredReplica) -> None:
+    vm = desired.spec.vm
+    await context.host.replicas.remove(vm)
+    await context.host.leases.remove(vm)
+    _announce_opening(context)
+    for disk in () if desired.is_kept else desired.spec.disks:
+        if not await _nodes_with_same_file(context, vm, disk.backing):
+            await context.host.volumes.remove(disk.backing)
+    await context.propose(ReportReplicaRemoved(vm=vm, node=context.node))
+
+
+async def _nodes_with_same_file(context: NodeContext, vm: str, backing: str) -> tuple[str, ...]:
+    """Return the names of the other nodes whose copy of a disk is this very file, because they share its directory."""
+    holders = await context.read(lambda reader: reader.column(_OTHER_HOLDERS, (vm, context.node, backing)))
+    if context.settings.fake_host or not holders:
+        return ()
+    return await asyncio.to_thread(pool_users.users_among, Path(backing).parent, holders)
+
+
+def _resolve_spec(spec: ReplicaSpec, context: NodeContext) -> ReplicaSpec:
+    """Return the specification for the driver, with the secret in clear text and IP addresses instead of names.
+
+    The look-up of a name blocks. Raises HostError ``address-unknown``.
+    """
+    nodes = tuple(msgspec.structs.replace(node, address=_ip_address(node.address)) for node in spec.nodes)
+    return msgspec.structs.replace(spec, nodes=nodes, secret=context.decrypt(spec.secret))
+
+
+def _ip_address(api_address: str) -> str:
+    host = parse_host_port(api_address)[0]
+    try:
+        return str(ipaddress.ip_address(host))
+    except ValueError:
+        pass
+    try:
+        return str(socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)[0][4][0])
+    except OSError as error:
+        raise HostError(
+            "address-unknown", phrase("cannot find the address of {host}: {reason}", host=host, reason=error.strerror)
+        ) from error

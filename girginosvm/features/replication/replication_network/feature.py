@@ -1,0 +1,30 @@
+"""The manifest of the feature ``replication_network``."""
+
+from typing import Any, Final
+
+from girginosvm.core.holdings import Delete, Holding, Keep
+from girginosvm.core.registry import Feature
+from girginosvm.features.replication.replication_network import commands, schema
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    # only the agent needs it
+    from girginosvm.features.replication.replication_network.reconciler import ReplicationAddressReconciler
+
+    return (ReplicationAddressReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="replication_network",
+    actions=(commands.ReportReplicationAddress,),
+    schema=schema.CHANGES,
+    holdings=(
+        Holding("replication_address", node=Delete(), restore=Keep()),
+        Holding("replica_address", vm=Keep(), node=Keep()),  # deleted with its copy
+    ),
+    reconcilers=_reconcilers,
+    event_messages={
+        "node.replication-address": "node {name} has the address {address} for replicated disks",
+        "node.replication-address.none": "node {name} no longer has a separate address for replicated disks",
+    },
+)

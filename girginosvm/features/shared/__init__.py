@@ -1,0 +1,1 @@
+"""What the features of all areas use. Nothing here has a manifest or a table."""

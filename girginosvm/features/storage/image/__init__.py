@@ -1,0 +1,1 @@
+"""Images that VMs are created from."""

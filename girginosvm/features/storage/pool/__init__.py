@@ -1,0 +1,1 @@
+"""Storage pools and retained disks, the space that disks occupy, and overcommit."""

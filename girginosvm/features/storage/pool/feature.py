@@ -1,0 +1,73 @@
+"""Storage pools on nodes, and disks retained from deleted VMs."""
+
+from typing import Any, Final
+
+from girginosvm.core.holdings import Block, Call, Delete, Holding, Keep
+from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.storage.pool import acceptance, commands, expiry, queries, responses, schema
+
+_RETAINED_DISKS_HINT: Final = phrase("girginosvm storage disk list shows them; storage disk delete deletes one")
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.storage.pool.expiry_reconciler import DiskExpiryReconciler
+    from girginosvm.features.storage.pool.reconciler import StorageReconciler  # only the agent needs it
+
+    return (StorageReconciler(context), DiskExpiryReconciler(context))
+
+
+MANIFEST: Final = Feature(
+    name="storage",
+    resolvers={"pool": queries.find_id, "disk": queries.find_disk_id},
+    object_names={"pool": "SELECT id, name FROM pool", "disk": "SELECT id, path AS name FROM disk_kept"},
+    actions=(
+        queries.ListPools,
+        queries.ShowPool,
+        queries.ListDisks,
+        commands.ForgetDisk,
+        commands.DeleteDisk,
+        commands.ReportDisk,
+        expiry.ExpireDisks,
+        commands.ImportDisk,
+        commands.AddPool,
+        commands.RemovePool,
+        commands.ReportPool,
+        acceptance.PreviewAcceptance,
+        acceptance.AcceptPool,
+        acceptance.ReportAcceptance,
+    ),
+    schema=schema.CHANGES,
+    holdings=(
+        Holding("vm_deletion", vm=Keep(), project=Delete(), restore=Delete()),
+        Holding("pool_found", node=Delete(), pool=Delete()),
+        Holding("pool_acceptance", node=Delete(), pool=Call(acceptance.cancel_acceptance, level=3)),
+        Holding("pool_load", node=Delete(), pool=Delete(level=3)),
+        Holding(
+            "disk_kept",
+            node=Delete(),
+            pool=Block(phrase("these retained disks are in it"), hint=_RETAINED_DISKS_HINT, named_by="path"),
+            image=Block(
+                phrase("these retained disks are linked clones of it"), hint=_RETAINED_DISKS_HINT, named_by="path"
+            ),
+            project=Block(phrase("it has these retained disks"), hint=_RETAINED_DISKS_HINT, named_by="path"),
+        ),
+    ),
+    schema_names={
+        responses.PoolOnNode: "PoolHere",
+        responses.RetainedDisks: "KeptDisks",
+        responses.RetainedDisk: "KeptDisk",
+    },
+    # A pool is a directory or a volume group on every host.
+    admin_permissions=("pool.create",),
+    reconcilers=_reconcilers,
+    event_messages={
+        "disk.delete-asked": "deletion of {name} was requested",
+        "pool.accept-asked": "the replaced disk of storage pool {name} on {node} was accepted",
+        "pool.added": "storage pool {name} was created at {path}",
+        "pool.removed": "storage pool {name} was removed; its directory or volume group was not deleted",
+        "disk.forgotten": "{path}, retained from VM {name}, is no longer tracked; it was not deleted",
+        "disk.expired": "the time for keeping the retained disk {path} is over",
+        "disk.deleted": "{path}, retained from VM {name}, was deleted",
+    },
+)

@@ -1,0 +1,183 @@
+"""Other features use these functions to ask for the capacity of pools, and to retain disks."""
+
+import msgspec
+
+from girginosvm.core.errors import InUse, NotFound
+from girginosvm.core.host.pool_paths import pool_kind
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.placement_types import PoolSpace
+from girginosvm.features.storage.pool import legacy
+from girginosvm.features.storage.pool.expiry import inherit_from_vm
+from girginosvm.features.storage.pool.records import Pool, RetainedDisk, find_pool, find_retained_disk_at
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database, Record
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+class PoolCapacity(msgspec.Struct, frozen=True):
+    """A pool, with its space on each node that has reported it."""
+
+    name: str
+    path: str
+    nodes: dict[str, PoolSpace]
+
+
+class _PoolOnNode(Record, frozen=True, kw_only=True):
+    node: str
+    capacity_bytes: int
+    free_bytes: int
+    problem: str
+    left_bytes: int | None  # None if no pool of the file system is usable
+
+
+def get_pool(db: Database, pool: str) -> Pool:
+    """Return a pool. Raises NotFound ``pool-missing``."""
+    row = find_pool(db, pool)
+    if row is None:
+        raise NotFound("pool-missing", phrase("there is no storage pool {pool}", pool=pool))
+    return row
+
+
+def pool_capacity(db: Database, pool: str) -> PoolCapacity:
+    """Return the space that can still be provisioned in a pool, by node. Raises NotFound ``pool-missing``.
+
+    Disks count with their full size although they start small, so that no pool is ever filled beyond its reserve:
+    ``available = free + occupied by booked disks - provisioned to disks - reserve``, over all pools of the node that
+    share the file system. Overcommit adds to that, but never beyond the space that is really free.
+    """
+    pool_row = get_pool(db, pool)
+    rows = db.load(
+        _PoolOnNode,
+        "SELECT f.node, f.capacity_bytes, f.free_bytes, f.problem, ("
+        " SELECT min(free_bytes) + sum(allocated_bytes) - ifnull(sum(booked_bytes), 0) FROM pool_found o"
+        " LEFT JOIN pool_load ON pool_load.pool = o.pool AND pool_load.node = o.node WHERE o.node = f.node AND"
+        " o.problem = '' AND CASE f.filesystem WHEN '' THEN o.pool = f.pool ELSE o.filesystem = f.filesystem END"
+        ") AS left_bytes FROM pool_found f WHERE f.pool = ? ORDER BY f.node",
+        (pool,),
+    )
+    nodes = {}
+    percent = db.value("SELECT percent FROM pool_overcommit WHERE pool = ?", (pool,)) or 100
+    for node in rows:
+        reserve = node.capacity_bytes * pool_row.reserve_percent // 100
+        overcommit_bytes = (node.capacity_bytes - reserve) * (percent - 100) // 100
+        left_bytes = _at_most_free(db, (node.left_bytes or 0) + overcommit_bytes, node.free_bytes)
+        nodes[node.node] = PoolSpace(left_bytes - reserve, reserve, node.problem)
+    return PoolCapacity(pool_row.name, pool_row.path, nodes)
+
+
+@since(level=3, before=legacy.ignore_free_space)
+def _at_most_free(db: Database, left_bytes: int, free_bytes: int) -> int:
+    """A report that was on its way when a booking ended still counts that disk as booked."""
+    return min(left_bytes, free_bytes)
+
+
+def retain_disk(tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str, vm: str) -> None:
+    """Retain a disk that its VM no longer uses. It stays provisioned until a user deletes or forgets it.
+
+    ``image`` is the one that it needs as a linked clone, or empty.
+    """
+    before = _take_earlier_row(tx, node, path)
+    if before is not None:
+        pool, size_bytes, image = pool or before.pool, max(size_bytes, before.size_bytes), image or before.image
+    insert_retained_disk(tx, node, path, pool=pool, size_bytes=size_bytes, image=image, vm_name=vm_name, vm=vm)
+
+
+@since(version=2, before=legacy.ignore_earlier_row)
+def _take_earlier_row(tx: Tx, node: str, path: str) -> RetainedDisk | None:
+    """Remove and return the row that version 1 of an adoption has left for a disk. It names the disk's image."""
+    return remove_retained_disk(tx, node, path)
+
+
+def retain_again(tx: Tx, node: str, path: str, *, size_bytes: int, vm: str) -> None:
+    """Give a retained disk its full size and the project of its VM, when it no longer belongs to a snapshot."""
+    row = find_retained_disk_at(tx, node, path)
+    if row is not None and not row.project:  # otherwise a user has retained it before
+        remove_retained_disk(tx, node, path)
+        insert_retained_disk(
+            tx, node, path, pool=row.pool, size_bytes=size_bytes, image=row.image, vm_name=row.vm_name, vm=vm
+        )
+
+
+def holds_snapshots(db: Database, path: str) -> bool:
+    """Return whether snapshots of a VM need the retained disks with this path."""
+    return db.one("SELECT 1 FROM snapshot_volume WHERE path = ? LIMIT 1", (path,)) is not None
+
+
+def require_no_snapshots_in(db: Database, path: str) -> None:
+    """Raise InUse ``disk-taken`` if snapshots of a VM need the retained disks with this path."""
+    sql = "SELECT name FROM vm WHERE id IN (SELECT vm FROM snapshot_volume WHERE path = ?) ORDER BY id"
+    if name := db.value(sql, (path,)):
+        detail = phrase("{path} holds snapshots of VM {name}; delete those first", path=path, name=name)
+        raise InUse("disk-taken", detail, hint=f"girginosvm vm snapshot list {name}")
+
+
+def purge_disk(tx: Tx, node: str, path: str) -> None:
+    """Let a node delete one of its retained disks."""
+    tx.execute("UPDATE disk_kept SET deleting = 1 WHERE path = ? AND node = ?", (path, node))
+
+
+def remove_retained_disk(tx: Tx, node: str, path: str) -> RetainedDisk | None:
+    """Remove a disk from the retained ones because a VM uses it again. Returns it, or None if it was not retained."""
+    row = find_retained_disk_at(tx, node, path)
+    if row is not None:
+        tx.execute("DELETE FROM disk_kept WHERE id = ?", (row.id,))
+    return row
+
+
+def put_back(tx: Tx, disk: RetainedDisk) -> None:
+    """List a disk again as it was before ``remove_retained_disk``. Its project may have been deleted since."""
+    project = tx.value("SELECT name FROM project WHERE name = ?", (disk.project,)) or ""
+    tx.insert("disk_kept", created_index=tx.index, **msgspec.to_builtins(disk) | {"project": project})
+
+
+class PoolReport(Record, frozen=True):
+    """A node's last report on a pool."""
+
+    name: str
+    capacity_bytes: int
+    free_bytes: int
+    reserve_percent: int
+    problem: str
+
+
+def pool_directories(reader: Reader, node: str) -> tuple[str, ...]:
+    """Return the directories of a node's pools, in order of path. Pools on LVM have none."""
+    paths = reader.column(
+        "SELECT path FROM pool_found f JOIN pool ON pool.id = f.pool WHERE f.node = ? ORDER BY path", (node,)
+    )
+    return tuple(path for path in paths if pool_kind(path) == "directory")
+
+
+def reported_pools(reader: Reader, node: str) -> tuple[PoolReport, ...]:
+    """Return a node's last reports on its pools, in the order of their names."""
+    reports = reader.load(
+        PoolReport,
+        "SELECT name, capacity_bytes, free_bytes, reserve_percent, problem FROM pool_found f "
+        "JOIN pool ON pool.id = f.pool WHERE f.node = ? ORDER BY name",
+        (node,),
+    )
+    return tuple(reports)
+
+
+def insert_retained_disk(
+    tx: Tx, node: str, path: str, *, pool: str, size_bytes: int, image: str, vm_name: str, vm: str
+) -> None:
+    """List a disk that no VM has any more. ``image`` is the one that it needs as a linked clone, or empty.
+
+    The disk stays in the project of ``vm``.
+    """
+    disk = tx.new_id()
+    tx.insert(
+        "disk_kept",
+        id=disk,
+        created_index=tx.index,
+        path=path,
+        pool=pool,
+        node=node,
+        size_bytes=size_bytes,
+        image=image,
+        vm_name=vm_name,
+        at_ms=tx.log_time_ms,
+    )
+    inherit_from_vm(tx, disk, vm)

@@ -1,0 +1,93 @@
+"""The events that tenants see: the listed kinds, from the time when the VM belonged to their customer."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.stored_messages import decode_message
+from girginosvm.features.access.auth.service import actor_kind
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.tenants.self_service.operations import describe_actor
+from girginosvm.features.tenants.self_service.responses import Event
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
+
+# Tenants get the operators' text of these kinds, with those of its values that are named below.
+UNCHANGED_KINDS: Final = (
+    "vm.address-added",
+    "vm.address-removed",
+    "vm.created",
+    "vm.destroying",
+    "vm.destroyed",
+    "vm.disk-enlarged",
+    "vm.firewall-set",
+    "vm.interface-added",
+    "vm.interface-removed",
+    "vm.password-set",
+    "vm.reboot-asked",
+    "vm.rebuilt",
+    "vm.restored",
+    "vm.reverse-name-set",
+    "vm.snapshot-created",
+    "vm.snapshot-deleted",
+    "vm.snapshot-reverted",
+    "vm.ssh-keys-added",
+    "vm.start-asked",
+    "vm.stop-asked",
+    "vm.suspended",
+    "vm.throttled",
+    "vm.unsuspended",
+    "vm.unthrottled",
+)
+SHOWN_VALUES: Final = frozenset(
+    ("name", "address", "backup", "host", "image", "mac", "mbit_s", "number", "size", "snapshot", "user")
+)
+# The operators' texts of these kinds have a reason of the host, a destination or a setting that tenants do not know.
+_OWN_TEXTS: Final = {
+    "vm.backed-up": phrase("VM {name} was backed up", name=""),
+    "vm.backup-deleted": phrase("a backup of VM {name} was deleted", name=""),
+    "vm.backup-failed": phrase("a backup of VM {name} has failed", name=""),
+    "vm.interface-changed": phrase("an interface of VM {name} was changed", name=""),
+    "vm.changed": phrase("the settings of VM {name} were changed", name=""),
+    **{f"vm.{state}": event_text(f"vm.{state}.bare") for state in ("running", "paused", "stopped", "crashed")},
+}
+OF_OWNED_VMS: Final = f"""SELECT e.*, e.log_index * 1000000 + e.n AS position FROM vm_owner w
+  CROSS JOIN event e INDEXED BY event_subject ON e.noun = 'vm' AND e.subject_id = w.vm AND e.log_index >= w.since_index
+  WHERE e.kind IN ({", ".join(map(repr, (*UNCHANGED_KINDS, *_OWN_TEXTS)))})"""
+
+
+class EventRow(Record, frozen=True, kw_only=True):
+    """The columns of an event that a tenant's answer is made from."""
+
+    id: str
+    at_ms: int
+    kind: str
+    subject_id: str
+    text: str
+    actor: str
+    actor_name: str
+
+
+def to_event(reader: Reader, row: EventRow, customer: str) -> Event:
+    """Convert a row to the answer for a tenant of this customer."""
+    stored = decode_message(row.text, f"event.{row.kind}") or event_text(row.kind)
+    name = str(stored.values.get("name", ""))
+    if own_text := _OWN_TEXTS.get(row.kind):
+        text = Message(own_text.code, {"name": name})
+    else:
+        text = Message(stored.code, {key: value for key, value in stored.values.items() if key in SHOWN_VALUES})
+    is_system = actor_kind(reader, row.actor, row.actor_name) in ("node", "system")
+    kind, actor = describe_actor(customer, row.actor, row.actor_name, is_system=is_system)
+    return Event(
+        id=row.id,
+        at=rfc3339(row.at_ms),
+        kind=row.kind,
+        vm=row.subject_id,
+        vm_name=name,
+        text=text.text,
+        text_said=text,
+        actor_kind=kind,
+        actor=actor,
+    )

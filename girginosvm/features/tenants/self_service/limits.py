@@ -1,0 +1,23 @@
+"""The limits that tenants have beside their quota."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.features.access.quota.service import customer_quota
+from girginosvm.state.records import Database
+
+MAX_BACKUPS_OF_VM: Final = 10  # without those of a backup policy, and protected ones
+_DEFAULT_VPC_LIMIT: Final = 20
+
+
+def vpc_limit(db: Database, customer: str) -> int:
+    """Return how many VPCs a customer may have. There is always a limit, since a cluster has only 65,535 networks."""
+    limit = next(line.limit for line in customer_quota(db, customer) if line.resource == "vpcs")
+    return _DEFAULT_VPC_LIMIT if limit is None else limit
+
+
+def plan_disk_gb(db: Database, vm: str) -> int:
+    """Return the size of the first disk that the plan of a VM includes; 0 if it has no plan, or that names no size."""
+    sql = "SELECT disk_gb FROM vm_option JOIN plan ON plan.name = json_extract(options, '$.plan') WHERE vm = ?"
+    return db.value(sql, (vm,)) or 0

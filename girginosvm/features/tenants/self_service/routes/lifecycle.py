@@ -1,0 +1,95 @@
+"""The routes with which customers that have self-service create, resize and delete VMs."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from girginosvm.core.action import Command
+from girginosvm.core.errors import Invalid, NotFound
+from girginosvm.core.fields import Name, field
+from girginosvm.core.parsing.units import GIB
+from girginosvm.core.tenant_actions import TenantCommand
+from girginosvm.core.tenants import Tenant
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.tenants.self_service import limits, ownership
+from girginosvm.features.tenants.self_service.offer_service import offered
+from girginosvm.features.tenants.self_service.routes.common import OwnProject, OwnVm, first_project, vm_change
+from girginosvm.features.tenants.self_service.routes.guest import SshKeys, checked_keys
+from girginosvm.features.tenants.self_service.routes.networks import require_same_project
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.hardware.disks import GrowDisk
+from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
+from girginosvm.features.vm.vm.records import disks_of
+from girginosvm.state.reader import Reader
+
+_Plan = Annotated[str, field("An offered plan.", resource="plan", min_length=1, max_length=63)]
+
+
+@vm_change("POST /v1/vms", "Create a VM")
+class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
+    """It has to fit into the quota, and starts at once."""
+
+    name: Annotated[Name, field("Name of the VM, and host name of the guest.")]
+    plan: _Plan
+    image: Annotated[str, field("An offered image.", resource="image", min_length=1, max_length=63)]
+    network: Annotated[
+        str, field("An offered network, or a VPC; empty: the first offered one.", resource="network", max_length=63)
+    ] = ""
+    project: OwnProject = ""
+    ssh_keys: SshKeys = ""
+    user_data: Annotated[str, field("cloud-init user-data.", max_length=64 * 1024, sensitive=True)] = ""
+
+    def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        usable = ownership.usable_networks(reader, tenant.customer)
+        network = next((each for each in usable if self.network in ("", each.id)), None)
+        if network is None:
+            raise NotFound("network-missing", phrase("there is no such network"))
+        project = self.project or network.project or first_project(reader, tenant.customer)
+        require_same_project(network, project, "/network")
+        return CreateVm(
+            name=self.name,
+            project=project,
+            plan=self.plan,
+            image=self.image,
+            network=network.id,
+            pool=next(iter(offered(reader, "pool", tenant.customer)), "default"),
+            ssh_keys=checked_keys(self.ssh_keys),
+            user_data=self.user_data,
+        )
+
+
+@vm_change("POST /v1/vms/{vm}/resize", "Give a VM another plan")
+class ResizeOwnVm(TenantCommand, frozen=True, kw_only=True):
+    """A running guest grows at once if it can, and otherwise needs a reboot. The disk keeps its size."""
+
+    vm: OwnVm
+    plan: _Plan
+
+    def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        return ChangeVm(vm=self.vm, plan=self.plan)
+
+
+@vm_change("POST /v1/vms/{vm}/grow-disk", "Enlarge the first disk to the size of the plan")
+class GrowOwnDisk(TenantCommand, frozen=True, kw_only=True):
+    """The VM cannot return to a plan with a smaller disk afterwards."""
+
+    vm: OwnVm
+
+    def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        size_gb = limits.plan_disk_gb(reader, self.vm)
+        if all(size_gb * GIB <= disk.size_bytes for disk in disks_of(reader, self.vm)[:1]):
+            raise Invalid("body-invalid", phrase("the disk is already as large as the plan allows"))
+        return GrowDisk(vm=self.vm, size_gb=size_gb)
+
+
+@vm_change("DELETE /v1/vms/{vm}", "Delete a VM", destructive=True)
+class DeleteOwnVm(TenantCommand, frozen=True, kw_only=True):
+    """It is powered off, and deleted with its disks and snapshots. Its backups stay."""
+
+    vm: OwnVm
+
+    def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        return DestroyVm(vm=self.vm, purge=True, force=True)
+
+
+ACTIONS: Final = (CreateOwnVm, ResizeOwnVm, GrowOwnDisk, DeleteOwnVm)

@@ -1,0 +1,126 @@
+"""Describes VMs for tenants."""
+
+from __future__ import annotations
+
+from typing import Any, Final, get_args
+
+import msgspec
+
+from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.features.cluster.node.service import stale_nodes
+from girginosvm.features.network.network.records import interfaces_of
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.tenants.self_service import limits
+from girginosvm.features.tenants.self_service.operations import running_operations
+from girginosvm.features.tenants.self_service.ownership import shown_name
+from girginosvm.features.tenants.self_service.responses import Disk, Interface, Vm, VmDetail, VmState
+from girginosvm.features.vm.snapshot.commands import supports_snapshots
+from girginosvm.features.vm.vm.records import disks_of
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.vm.vm.suspensions import describe_suspension
+from girginosvm.features.vm.vm_list.source import PUBLIC_STATE
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
+
+# The addresses of the row ``vm``, separated by blanks.
+ADDRESSES: Final = """concat_ws(' ', (SELECT group_concat(address, ' ' ORDER BY n) FROM vm_nic WHERE vm = vm.id),
+  (SELECT group_concat(text, ' ') FROM vm_nic n JOIN lease USING (mac) WHERE n.vm = vm.id AND text <> n.address),
+  (SELECT group_concat(text, ' ') FROM lease6 WHERE vm = vm.id))"""
+_BY_IDS: Final = f"""SELECT vm.id, vm.name, vm.project, vm.node, {PUBLIC_STATE} AS state, vm.vcpu, vm.memory_bytes,
+  vm.created_at_ms, ifnull(found.agent, 0) AS agent, {ADDRESSES} AS addresses,
+  ifnull((SELECT sum(size_bytes) FROM vm_disk WHERE vm = vm.id), 0) AS disk_bytes,
+  ifnull((SELECT name FROM image WHERE id = vm.image), vm.image_name) AS image,
+  ifnull((SELECT name FROM image WHERE id = json_extract(options, '$.iso')), '') AS iso,
+  ifnull(json_extract(options, '$.plan'), '') AS plan,
+  EXISTS (SELECT 1 FROM vm_restart WHERE vm = vm.id) AS restart_needed,
+  EXISTS (SELECT 1 FROM vm_suspension WHERE vm = vm.id) AS suspended
+FROM json_each(?2) wanted CROSS JOIN vm ON vm.id = wanted.value LEFT JOIN vm_found found ON found.vm = vm.id
+  LEFT JOIN vm_option ON vm_option.vm = vm.id ORDER BY wanted.key"""
+_STATES: Final[dict[str, VmState]] = {state: state for state in get_args(VmState)} | {
+    "destroying": "deleting",
+    "crashed": "failed",
+}
+
+
+class _Row(Record, frozen=True, kw_only=True):
+    id: str
+    name: str
+    project: str
+    node: str
+    state: str
+    vcpu: int
+    memory_bytes: int
+    disk_bytes: int
+    created_at_ms: int
+    agent: bool
+    addresses: str
+    image: str
+    iso: str
+    plan: str
+    restart_needed: bool
+    suspended: bool
+
+
+def describe_vms(reader: Reader, customer: str, vms: list[str]) -> list[Vm]:
+    """Return the VMs with these IDs, in the same order."""
+    return [Vm(**fields) for fields in _load_fields(reader, customer, vms)]
+
+
+def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
+    """Return a VM with its disks and interfaces. Raises NotFound."""
+    disks = disks_of(reader, get_vm(reader, vm).id)
+    interfaces = [
+        Interface(
+            number=nic.n,
+            network=shown_name(nic.network, customer),
+            is_vpc=nic.network.kind == "vpc",
+            mac=nic.mac,
+            address=nic.address,
+            cidr=nic.network.cidr,
+            gateway=nic.network.gateway,
+            address6=nic.address6,
+            gateway6=nic.network.gateway6,
+            secondary_addresses=nic.secondary,
+        )
+        for nic in sorted(interfaces_of(reader, vm), key=lambda nic: nic.n)
+    ]
+    return VmDetail(
+        **_load_fields(reader, customer, [vm])[0],
+        disks=[Disk(disk.n, disk.size_bytes // GIB) for disk in disks],
+        interfaces=interfaces,
+        plan_disk_gb=limits.plan_disk_gb(reader, vm),
+        supports_snapshots=supports_snapshots(reader, vm),
+    )
+
+
+def _load_fields(reader: Reader, customer: str, vms: list[str]) -> list[dict[str, Any]]:
+    ids, stale = msgspec.json.encode(vms).decode(), stale_nodes(reader)
+    operations = running_operations(reader, customer, ids)
+    changed = reader.viewpoint.host.changed  # one that is frozen or off on this host may run on another one by now
+    return [
+        {
+            "id": row.id,
+            "name": row.name,
+            "project": row.project,
+            "state": "unknown" if row.node in stale or row.id in changed else _STATES.get(row.state, "unknown"),
+            "suspended": row.suspended,
+            "suspension_reason": _suspension_reason(reader, row.id) if row.suspended else "",
+            "plan": row.plan,
+            "vcpu": row.vcpu,
+            "memory_mb": row.memory_bytes // MIB,
+            "disk_gb": row.disk_bytes // GIB,
+            "image": row.image,
+            "iso": row.iso,
+            "addresses": row.addresses.split(),
+            "agent": row.agent,
+            "restart_needed": row.restart_needed,
+            "operation": operations.get(row.id),
+            "created_at": rfc3339(row.created_at_ms),
+        }
+        for row in reader.load(_Row, _BY_IDS, ("[]", ids))
+    ]
+
+
+def _suspension_reason(reader: Reader, vm: str) -> str:
+    suspension = describe_suspension(reader, vm)
+    return suspension.reason if suspension else ""

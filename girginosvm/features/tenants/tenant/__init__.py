@@ -1,0 +1,1 @@
+"""The users of customers, who sign in to the tenant portal."""

@@ -1,0 +1,114 @@
+"""The steps that several commands about tenants share."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.errors import Conflict, Forbidden, NotFound, ResourceExhausted
+from girginosvm.core.parsing.text import lowercase_email
+from girginosvm.core.tenants import customer_of
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.tenants.tenant.credentials import read_only_error
+from girginosvm.features.tenants.tenant.records import LinkKind, TenantUser, find_user, get_user
+from girginosvm.state.tx import Tx
+
+MAX_USERS: Final = 50
+LINK_DURATION_MS: Final = {"sign-in": 60_000, "invitation": 7 * 24 * 3600 * 1000}
+
+
+def check_sender(tx: Tx, customer: str, *, is_about_sign_in: bool = False) -> None:
+    """Refuse the command of a tenant whose customer is another one, or is suspended. Operators pass."""
+    own = customer_of(tx.actor)
+    if own and own != customer:
+        raise NotFound("customer-missing", phrase("there is no customer {name}", name=customer))
+    if get_customer(tx, customer).is_suspended and own and not is_about_sign_in:
+        raise read_only_error()
+
+
+def check_unlocked(user: TenantUser) -> None:
+    """Raise Forbidden ``tenant-locked`` if an operator has locked the user."""
+    if user.is_locked:
+        raise Forbidden("tenant-locked", phrase("the provider has locked the user {email}", email=user.email))
+
+
+def log_event(tx: Tx, kind: str, user: TenantUser, **values: str | int) -> None:
+    """Log an event about a user. Its subject is the customer, which outlives the user."""
+    text = event_text(kind, email=user.email, customer=get_customer(tx, user.customer).name, **values)
+    tx.event(kind, "customer", user.customer, text)
+
+
+def add_user(tx: Tx, customer: str, email: str, role: str, password_hash: str = "") -> TenantUser:
+    """Add a user to a customer. The users of other customers make no difference."""
+    email = lowercase_email(email)
+    if find_user(tx, customer, email):
+        raise Conflict("tenant-exists", phrase("there is already a user {email}", email=email))
+    if tx.value("SELECT count(*) FROM tenant_user WHERE customer = ?", (customer,)) >= MAX_USERS:
+        detail = phrase("a customer can have at most {count} users; remove one first", count=MAX_USERS)
+        raise ResourceExhausted("tenant-limit", detail)
+    tx.insert(
+        "tenant_user",
+        id=tx.new_id(),
+        created_index=tx.index,
+        customer=customer,
+        email=email,
+        role=role,
+        password_hash=password_hash,
+        created_at_ms=tx.log_time_ms,
+    )
+    user = get_user(tx, customer, email)
+    log_event(tx, "tenant.added", user, role=role)
+    return user
+
+
+def add_link(tx: Tx, user: TenantUser, kind: LinkKind, secret_hash: str, opens_vm: str = "") -> None:
+    """Record a link, and delete the expired ones. An invitation replaces the user's earlier one."""
+    check_unlocked(user)
+    tx.execute("DELETE FROM tenant_link WHERE expires_at_ms <= ?", (tx.log_time_ms,))
+    if kind == "invitation":
+        tx.execute("DELETE FROM tenant_link WHERE user = ? AND kind = ?", (user.id, kind))
+    tx.insert(
+        "tenant_link",
+        secret_hash=secret_hash,
+        user=user.id,
+        kind=kind,
+        opens_vm=opens_vm,
+        # A tenant sees the links that it creates, so these must end with its own access.
+        created_by=tx.actor.id.rpartition(":")[2] if customer_of(tx.actor) else "",
+        expires_at_ms=tx.log_time_ms + LINK_DURATION_MS[kind],
+    )
+
+
+def set_password(tx: Tx, user: TenantUser, password_hash: str) -> None:
+    """Replace a user's password, and end all that was obtained with the old one."""
+    tx.execute("UPDATE tenant_user SET password_hash = ? WHERE id = ?", (password_hash, user.id))
+    end_access(tx, user.id)
+    log_event(tx, "tenant.password-set", user)
+
+
+def end_access(tx: Tx, user: str, *, keeps_invitation: bool = False) -> None:
+    """End the sessions, API tokens and links of a user, and the invitations that the user has made for others."""
+    tx.execute("DELETE FROM tenant_session WHERE user = ?", (user,))
+    tx.execute("DELETE FROM tenant_token WHERE user = ?", (user,))
+    tx.execute("DELETE FROM tenant_link WHERE created_by = ?", (user,))
+    tx.execute("DELETE FROM tenant_link WHERE user = ? AND NOT (? AND kind = 'invitation')", (user, keeps_invitation))
+
+
+def delete_second_factor(tx: Tx, user: str) -> None:
+    """Delete a user's second factor with its recovery codes."""
+    tx.execute("DELETE FROM tenant_second_factor WHERE user = ?", (user,))
+    tx.execute("DELETE FROM tenant_recovery_code WHERE user = ?", (user,))
+
+
+def delete_user(tx: Tx, user: str) -> None:
+    """Delete a user with all that belongs to it."""
+    end_access(tx, user)
+    delete_second_factor(tx, user)
+    tx.execute("DELETE FROM tenant_user WHERE id = ?", (user,))
+
+
+def delete_users_of(tx: Tx, customer: str) -> None:
+    """Delete all users of a customer."""
+    for user in tx.column("SELECT id FROM tenant_user WHERE customer = ? ORDER BY id", (customer,)):
+        delete_user(tx, user)

@@ -1,0 +1,108 @@
+"""Derives from the tables of other features what a VM, retained disk, backup or VPC uses now.
+
+Work that has been requested counts from the request on. Otherwise many requests could pass a quota before the first one
+is done. A table that these queries read needs triggers in ``schema.py``.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+from girginosvm.features.access.quota.records import Resource
+from girginosvm.state.records import Database, Record
+
+Kind = Literal["vm", "disk", "backup", "vpc"]
+
+
+class Use(Record, frozen=True, kw_only=True):
+    """What one object uses, and whom it belongs to. ``name`` is that of its VM, or of the VPC."""
+
+    kind: Kind
+    object: str
+    name: str
+    project: str
+    customer: str  # an ID, or empty
+    external_id: str = ""
+    plan: str = ""
+    running: bool = False
+    vcpu: int = 0
+    memory_bytes: int = 0
+    disk_bytes: int = 0
+    addresses: int = 0
+    snapshots: int = 0
+    snapshot_bytes: int = 0
+    backup_bytes: int = 0
+
+    def amounts(self) -> dict[Resource, int]:
+        """Return what counts towards the quotas."""
+        return {
+            "vms": int(self.kind == "vm"),
+            "vcpu": self.vcpu,
+            "memory": self.memory_bytes,
+            "disk": self.disk_bytes + self.snapshot_bytes,
+            "addresses": self.addresses,
+            "snapshots": self.snapshots,
+            "backups": int(self.kind == "backup"),
+            "vpcs": int(self.kind == "vpc"),
+        }
+
+
+_DISKS: Final = "(SELECT ifnull(sum(size_bytes), 0) FROM vm_disk WHERE vm = vm.id)"
+_FIRST_DISK: Final = "(SELECT ifnull(sum(size_bytes), 0) FROM vm_disk WHERE vm = vm.id AND n = 0)"
+# A rebuild keeps the old disk for the snapshots inside it.
+_KEEPS_FIRST_DISK: Final = """(t.kind = 'vm.rebuild' AND EXISTS (SELECT 1 FROM snapshot p WHERE p.vm = vm.id
+  AND p.created_index >= ifnull(t.task ->> 'owned_since', 0)
+  AND p.id NOT IN (SELECT snapshot FROM snapshot_volume WHERE vm = vm.id AND n = 0)))"""
+# New disks of a rebuild, of a replicated VM and of a restore in place. With ``purge`` they replace the old ones.
+_COMING_DISKS: Final = f"""max(0, iif(t.kind IS 'vm.rebuild', t.task ->> 'size_bytes', 0)
+  + (SELECT ifnull(sum(booked_bytes), 0) FROM disk_change WHERE vm = vm.id AND node = vm.node
+    AND step IN ('create', 'creating', 'created', 'attach', 'attached', 'extend', 'extended'))
+  + (SELECT ifnull(sum(size_bytes), 0) FROM restore_disk WHERE vm = vm.id)
+  - iif(t.task ->> 'purge' AND NOT {_KEEPS_FIRST_DISK},
+    iif(t.kind = 'vm.restore-in-place', {_DISKS}, {_FIRST_DISK}), 0))"""
+# The snapshot of a schedule that has all it keeps replaces the oldest one.
+_COMING_SNAPSHOT: Final = """(t.kind IS 'vm.snapshot' AND (t.task ->> 'keep' = 0
+  OR t.task ->> 'keep' > (SELECT count(*) FROM snapshot WHERE vm = vm.id AND schedule = t.task ->> 'schedule')))"""
+# Not public: 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and 100.64.0.0/10.
+_PUBLIC_ADDRESSES: Final = """(SELECT count(*) FROM lease JOIN network n ON n.id = lease.network
+  WHERE lease.vm = vm.id AND n.kind IN ('bridge', 'routed')
+  AND address >> 24 <> 0x0a AND address >> 20 <> 0xac1 AND address >> 16 <> 0xc0a8 AND address >> 22 <> 0x191)"""
+# The acceptance test records its objects in the log entry that creates them, and forgets them when they are gone.
+_OF_SELFTEST: Final = "(SELECT id FROM selftest_object)"
+# A guest keeps its former size until it reboots (``vm_surplus``). The size of a snapshot is known only when it is made,
+# so until then it counts with the most that it can take.
+_VMS: Final = f"""SELECT vm.id AS object, vm.name, vm.project, vm.external_id,
+  ifnull((SELECT options ->> 'plan' FROM vm_option WHERE vm = vm.id), '') AS plan,
+  EXISTS (SELECT 1 FROM vm_found WHERE vm = vm.id AND state IN ('running', 'paused')) AS running,
+  vm.vcpu + ifnull(s.vcpu, 0) AS vcpu, vm.memory_bytes + ifnull(s.memory_bytes, 0) AS memory_bytes,
+  {_DISKS} + {_COMING_DISKS} AS disk_bytes, {_PUBLIC_ADDRESSES} AS addresses,
+  (SELECT count(*) FROM snapshot WHERE vm = vm.id) + {_COMING_SNAPSHOT} AS snapshots,
+  (SELECT ifnull(sum(booked_bytes), 0) FROM snapshot WHERE vm = vm.id)
+    + (SELECT ifnull(sum(reserved_bytes), 0) FROM snapshot_volume WHERE vm = vm.id)
+    + iif({_COMING_SNAPSHOT}, {_DISKS} + iif(t.task ->> 'memory_path' = '', 0, vm.memory_bytes), 0) AS snapshot_bytes
+  FROM usage_change c CROSS JOIN vm ON vm.id = c.object
+  LEFT JOIN vm_surplus s ON s.vm = vm.id LEFT JOIN vm_task t ON t.vm = vm.id
+  WHERE c.kind = 'vm' AND vm.doomed <> 'purge' AND t.kind IS NOT 'vm.restore-test' AND vm.id NOT IN {_OF_SELFTEST}"""
+_RETAINED_DISKS: Final = """SELECT id AS object, vm_name AS name, project, size_bytes AS disk_bytes
+  FROM usage_change c CROSS JOIN disk_kept ON id = c.object WHERE c.kind = 'disk' AND NOT deleting"""
+# A run has the ID of the backup that it makes. Policies are the operator's, and limit the number of their backups.
+_BACKUPS: Final = f"""SELECT id AS object, vm_name AS name, project, size_bytes AS backup_bytes
+  FROM usage_change c CROSS JOIN vm_backup ON id = c.object WHERE c.kind = 'backup' AND policy = '' AND deleter = ''
+  AND vm NOT IN {_OF_SELFTEST}
+  UNION ALL SELECT r.id, vm.name, vm.project, 0
+  FROM usage_change c CROSS JOIN backup_run r ON r.id = c.object JOIN vm ON vm.id = r.vm
+  WHERE c.kind = 'backup' AND policy = '' AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE id = r.id)
+  AND r.vm NOT IN {_OF_SELFTEST}"""
+_VPCS: Final = f"""SELECT id AS object, name, project FROM usage_change c CROSS JOIN network n ON id = c.object
+  WHERE c.kind = 'vpc' AND n.kind = 'vpc' AND n.id NOT IN {_OF_SELFTEST}"""
+QUERIES: Final = {
+    kind: f"SELECT '{kind}' AS kind, *, ifnull((SELECT customer FROM project WHERE name = o.project), '') AS customer "
+    f"FROM ({sql}) o ORDER BY object"
+    for kind, sql in (("vm", _VMS), ("disk", _RETAINED_DISKS), ("backup", _BACKUPS), ("vpc", _VPCS))
+}
+
+
+def use_of_changed(db: Database) -> dict[str, Use]:
+    """Return the use of the objects in ``usage_change``, by their IDs. One that no longer counts is left out."""
+    kinds = db.column("SELECT DISTINCT kind FROM usage_change ORDER BY kind")
+    return {use.object: use for kind in kinds for use in db.load(Use, QUERIES[kind])}

@@ -1,0 +1,1 @@
+"""VMs that come from elsewhere or go there: imports, conversions and exports."""

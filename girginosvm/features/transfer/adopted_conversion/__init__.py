@@ -1,0 +1,1 @@
+"""Turns an adopted VM into an ordinary one, with copies of its disks in a storage pool."""

@@ -1,0 +1,186 @@
+"""Carries an import out on the node of its VM. Each step can be repeated, and its result is in the log."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Sequence
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from girginosvm.core.backoff import retry_delay_s
+from girginosvm.core.converter.file_jobs import CopyFiles, DescribeFiles, DriverResult, InstallDrivers
+from girginosvm.core.converter.remote_jobs import CopyRemote
+from girginosvm.core.converter.source import SourceVm, TargetDisk
+from girginosvm.core.errors import ErrorInfo, HostError, NoQuorum, OutcomeUnknown, Problem, Unavailable
+from girginosvm.core.host.host_types import DiskSpec
+from girginosvm.core.texts.messages import message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.stored_messages import as_value
+from girginosvm.features.transfer.vm_import import downloads, local_files
+from girginosvm.features.transfer.vm_import.reports import ReportImport
+from girginosvm.features.transfer.vm_import.task import ImportTask, get_task
+from girginosvm.features.vm.vm.desired_state import DesiredDisk
+from girginosvm.features.vm.vm.on_host.plan import EnsureVolume
+from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler, wait_until
+
+_FINAL: Final = ("import-source-missing", "import-source-changed", "volume-lost")
+# These pass by themselves. The last two come from a node that has not applied the request yet.
+_TRANSIENT: Final = ("ssh-unreachable", "node-unreachable", "import-ended", "vm-busy")
+_MAX_ATTEMPTS: Final = 10
+# An attempt that has lasted so long has made progress, so the attempts are counted anew.
+_PROGRESS_MS: Final = 300_000
+_REPORT_RETRY_S: Final = 2.0
+_POOL_RETRY_S: Final = 10.0
+
+
+def _is_final(problem: Problem, task: ImportTask) -> bool:
+    """Whether no later pass could succeed, so that the VM is deleted."""
+    if problem.code in ("import-source-invalid", "import-unsupported"):
+        return not (task.origin.url and task.has_pass)  # on a host that has been read completely, the fault may pass
+    return problem.code in _FINAL or problem.code.startswith("image-")
+
+
+class _Import:
+    """Takes the steps of one import until its disks are ready."""
+
+    def __init__(self, work: TaskContext) -> None:
+        self._work = work
+        self._node = work.node
+        self._failures = 0
+        self._fetched: SourceVm | None = None
+
+    async def run(self) -> None:
+        """Return when the VM can be started. Raises the problem that ends the import."""
+        while not (task := await self._load()).is_copied or task.installs_drivers:
+            if task.state in ("waiting", "paused"):
+                await self._wait_for_user(task)
+            else:
+                await self._attempt(task)
+        await self._wait_for_volumes()
+
+    async def _wait_for_volumes(self) -> None:
+        """A pool that does not answer must not cost the finished copy."""
+        while True:
+            try:
+                return await self._require_volumes()
+            except HostError as error:
+                if error.code in _FINAL:
+                    raise
+                await self._work.show(message("step.again", why=as_value(error.detail, error.detail_message)))
+                await asyncio.sleep(_POOL_RETRY_S)
+
+    async def _load(self) -> ImportTask:
+        return await self._node.read(lambda reader: get_task(reader, self._work.vm.id))
+
+    async def _wait_for_user(self, task: ImportTask) -> None:
+        step = message("step.import-waiting")
+        if task.state == "paused" and task.problem:
+            step = message("step.import-paused", why=as_value(task.problem.detail, task.problem.detail_said))
+        await self._work.show(step)
+        await self._wait_for_request(task)
+
+    async def _wait_for_request(self, task: ImportTask) -> None:
+        async def has_request() -> bool:
+            return (await self._load()).request != task.request
+
+        await wait_until(has_request)
+        self._failures = 0
+
+    async def _attempt(self, task: ImportTask) -> None:
+        step = self._install_drivers if task.is_copied else self._copy_remote if task.origin.url else self._copy_file
+        report = ReportImport(vm=self._work.vm.id, node=self._node.node, task=self._work.index, request=task.request)
+        began_ms = self._node.clock.monotonic_ms()
+        try:
+            async with self._turn(task):
+                report = await step(task, report)
+        except Problem as problem:
+            if _is_final(problem, task):
+                raise
+            self._failures = 1 if self._node.clock.monotonic_ms() - began_ms > _PROGRESS_MS else self._failures + 1
+            if problem.code in _TRANSIENT and self._failures < _MAX_ATTEMPTS:
+                await self._work.show(message("step.again", why=as_value(problem.detail, problem.detail_message)))
+                delay_s = retry_delay_s(self._failures, first_s=2, max_s=120)
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._wait_for_request(task), delay_s)
+                return
+            report = replace(report, problem=ErrorInfo(problem.code, problem.detail[:1000], problem.reported_message))
+        await self._report(report)
+
+    @contextlib.asynccontextmanager
+    async def _turn(self, task: ImportTask) -> AsyncIterator[None]:
+        """A source that was shut down for its last pass waits for no other import."""
+        slots = self._node.workers.import_slots
+        is_urgent = task.is_last and task.source.is_running
+        if slots.locked() and not is_urgent:
+            await self._work.show(message("step.import-queued"))
+        async with contextlib.nullcontext() if is_urgent else slots:
+            yield
+
+    async def _copy_remote(self, task: ImportTask, report: ReportImport) -> ReportImport:
+        source = await downloads.fetch_credentials(self._node, self._work.vm.id, task.origin)
+        await self._work.show(message("step.import-copying"))
+        async with self._open(self._work.vm.disks) as targets:
+            job = CopyRemote(source, task.source, targets, is_last=task.is_last, bandwidth_mib_s=task.bandwidth_mib_s)
+            result = await self._node.workers.run(job, operation=task.operation)
+        return replace(report, copied_bytes=result.copied_bytes, done_disks=len(targets) if task.is_last else 0)
+
+    async def _copy_file(self, task: ImportTask, report: ReportImport) -> ReportImport:
+        """Copy the next disk. A crash may have left the tables of its volume inconsistent, so it gets a new one."""
+        directory = str(local_files.directory_of(self._node, task.origin.ticket))
+        if task.origin.holder != self._node.node and self._fetched is None:
+            await self._work.show(message("step.import-fetching"))
+            await downloads.fetch_files(self._node, self._work.vm.id, task.origin)
+            async with self._node.workers.unpacking_slot:
+                self._fetched = await self._node.workers.run(DescribeFiles(directory=directory))
+        await self._work.show(message("step.import-copying"))
+        *done, disk = self._work.vm.disks[: task.done_disks + 1]
+        await self._node.host.volumes.remove(disk.path)
+        async with self._open([disk]) as opened:
+            targets = (*(TargetDisk(each.path, each.format) for each in done), *opened)
+            job = CopyFiles(directory, self._fetched or task.source, targets, done=len(done))
+            result = await self._node.workers.run(job, operation=task.operation)
+        return replace(report, copied_bytes=task.copied_bytes + result.copied_bytes, done_disks=len(targets))
+
+    async def _install_drivers(self, task: ImportTask, report: ReportImport) -> ReportImport:
+        if self._node.settings.fake_host:  # its disks contain no system
+            return replace(report, drivers=DriverResult())
+        await self._work.show(message("step.import-drivers"))
+        await self._require_volumes()
+        vm = self._work.vm
+        guest = replace(task.source, os=vm.options.os, firmware=vm.firmware)
+        scratch = str(local_files.directory_of(self._node, vm.id))
+        async with self._open(vm.disks) as targets:
+            job = InstallDrivers(guest, targets, scratch, uses_kvm=(await self._node.host.facts.kvm()).works)
+            return replace(report, drivers=await self._node.workers.run(job))
+
+    @contextlib.asynccontextmanager
+    async def _open(self, disks: Sequence[DesiredDisk]) -> AsyncIterator[tuple[TargetDisk, ...]]:
+        async with contextlib.AsyncExitStack() as stack:
+            targets = []
+            for disk in disks:
+                await self._work.steps.run(self._work.vm, EnsureVolume(disk))
+                opened = await stack.enter_async_context(
+                    self._node.host.volumes.fill(DiskSpec(disk.path, disk.format, ""))
+                )
+                targets.append(TargetDisk(opened.path, opened.format))
+            yield tuple(targets)
+
+    async def _require_volumes(self) -> None:
+        """A new VM would get an empty disk in place of one that has been lost since it was copied."""
+        disks = self._work.vm.disks
+        present = {volume.path for volume in await self._node.host.volumes.observe(disks[0].pool)}
+        if lost := [disk.path for disk in disks if disk.path not in present]:
+            raise HostError("volume-lost", phrase("the disk {path} was lost during the import", path=lost[0]))
+
+    async def _report(self, report: ReportImport) -> None:
+        """Wait for a quorum, so that an election does not cost the work of hours."""
+        while True:
+            with contextlib.suppress(NoQuorum, OutcomeUnknown, Unavailable):
+                await self._node.propose(report)
+                return
+            await asyncio.sleep(_REPORT_RETRY_S)
+
+
+HANDLERS: Final[dict[type, Any]] = {ImportTask: TaskHandler(run=lambda work, _: _Import(work).run())}

@@ -1,0 +1,53 @@
+"""The manifest of the feature ``converter``."""
+
+from typing import Any, Final
+
+from girginosvm.core.registry import Feature
+from girginosvm.features.transfer.vm_import import commands, queries, reports, requests, schema
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.transfer.vm_import import copying, handlers  # only the agent needs them
+
+    return handlers.HANDLERS | copying.HANDLERS
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.transfer.vm_import.reconciler import ImportReconciler  # only the agent needs it
+
+    return (ImportReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="converter",
+    resolvers={"import": queries.resolve},
+    object_names={"import": queries.NAMES},
+    actions=(
+        queries.ListImports,
+        queries.ShowImport,
+        requests.PreviewImport,
+        requests.UploadImportFile,
+        requests.RemoveImportUpload,
+        requests.RelayImportFile,
+        requests.RelayImportCredentials,
+        commands.StartImport,
+        commands.FinishImport,
+        commands.ResumeImport,
+        commands.CancelImport,
+        reports.CreateImport,
+        reports.ContinueImport,
+        reports.ReportImport,
+    ),
+    schema=schema.CHANGES,
+    handlers=_handlers,
+    reconcilers=_reconcilers,
+    event_messages={
+        "vm.import-asked": "an import of VM {name} from {source} was requested",
+        "vm.import-waiting": "the import of VM {name} waits until its source is shut down",
+        "vm.import-paused": "the import of VM {name} is paused: {why}",
+        "vm.import-resumed": "the import of VM {name} was resumed",
+        "vm.import-resumed.last": "the last pass of the import of VM {name} was requested",
+        "vm.import-cancelled": "the import of VM {name} was cancelled",
+        "vm.import-done": "VM {name} was imported from {source}",
+    },
+)

@@ -1,0 +1,137 @@
+"""What the node that gets a request does: it reads the source, and keeps credentials and files for the VM's node."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+import msgspec
+
+from girginosvm.core import access
+from girginosvm.core.access import Actor
+from girginosvm.core.converter.addresses import parse_source
+from girginosvm.core.converter.file_jobs import DescribeFiles
+from girginosvm.core.converter.remote_jobs import DescribeRemote, RemoteSource
+from girginosvm.core.converter.source import SourceVm
+from girginosvm.core.downloads import Attachment
+from girginosvm.core.errors import Forbidden, Invalid, Unavailable, field_error
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.transfer.vm_import import commands, local_files, requests
+from girginosvm.features.transfer.vm_import.fields import ImportFields, SignInFields
+from girginosvm.features.transfer.vm_import.preview import preview_import
+from girginosvm.features.transfer.vm_import.reports import ContinueImport, CreateImport
+from girginosvm.features.transfer.vm_import.responses import ImportPreview
+from girginosvm.features.transfer.vm_import.task import ImportOrigin, get_task
+from girginosvm.features.vm.vm.service import get_vm
+
+# No action has this permission, so only administrators do: the node connects to an address that the caller chooses.
+_CONNECT: Final = "import.connect"
+
+
+async def _preview(context: NodeContext, request: requests.PreviewImport, actor: Actor) -> ImportPreview:
+    source, origin, _ = await _describe(context, request, actor)
+    return await context.read(lambda reader: preview_import(reader, source, request.choices(), origin))
+
+
+async def _start(context: NodeContext, command: commands.StartImport, actor: Actor) -> CreateImport:
+    source, origin, remote = await _describe(context, command, actor)
+    if remote is not None:
+        context.import_credentials.keep(origin.ticket, remote)
+    return CreateImport(
+        choices=command.choices(), origin=origin, source=source, bandwidth_mib_s=command.bandwidth_mib_s
+    )
+
+
+async def _describe(
+    context: NodeContext, request: ImportFields, actor: Actor
+) -> tuple[SourceVm, ImportOrigin, RemoteSource | None]:
+    if bool(request.source) == bool(request.upload):
+        detail = phrase("name either a source or an upload")
+        raise Invalid("body-invalid", detail, errors=(field_error("/source", detail),))
+    if request.upload:
+        files = local_files.open_upload(context, request.upload)
+        job = DescribeFiles(directory=str(local_files.directory_of(context, request.upload)))
+        async with context.workers.unpacking_slot:
+            source = await context.workers.run(job)
+        return source, ImportOrigin(holder=context.node, ticket=request.upload, files=files), None
+    access.authorize(actor, _CONNECT)
+    origin, remote = _sign_in(context, request, request.source, request.host_key)
+    context.log.info("import.source", source=origin.url, by=actor.name)
+    async with context.workers.listing_slots:
+        return await context.workers.run(DescribeRemote(source=remote)), origin, remote
+
+
+def _sign_in(context: NodeContext, request: SignInFields, url: str, host_key: str) -> tuple[ImportOrigin, RemoteSource]:
+    address = parse_source(url)
+    if not (request.password or request.private_key):
+        detail = phrase("a password or a private key is needed")
+        raise Invalid("body-invalid", detail, errors=(field_error("/password", detail),))
+    remote = RemoteSource(
+        address=address,
+        host_key=host_key,
+        password=request.password,
+        private_key=request.private_key,
+        passphrase=request.passphrase,
+    )
+    ticket = local_files.new_ticket(context)
+    return ImportOrigin(holder=context.node, ticket=ticket, url=str(address), host_key=host_key), remote
+
+
+async def _continue(context: NodeContext, command: commands.NextPass, actor: Actor) -> ContinueImport:
+    """Another host key needs the credentials again, so that nobody can send those of another user to a new host."""
+    known, origin = (await context.read(lambda reader: get_task(reader, command.name))).origin, None
+    if known.url:
+        access.authorize(actor, _CONNECT)
+        if command.password or command.private_key or command.host_key not in ("", known.host_key):
+            origin, remote = _sign_in(context, command, known.url, command.host_key or known.host_key)
+            context.import_credentials.keep(origin.ticket, remote)
+    is_last = isinstance(command, commands.FinishImport)
+    return ContinueImport(vm=command.name, is_last=is_last, origin=origin, bandwidth_mib_s=command.bandwidth_mib_s)
+
+
+async def _remove_upload(context: NodeContext, request: requests.RemoveImportUpload, actor: Actor) -> dict[str, str]:
+    local_files.open_upload(context, request.upload)
+    await local_files.require_unused(context, request.upload)
+    await local_files.remove_directory(context, request.upload)
+    return {"upload": request.upload}
+
+
+async def _origin_for(context: NodeContext, vm: str, actor: Actor) -> ImportOrigin:
+    task, row = await context.read(lambda reader: (get_task(reader, vm), get_vm(reader, vm)))
+    if actor.id != f"node:{row.node}":
+        raise Forbidden("permission-missing", phrase("only the node of the VM may ask for this"))
+    return task.origin
+
+
+async def _relay_file(context: NodeContext, request: requests.RelayImportFile, actor: Actor) -> Attachment:
+    origin = await _origin_for(context, request.name, actor)
+    if request.position >= len(origin.files):
+        raise local_files.missing_upload(context)
+    return local_files.send_file(context, origin.ticket, origin.files[request.position])
+
+
+async def _relay_credentials(
+    context: NodeContext, request: requests.RelayImportCredentials, actor: Actor
+) -> Attachment:
+    origin = await _origin_for(context, request.name, actor)
+    if origin.ticket != request.ticket:
+        raise Unavailable("vm-busy", phrase("the request has not reached node {node} yet", node=context.node_name))
+    data = msgspec.json.encode(context.import_credentials.get(origin.ticket))
+
+    async def send() -> AsyncIterator[bytes]:
+        yield data
+
+    return Attachment("credentials", len(data), send(), lambda: asyncio.sleep(0))
+
+
+HANDLERS: Final[dict[type, Any]] = {
+    commands.StartImport: _start,
+    commands.FinishImport: _continue,
+    commands.ResumeImport: _continue,
+    requests.PreviewImport: _preview,
+    requests.RemoveImportUpload: _remove_upload,
+    requests.RelayImportFile: _relay_file,
+    requests.RelayImportCredentials: _relay_credentials,
+}

@@ -1,0 +1,180 @@
+"""Finds the network, the MAC address and the IP addresses of each interface of an imported VM. Changes nothing."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.converter.source import SourceNic, SourceVm
+from girginosvm.core.errors import Invalid, NotFound, Problem, field_error
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.network.network.definition import prefixes
+from girginosvm.features.network.network.leases import macs
+from girginosvm.features.network.network.records import (
+    MAX_SECONDARY_ADDRESSES,
+    Network,
+    find_network,
+    network_named,
+    networks_on_bridge,
+)
+from girginosvm.features.transfer.vm_import.fields import ImportChoices
+from girginosvm.features.vm.hardware.interfaces import MAX_INTERFACES
+from girginosvm.state.records import Database
+
+_AUTO: Final = "auto"
+_NONE: Final = "none"
+
+
+class NewInterface(msgspec.Struct, frozen=True, kw_only=True):
+    """``number`` is its position in the source. ``lost`` has the known addresses that do not fit its network."""
+
+    number: int
+    network: Network
+    mac: str
+    addresses: tuple[str, ...]
+    lost: tuple[str, ...]
+
+    def remarks(self) -> Iterator[Message]:
+        """Say where the anti-spoofing filter could cut the guest off."""
+        if self.lost:
+            yield phrase(
+                "interface {number} cannot use {addresses} in network {network}",
+                number=self.number,
+                addresses=", ".join(self.lost),
+                network=self.network.name,
+            )
+        if self.network.cidr and all(":" in address for address in self.addresses):
+            yield phrase(
+                "interface {number} gets a free address of network {network}, and every other one is blocked; "
+                "if the guest has a fixed address, give the interface that one",
+                number=self.number,
+                network=self.network.name,
+            )
+
+
+def source_nics(source: SourceVm) -> tuple[SourceNic, ...]:
+    """Return the interfaces of a source. Plain disk files describe none, and get one."""
+    return (SourceNic(network=""),) if source.platform == "file" else source.nics
+
+
+def plan_interfaces(db: Database, source: SourceVm, choices: ImportChoices) -> list[NewInterface]:
+    """Return the interfaces that the VM gets. Raises the reason if a network or an address does not fit."""
+    nics = source_nics(source)
+    networks = _choose_networks(db, nics, choices)
+    if len(networks) > MAX_INTERFACES:
+        detail = phrase("a VM has at most {count} interfaces; leave some out with --map NET=none", count=MAX_INTERFACES)
+        raise Invalid("import-unsupported", detail)
+    named_macs = _by_interface("macs", choices.macs, networks)
+    named_addresses = _by_interface("addresses", choices.addresses, networks)
+    interfaces = []
+    for number, network in networks.items():
+        named = named_addresses[number]
+        wanted = list(dict.fromkeys(filter(None, map(_plain_address, named or nics[number].addresses))))
+        kept = [address for address in wanted if _contains(network, address)][:MAX_SECONDARY_ADDRESSES]
+        lost = [address for address in wanted if address not in kept] if prefixes(network) else []
+        mac = _check_mac(db, named_macs[number][-1] if named_macs[number] else nics[number].mac)
+        interfaces.append(
+            NewInterface(number=number, network=network, mac=mac, addresses=tuple(kept), lost=tuple(lost))
+        )
+    return interfaces
+
+
+def _choose_networks(db: Database, nics: Sequence[SourceNic], choices: ImportChoices) -> dict[int, Network]:
+    """Separate networks of the source are never joined unless the user says so."""
+    mapped, networks = _parse_map(nics, choices.networks), {}
+    has_one_network = len({nic.network for nic in nics}) == 1
+    for number, nic in enumerate(nics):
+        name = mapped.get(nic.network.casefold(), choices.network)
+        if name == _NONE:
+            continue
+        if name:
+            network = network_named(db, name) or find_network(db, name)
+            detail = phrase("there is no network {name}", name=name)
+        else:
+            network = _namesake(db, nic) or (network_named(db, "default") if has_one_network else None)
+            detail = phrase("choose a network for {name} of the source, with --map or --network", name=nic.network)
+        if network is None:
+            raise NotFound("network-missing", detail, hint="girginosvm net list")
+        networks[number] = network
+    return networks
+
+
+def _namesake(db: Database, nic: SourceNic) -> Network | None:
+    on_bridge = networks_on_bridge(db, nic.network)
+    return network_named(db, nic.network.lower()) or (on_bridge[0] if len(on_bridge) == 1 else None)
+
+
+def _parse_map(nics: Sequence[SourceNic], pairs: Sequence[str]) -> dict[str, str]:
+    mapped: dict[str, str] = {}
+    for pair in pairs:
+        old, separator, new = (part.strip().casefold() for part in pair.rpartition("="))
+        if not (separator and new) or mapped.setdefault(old, new) != new:
+            detail = phrase("expected OLD=NEW, once for each network, and not {value}", value=repr(pair))
+            raise _invalid("networks", detail)
+        if all(nic.network.casefold() != old for nic in nics):
+            names = ", ".join(sorted({nic.network for nic in nics})) or "-"
+            raise _invalid(
+                "networks", phrase("the source has no network {name}; it has: {names}", name=old, names=names)
+            )
+    return mapped
+
+
+def _by_interface(field: str, entries: Sequence[str], networks: dict[int, Network]) -> dict[int, list[str]]:
+    """A value without a number goes to the first interface that can have it, and ``auto`` to all of them."""
+    values: dict[int, list[str]] = {number: [] for number in networks}
+    for entry in entries:
+        named, _, value = (part.strip().lower() for part in entry.rpartition("="))
+        numbers = [number for number in networks if named in ("", str(number))]
+        if value != _AUTO:
+            numbers = numbers[:1] if field == "macs" else _first_that_fits(value, {n: networks[n] for n in numbers})
+        if not (numbers and value):
+            detail = phrase("no interface can have {value}; check its number and its network", value=repr(entry))
+            raise _invalid(field, detail)
+        for number in numbers:
+            values[number].append(value)
+    return values
+
+
+def _first_that_fits(address: str, networks: dict[int, Network]) -> list[int]:
+    """Return the first interface whose network has this address. Raises Invalid if only the networks are wrong."""
+    numbers = [number for number, network in networks.items() if _contains(network, address)]
+    if networks and not numbers and _plain_address(address):
+        names = dict.fromkeys(f"{each.name} ({', '.join(prefixes(each)) or '-'})" for each in networks.values())
+        detail = phrase(
+            "{address} is outside of {networks}; choose another address or network",
+            address=address,
+            networks=", ".join(names),
+        )
+        raise _invalid("addresses", detail)
+    return numbers[:1]
+
+
+def _plain_address(text: str) -> str:
+    """Return an address without its prefix length, or an empty text if it is none that needs a lease."""
+    try:
+        address = ipaddress.ip_interface(text).ip
+    except ValueError:
+        return ""
+    return "" if address.is_link_local else str(address)
+
+
+def _contains(network: Network, text: str) -> bool:
+    address = _plain_address(text)
+    ranges = map(ipaddress.ip_network, prefixes(network))
+    return bool(address) and any(ipaddress.ip_address(address) in each for each in ranges)
+
+
+def _check_mac(db: Database, mac: str) -> str:
+    try:
+        return "" if mac in ("", _AUTO) else macs.check_chosen(db, mac)
+    except Problem as problem:
+        problem.set_hint(phrase("--mac auto gives the VM new MAC addresses"))
+        raise
+
+
+def _invalid(field: str, detail: Message) -> Invalid:
+    return Invalid("body-invalid", detail, errors=(field_error(f"/{field}", detail),))

@@ -1,0 +1,81 @@
+"""Shows what an import would create. Nothing is reserved: the import decides again."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from girginosvm.core.converter.source import SourceVm
+from girginosvm.core.errors import ErrorInfo, Problem
+from girginosvm.features.backup.vm_restore.request import as_remarks
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.network.network.reservations import reserved_in
+from girginosvm.features.network.network.service import check_requested_address
+from girginosvm.features.transfer.vm_import.fields import ImportChoices
+from girginosvm.features.transfer.vm_import.interfaces import NewInterface, plan_interfaces, source_nics
+from girginosvm.features.transfer.vm_import.plan import choose_node, plan_hardware
+from girginosvm.features.transfer.vm_import.responses import ImportPreview, PlannedDisk, PlannedInterface
+from girginosvm.features.transfer.vm_import.task import ImportOrigin
+from girginosvm.features.vm.vm.rows import check_name_free
+from girginosvm.state.reader import Reader
+
+
+def preview_import(reader: Reader, source: SourceVm, choices: ImportChoices, origin: ImportOrigin) -> ImportPreview:
+    """A preview that is refused still describes the source, so that the user can choose better."""
+    hardware = plan_hardware(source, choices)
+    nics: list[NewInterface] = []
+    node, refused = "", None
+    try:
+        nics = plan_interfaces(reader, source, choices)
+        check_name_free(reader, choices.project, choices.name)
+        for nic in nics:
+            _check_addresses(reader, nic)
+        placement = choose_node(
+            reader,
+            choices,
+            hardware,
+            nics,
+            origin,
+            lambda request, spaces: nodes.require_placed(nodes.preview_placement(reader, request, spaces, {})),
+        )
+        node = nodes.node_name(reader, placement.node)
+    except Problem as problem:
+        refused = ErrorInfo(problem.code, problem.detail, problem.detail_message)
+    options = hardware.options
+    return ImportPreview(
+        name=choices.name,
+        source_name=source.name,
+        platform=source.platform,
+        is_running=source.is_running,
+        node=node,
+        vcpu=hardware.vcpu,
+        memory_bytes=hardware.memory_bytes,
+        firmware=hardware.firmware,
+        secure_boot=options.secure_boot,
+        tpm=options.tpm,
+        os=options.os,
+        disk_bus=options.disk_bus,
+        nic_model=options.nic_model,
+        installs_drivers=hardware.installs_drivers,
+        disks=[PlannedDisk(n, disk.name, disk.format, hardware.disk_sizes[n]) for n, disk in enumerate(source.disks)],
+        interfaces=_interfaces(source, nics),
+        remarks=as_remarks((*hardware.remarks, *(remark for nic in nics for remark in nic.remarks()))),
+        refused=refused,
+    )
+
+
+def _check_addresses(reader: Reader, nic: NewInterface) -> None:
+    """The import ends the reservations that were made for the source itself."""
+    own = [each.address for each in reserved_in(reader, nic.network.id) if nic.mac and each.mac == nic.mac]
+    for address in nic.addresses:
+        if ":" not in address and address not in own:
+            check_requested_address(reader, nic.network, address)
+
+
+def _interfaces(source: SourceVm, nics: list[NewInterface]) -> list[PlannedInterface]:
+    shown = [
+        PlannedInterface(number=number, source_network=nic.network, mac=nic.mac, addresses=nic.addresses)
+        for number, nic in enumerate(source_nics(source))
+    ]
+    for nic in nics:
+        shown[nic.number] = replace(shown[nic.number], network=nic.network.name, mac=nic.mac, addresses=nic.addresses)
+    return shown

@@ -1,0 +1,150 @@
+"""The entries of the log that begin an import and take it further. They contain no credentials."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from msgspec.structs import replace
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.converter.file_jobs import DriverResult
+from girginosvm.core.converter.source import SourceVm
+from girginosvm.core.errors import ErrorInfo
+from girginosvm.core.fields import field
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.stored_messages import as_value
+from girginosvm.features.cluster.operation.requesters import attribute_events
+from girginosvm.features.transfer.vm_import.fields import Bandwidth, ImportChoices
+from girginosvm.features.transfer.vm_import.new_vm import create_vm
+from girginosvm.features.transfer.vm_import.plan import plan_hardware
+from girginosvm.features.transfer.vm_import.task import ImportOrigin, ImportTask, get_task
+from girginosvm.features.vm.vm import tasks
+from girginosvm.features.vm.vm.options import get_options, store_options
+from girginosvm.features.vm.vm.service import OperationStarted, get_vm
+from girginosvm.state.tx import Tx
+
+_VmId = Annotated[str, field("ID of the VM.", max_length=64)]
+
+
+@action(
+    "POST /v1/import-records",
+    permission="import.report",
+    summary="Create the VM of an import whose source was read",
+    audit="import a VM from {origin}",
+    response=OperationStarted,
+    status=202,
+    levels=(3,),
+)
+class CreateImport(Command, frozen=True, kw_only=True):
+    """`vm import` enters the log as this command. Quotas apply to it."""
+
+    choices: Annotated[ImportChoices, field("What the user has chosen.")]
+    origin: Annotated[ImportOrigin, field("Where the data is.")]
+    source: Annotated[SourceVm, field("What the source says about itself.")]
+    bandwidth_mib_s: Bandwidth = 0
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        hardware = plan_hardware(self.source, self.choices)
+        vm, remarks = create_vm(tx, self.source, self.choices, hardware, self.origin)
+        task = ImportTask(
+            origin=self.origin,
+            source=self.source,
+            bandwidth_mib_s=self.bandwidth_mib_s,
+            is_last=not self.source.is_running,
+            installs_drivers=hardware.installs_drivers,
+            chooses_nic_model=self.choices.nic_model == "auto",
+            remarks=(*hardware.remarks, *remarks),
+        )
+        tx.event("vm.import-asked", "vm", vm.id, event_text("vm.import-asked", name=vm.name, source=str(self.origin)))
+        return tasks.start_task(tx, vm, task)
+
+
+@action(
+    "POST /v1/vms/{vm}/import/pass",
+    permission="import.report",
+    summary="Request another pass of an import",
+    audit="continue the import of VM {vm}",
+    response=OperationStarted,
+    status=202,
+    levels=(3,),
+)
+class ContinueImport(Command, frozen=True, kw_only=True):
+    """`vm import finish` and `resume` enter the log as this command. A pass that is running comes to its end first."""
+
+    vm: _VmId
+    is_last: Annotated[bool, field("The source has been shut down.")] = False
+    origin: Annotated[ImportOrigin | None, field("Where new credentials are.")] = None
+    bandwidth_mib_s: Bandwidth | None = None
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        task, vm = get_task(tx, self.vm), get_vm(tx, self.vm, allow_deleting=False)
+        task = replace(
+            task.working(),
+            request=task.request + 1,
+            is_last=task.is_last or self.is_last,
+            origin=self.origin or task.origin,
+            bandwidth_mib_s=task.bandwidth_mib_s if self.bandwidth_mib_s is None else self.bandwidth_mib_s,
+        )
+        tasks.update_task(tx, vm.id, task)
+        code = "vm.import-resumed.last" if self.is_last else "vm.import-resumed"
+        tx.event("vm.import-resumed", "vm", vm.id, event_text(code, name=vm.name))
+        return OperationStarted(vm.id, task.operation, vm.node)
+
+
+@action(
+    "POST /v1/vms/{vm}/import/report",
+    permission="vm.report",
+    summary="Report a step of an import",
+    audit="report the import of VM {vm}",
+    response=dict[str, str],
+    levels=(3,),
+)
+class ReportImport(Command, frozen=True, kw_only=True):
+    """Without complete disks or drivers the import stops, unless a user has asked for another pass meanwhile."""
+
+    vm: _VmId
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    task: Annotated[int, field("Log index of the request.", ge=0)]
+    request: Annotated[int, field("The number of the pass.", ge=0)] = 0
+    done_disks: Annotated[int, field("How many disks have their final data.", ge=0)] = 0
+    copied_bytes: Annotated[int | None, field("What the pass has copied.")] = None
+    drivers: Annotated[DriverResult | None, field("The drivers that the guest has got.")] = None
+    problem: Annotated[ErrorInfo | None, field("Why the step was interrupted.")] = None
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        task = tasks.get_running_task(tx, self.vm, self.node, self.task)
+        if not isinstance(task, ImportTask):
+            raise tasks.task_ended(self.vm)
+        if self.copied_bytes is not None:
+            task = replace(task, copied_bytes=self.copied_bytes, has_pass=True)
+        if self.drivers is not None:
+            task = self._use_drivers(tx, task, self.drivers) if task.installs_drivers else task
+        elif self.done_disks:
+            task = replace(task, done_disks=max(task.done_disks, self.done_disks)).working()
+        elif self.request == task.request and task.state not in ("waiting", "paused"):
+            task = self._stop(tx, task)
+        tasks.update_task(tx, self.vm, task)
+        return {"vm": self.vm}
+
+    def _stop(self, tx: Tx, task: ImportTask) -> ImportTask:
+        name = get_vm(tx, self.vm).name
+        attribute_events(tx, task.operation)
+        if self.problem is None or self.problem.code == "import-source-running":
+            tx.event("vm.import-waiting", "vm", self.vm, event_text("vm.import-waiting", name=name))
+            return replace(task, state="waiting", is_last=False, problem=self.problem)
+        why = as_value(self.problem.detail, self.problem.detail_said)
+        tx.event("vm.import-paused", "vm", self.vm, event_text("vm.import-paused", name=name, why=why))
+        return replace(task, state="paused", problem=self.problem)
+
+    def _use_drivers(self, tx: Tx, task: ImportTask, drivers: DriverResult) -> ImportTask:
+        options, remarks = get_options(tx, self.vm), task.remarks
+        if drivers.has_virtio_nic and task.chooses_nic_model:
+            options = replace(options, nic_model="virtio")
+        if drivers.has_virtio_disk:
+            options = replace(options, disk_bus="virtio")
+        else:
+            reason = drivers.reason or phrase("the guest has got no virtio driver")
+            remarks += (phrase("the VM has SATA disks, which are slower than virtio: {reason}", reason=reason),)
+        store_options(tx, self.vm, options)
+        return replace(task, installs_drivers=False, remarks=remarks)

@@ -1,0 +1,90 @@
+"""The answers about imports."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+from girginosvm.core.converter.source import Platform
+from girginosvm.core.errors import ErrorInfo
+from girginosvm.features.backup.vm_restore.request import Remark
+
+ImportState = Literal["copying", "waiting", "paused", "converting", "done", "failed", "cancelled"]
+
+
+class VmImport(msgspec.Struct, frozen=True, kw_only=True):
+    """An import, with the ID and the name of its VM. ``operation`` has its progress, and ends with it.
+
+    It is ``waiting`` for `finish`, ``paused`` by ``problem``, or ``converting`` while drivers are installed.
+    ``copied_bytes`` is what the latest complete pass has copied.
+    """
+
+    id: str
+    name: str
+    project: str
+    node: str
+    source: str
+    platform: Platform
+    host_key: str
+    state: ImportState
+    is_last_pass: bool
+    size_bytes: int
+    copied_bytes: int
+    operation: str
+    problem: ErrorInfo | None
+    remarks: list[Remark]
+    created_at: str
+
+
+class VmImports(msgspec.Struct, frozen=True):
+    """A page of imports."""
+
+    items: list[VmImport]
+    next: str
+    applied_index: int
+
+
+class PlannedDisk(msgspec.Struct, frozen=True):
+    """A disk of the source, with the size that it gets."""
+
+    number: int
+    name: str
+    format: str
+    size_bytes: int
+
+
+class PlannedInterface(msgspec.Struct, frozen=True, kw_only=True):
+    """An interface of the source. Without ``mac`` or ``addresses`` it gets new ones; without a network, none."""
+
+    number: int
+    source_network: str
+    network: str = ""
+    mac: str
+    addresses: tuple[str, ...]
+
+
+class ImportPreview(msgspec.Struct, frozen=True, kw_only=True):
+    """What an import would create. ``refused`` says why it is not possible like this.
+
+    With ``installs_drivers``, bus and model are those that the VM gets if that fails.
+    """
+
+    name: str
+    source_name: str
+    platform: Platform
+    is_running: bool
+    node: str
+    vcpu: int
+    memory_bytes: int
+    firmware: str
+    secure_boot: bool
+    tpm: bool
+    os: str
+    disk_bus: str
+    nic_model: str
+    installs_drivers: bool
+    disks: list[PlannedDisk]
+    interfaces: list[PlannedInterface]
+    remarks: list[Remark]
+    refused: ErrorInfo | None

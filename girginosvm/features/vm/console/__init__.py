@@ -1,0 +1,1 @@
+"""Interactive consoles of VMs: the serial port and the screen."""

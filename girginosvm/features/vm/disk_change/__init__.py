@@ -1,0 +1,1 @@
+"""Larger, added, removed and replaced disks of replicated VMs. ``hardware`` and ``guest`` have the commands."""

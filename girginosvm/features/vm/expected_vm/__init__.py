@@ -1,0 +1,1 @@
+"""What a restored cluster knows of its VMs from the backup, and what has become of each since."""

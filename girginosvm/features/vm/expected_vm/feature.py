@@ -1,0 +1,28 @@
+"""The manifest of the feature ``expected_vm``."""
+
+from typing import Final
+
+from girginosvm.core.holdings import LEFT_OUT, Block, Call, Holding, Keep
+from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.vm.expected_vm import schema, service
+
+MANIFEST: Final = Feature(
+    name="expected_vm",
+    schema=schema.CHANGES,
+    holdings=(
+        Holding(
+            "expected_vm",
+            vm=Call(service.forget),
+            project=Block(
+                phrase("these VMs are missing since the restore"),
+                hint="girginosvm cluster restored",
+                named_by="name",
+                where="state = 'missing' AND project = (SELECT name FROM project WHERE id = ?1)",
+            ),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            restore=Keep(),
+        ),
+    ),
+)

@@ -1,0 +1,45 @@
+"""Checks whether a VM can move to another project."""
+
+from __future__ import annotations
+
+from girginosvm.core.errors import Invalid
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.records import resolve_project
+from girginosvm.features.access.customer.service import DEFAULT_PROJECT, ensure_project, get_project
+from girginosvm.features.storage.image.ownership import require_usable_in
+from girginosvm.features.vm.vm.options import get_options
+from girginosvm.features.vm.vm.records import Vm
+from girginosvm.features.vm.vm.rows import check_name_free
+from girginosvm.state.tx import Tx
+
+
+def check_project_change(tx: Tx, vm: Vm, text: str, new_name: str | None) -> str:
+    """Return the name of the project that ``text`` means, or raise the reason for which the VM cannot move there.
+
+    The project has to exist, or a typing error would take a VM from its customer.
+    """
+    if text == DEFAULT_PROJECT:
+        ensure_project(tx, text)
+    project = get_project(tx, resolve_project(tx, text) or text).name
+    if project == vm.project:
+        return project
+    check_name_free(tx, project, new_name or vm.name)
+    for iso in get_options(tx, vm.id).isos:
+        require_usable_in(tx, iso, project)
+    network = tx.one(
+        "SELECT n, name, project FROM vm_nic JOIN network ON network.id = vm_nic.network "
+        "WHERE vm = ? AND project NOT IN ('', ?) ORDER BY n",
+        (vm.id, project),
+    )
+    if network is not None:
+        raise Invalid(
+            "network-invalid",
+            phrase(
+                "cannot move VM {name}: it has an interface in network {network}, which belongs to project {project}",
+                name=vm.name,
+                network=network["name"],
+                project=network["project"],
+            ),
+            hint=f"girginosvm vm nic set {vm.name} --number {network['n']} --network NAME",
+        )
+    return project

@@ -1,0 +1,1 @@
+"""Moves VMs, running or off, with their disks to another node."""

@@ -1,0 +1,176 @@
+"""Moves the VMs of a node away for its maintenance, and back afterwards."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from itertools import islice
+from typing import Annotated, Final
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict
+from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.records import cordons_of
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
+from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of, start_migration
+from girginosvm.features.vm.vm.records import Vm
+from girginosvm.features.vm.vm.service import OperationStarted, get_vm
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+# So many migrations run from and to one node at a time. More would share its network and disks, and each would take
+# longer.
+MAX_PARALLEL: Final = 2
+# If its last migration has failed, a VM is tried again after this time.
+RETRY_MS: Final = 10 * 60 * 1000
+
+VmId = Annotated[str, field("ID of the VM.", max_length=64)]
+Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
+_MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
+  WHERE {{condition}} AND {{state}} AND vm.doomed = '' AND vm.adopted = 0
+  AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = vm.id)
+  AND NOT ifnull((SELECT o.state = 'failed' AND o.finished_at_ms > (SELECT at_ms FROM machine_state) - {RETRY_MS}
+    FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
+    ORDER BY o.created_index DESC, o.id LIMIT 1), 0)
+  ORDER BY vm.memory_bytes, vm.id"""
+_RUNNING: Final = "vm.power = 'on' AND f.state = 'running' AND f.generation = vm.generation"
+_OFF: Final = "f.state IN ('stopped', 'crashed')"
+
+
+def is_evacuated(db: Reader | Tx, node: str) -> bool:
+    """Return whether a node is being evacuated, so that its VMs have to move away."""
+    return any(cordon.moves_vms for cordon in cordons_of(db, node))
+
+
+def return_later(tx: Tx, vm: str, node: str, *, target: str = "") -> None:
+    """Let a VM move to ``node`` when that has no cordon and can take it.
+
+    ``target`` is the node that the VM moves to now. If it was to return there anyway, it stays there.
+    """
+    if not tx.one("SELECT 1 FROM vm_home WHERE vm = ? AND node = ?", (vm, target)):
+        tx.execute("INSERT OR REPLACE INTO vm_home VALUES (?, ?)", (vm, node))
+
+
+def lacks_uplink(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a node has reported that a bridge of the VM has no link."""
+    sql = (
+        "SELECT 1 FROM vm_nic n JOIN network ON network.id = n.network JOIN lost_uplink u ON u.bridge = network.bridge "
+        "WHERE n.vm = ? AND u.node = ? LIMIT 1"
+    )
+    return db.one(sql, (vm, node)) is not None
+
+
+def cancel_arrivals(tx: Tx, node: str) -> None:
+    """Cancel the migrations from other nodes to this one."""
+    tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE target = ? AND source <> target", (node,))
+
+
+def can_move_to_standby(reader: Reader, vm: str, *, uses_reserve: bool = False) -> bool:
+    """Return whether the standby node of a replicated VM could take it now."""
+    row = get_vm(reader, vm)
+    is_address_taken = address_conflict(reader, vm, standby_of(reader, row))
+    return not is_address_taken and has_target(reader, row, uses_reserve=uses_reserve)
+
+
+@action(
+    "POST /v1/vms/{vm}/migration/away",
+    permission="vm.report",
+    summary="Move a VM away from a node that is being evacuated",
+    audit="move VM {vm} away from node {node}",
+    response=OperationStarted,
+    levels=(2,),
+)
+class MoveVmAway(Command, frozen=True, kw_only=True):
+    """Sent by the node. The VM returns when the node's maintenance has ended."""
+
+    vm: VmId
+    node: Node
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        nodes.require_own_node(tx, self.node)
+        if not is_evacuated(tx, self.node):
+            raise Conflict(
+                "evacuation-over",
+                phrase("node {node} is no longer being evacuated", node=nodes.node_name(tx, self.node)),
+            )
+        started = start_migration(tx, self.vm)
+        # A VM that was moved several times returns to where a user had it.
+        tx.execute("DELETE FROM vm_home WHERE vm = ? AND node NOT IN (SELECT id FROM node)", (self.vm,))
+        tx.execute("INSERT INTO vm_home VALUES (?, ?) ON CONFLICT DO NOTHING", (self.vm, self.node))
+        return started
+
+
+@action(
+    "POST /v1/vms/{vm}/migration/home",
+    permission="vm.report",
+    summary="Let a VM return to its node after maintenance",
+    audit="let VM {vm} return to node {node}",
+    response=OperationStarted,
+    levels=(2,),
+)
+class BringVmBack(Command, frozen=True, kw_only=True):
+    """Sent by the node that the VM had left."""
+
+    vm: VmId
+    node: Node
+
+    def apply(self, tx: Tx) -> OperationStarted:
+        nodes.require_own_node(tx, self.node)
+        if not tx.one("SELECT 1 FROM vm_home WHERE vm = ? AND node = ?", (self.vm, self.node)):
+            raise Conflict("evacuation-over", phrase("VM {vm} does not return to this node", vm=self.vm))
+        return start_migration(tx, self.vm, target=self.node)
+
+
+def next_moves(
+    reader: Reader, node: str, *, requested: Collection[str] = (), refused: Collection[str] = ()
+) -> tuple[MoveVmAway | BringVmBack, ...]:
+    """Return the commands for the migrations that a node has to start now: away from it, or back to it.
+
+    The commands for the VMs in ``requested`` are on their way. Those in ``refused`` are passed over for now.
+    """
+    running = reader.value("SELECT count(*) FROM vm_migration WHERE ? IN (source, target)", (node,))
+    free = max(0, MAX_PARALLEL - int(running) - len(requested))
+    rows = [row for row in vms_to_move(reader, node) if row.id not in requested and row.id not in refused]
+    if is_evacuated(reader, node):
+        return tuple(MoveVmAway(vm=row.id, node=node) for row in _first_to_move(reader, rows, free))
+    rows = [row for row in rows if not lacks_uplink(reader, row.id, node)]
+    # After a boot it is usual that a copy has to catch up first, so that is no error to report.
+    rows = [row for row in rows if not replicas.uses_replicas(reader, row.id) or _can_return(reader, row, node)]
+    return tuple(BringVmBack(vm=row.id, node=node) for row in _first_to_move(reader, rows, free, target=node))
+
+
+def _can_return(reader: Reader, row: Vm, node: str) -> bool:
+    """Return whether a replicated VM can move to its standby node ``node`` now.
+
+    The VM's node has to confirm the connection, since the other report may be from before a boot.
+    """
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND connection = 'connected'"
+    return reader.one(sql, (row.id, row.node)) is not None and has_target(reader, row, target=node)
+
+
+def vms_to_move(reader: Reader, node: str) -> list[Vm]:
+    """Return the VMs that have to leave a node or to return to it: the running ones, the smallest first, and then the
+    ones that are off."""
+    if is_evacuated(reader, node):
+        return _movable_vms(reader, "vm.node = ?", node)
+    if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
+        return []
+    condition = "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?"
+    return _movable_vms(reader, condition, node, node)
+
+
+def _movable_vms(reader: Reader, condition: str, *params: str) -> list[Vm]:
+    off = reader.load(Vm, _MOVABLE.format(condition=condition, state=_OFF), params)
+    running = reader.load(Vm, _MOVABLE.format(condition=condition, state=_RUNNING), params)
+    return [*running, *(row for row in off if can_hand_over(reader, row) or moves_offline(reader, row))]
+
+
+def _first_to_move(reader: Reader, rows: list[Vm], count: int, *, target: str = "") -> list[Vm]:
+    """Return the ``count`` VMs to move next. Those that no node can take come last, so as not to hold up the others.
+
+    A VM that is off loses nothing if it stays. So it is left out then, and its node reports no error.
+    """
+    movable = list(islice((row for row in rows if has_target(reader, row, target=target)), count))
+    return [*movable, *(row for row in rows if row not in movable and not moves_offline(reader, row))][:count]

@@ -1,0 +1,26 @@
+"""Ends the migrations that need a node which the cluster has removed, or was recovered without."""
+
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.vm.migration.records import Migration
+from girginosvm.features.vm.migration.reports import fail_migration
+from girginosvm.state.tx import Tx
+
+
+def end_migrations_of(tx: Tx, node: str) -> None:
+    """Fail the migrations from and to a node, and cancel each `ha prepare` that makes a copy on it.
+
+    The latter is left to the VM's own node to end: only that knows whether QEMU has switched to the new disks.
+    """
+    problem = phrase("node {name} was removed from this cluster", name=nodes.node_name(tx, node))
+    for migration in tx.load(
+        Migration,
+        "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE ? IN (source, target) "
+        "ORDER BY m.vm",
+        (node,),
+    ):
+        fail_migration(tx, migration, "node-removed", problem.text, problem)
+    for vm in tx.column("SELECT vm FROM vm_migration ORDER BY vm"):
+        if node in replicas.replica_nodes(tx, vm) and not replicas.uses_replicas(tx, vm):
+            tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ?", (vm,))

@@ -1,0 +1,51 @@
+"""Ends the migration of a VM that its standby node takes over, and has the guests removed that it may have left."""
+
+import msgspec
+
+from girginosvm.features.vm.migration.disks import LeftoverDisk, new_disks
+from girginosvm.features.vm.migration.records import Migration
+from girginosvm.features.vm.vm.records import LeftoverKind, Vm
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+def discard_guests(tx: Tx, row: Vm, node: str) -> None:
+    """End the migration of a VM that ``node`` takes over, and let each node power off the guest that it still has."""
+    vm, old = row.id, row.node
+    _leave_copies(tx, row)
+    _end_return(tx, vm, node)
+    # A migration may have left a paused guest on the new node. Its memory no longer fits the disks.
+    was_moving = tx.execute("DELETE FROM vm_migration WHERE vm = ?", (vm,))
+    has_leftover = tx.one("SELECT 1 FROM vm_leftover WHERE vm = ? AND node = ?", (vm, node))
+    for host in (old, node) if was_moving or has_leftover else (old,):
+        discard_guest(tx, host, row, row.generation)
+
+
+def discard_guest(tx: Tx, node: str, row: Vm, generation: int) -> None:
+    """Let a node power off and remove its domain of a VM, unless that is newer than ``generation``."""
+    tx.execute(
+        "INSERT INTO vm_leftover (node, vm, name, generation, disks, moved) VALUES (?, ?, ?, ?, '[]', ?) "
+        "ON CONFLICT DO UPDATE SET generation = excluded.generation, moved = excluded.moved",
+        (node, row.id, row.name, generation, LeftoverKind.TAKEN_OVER.value),
+    )
+
+
+@since(level=3)
+def _end_return(tx: Tx, vm: str, node: str) -> None:
+    """Forget that a VM was to return to the node that takes it over, so that it stays away after the next failure."""
+    tx.execute("DELETE FROM vm_home WHERE vm = ? AND node = ?", (vm, node))
+
+
+@since(level=3)
+def _leave_copies(tx: Tx, row: Vm) -> None:
+    """Let the old node delete the volumes that `ha unprepare` was filling. No guest has written to them."""
+    migration = tx.load_one(
+        Migration, "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?", (row.id,)
+    )
+    if migration is not None and migration.source == migration.target:
+        new = (disk for disk in new_disks(tx, migration, row.generation) if not disk.is_replicated)
+        disks = msgspec.json.encode([LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "") for disk in new]).decode()
+        kind = LeftoverKind.TAKEN_OVER.value
+        tx.insert(
+            "vm_leftover", node=row.node, vm=row.id, name=row.name, generation=row.generation, disks=disks, moved=kind
+        )

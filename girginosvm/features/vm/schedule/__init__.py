@@ -1,0 +1,1 @@
+"""Actions on a VM at fixed times."""

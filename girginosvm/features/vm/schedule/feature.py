@@ -1,0 +1,36 @@
+"""The manifest of the feature ``schedule``."""
+
+from typing import Any, Final
+
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding
+from girginosvm.core.registry import Feature
+from girginosvm.features.vm.schedule import commands, queries, schema
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.vm.schedule.reconciler import ScheduleReconciler  # only the agent needs it
+
+    return (ScheduleReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="schedule",
+    resolvers={"schedule": queries.find_id},
+    object_names={"schedule": "SELECT id, id AS name FROM schedule"},
+    actions=(
+        queries.ListSchedules,
+        queries.ListAllSchedules,
+        commands.AddSchedule,
+        commands.RemoveSchedule,
+        commands.RunSchedule,
+    ),
+    schema=schema.CHANGES,
+    holdings=(Holding("schedule", vm=Delete(), clone=LEFT_OUT, join=BY_COMMAND),),
+    reconcilers=_reconcilers,
+    event_messages={
+        "schedule.added": "VM {name} got the schedule {what} at {cron}",
+        "schedule.removed": "the schedule {what} at {cron} of VM {name} was deleted",
+        "schedule.missed": "the scheduled {what} of VM {name} at {time} was missed",
+        "schedule.failed": "the scheduled {what} of VM {name} was refused: {why}",
+    },
+)

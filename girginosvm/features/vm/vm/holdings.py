@@ -1,0 +1,120 @@
+"""Declares what the rows of the tables of VMs need, and what a deletion, a clone, a move and a join do to them."""
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.errors import Invalid
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Follow, Holding, Keep
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.vm.vm import tasks
+from girginosvm.features.vm.vm.lost_images import give_up_creations
+from girginosvm.features.vm.vm.records import StoredTask
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.state.records import to_record
+from girginosvm.state.sqlite import Row
+from girginosvm.state.tx import Tx
+
+WAIT_HINT: Final = phrase("try again when that has ended; girginosvm operation list shows the work in progress")
+
+
+def _move_placement(tx: Tx, vm: str) -> None:
+    tx.execute(
+        "UPDATE placement SET (node, generation) = (SELECT node, generation FROM vm WHERE id = ?1) WHERE vm = ?1", (vm,)
+    )
+
+
+def _restart_task(tx: Tx, row: Row) -> None:
+    """Let a VM that has joined repeat its task, as after a crash."""
+    try:
+        task = tasks.decode_task(to_record(StoredTask, row))
+    except (KeyError, msgspec.MsgspecError) as error:
+        raise Invalid("body-invalid", phrase("a row does not fit the table {table}", table="vm_task")) from error
+    tasks.start_task(tx, get_vm(tx, row["vm"]), task)
+
+
+HOLDINGS: Final = (
+    Holding(
+        "vm",
+        node=(
+            Block(
+                phrase("it has these VMs"),
+                hint=lambda name: phrase(
+                    "move these VMs away first (girginosvm node maintenance on {name}), or delete them; use --lost "
+                    "only if the host is switched off for good: it removes them, too",
+                    name=name,
+                ),
+                named_by="name",
+            ),
+            Delete(),
+            Call(give_up_creations, level=3),
+        ),
+        image=Keep(),
+        project=Block(
+            phrase("it has these VMs"),
+            hint=phrase("delete them, or move them to another project: girginosvm vm set VM --project NAME"),
+            named_by="name",
+        ),
+        join=Block(
+            phrase("these VMs are being deleted"), hint=WAIT_HINT, named_by="name", where="node = ?1 AND doomed <> ''"
+        ),
+    ),
+    Holding(
+        "vm_disk",
+        vm=Delete(),
+        pool=Block(phrase("the disks of these VMs are in it")),
+        image=(
+            Block(
+                phrase("the disks of these VMs are linked clones of it"),
+                hint=phrase("delete these VMs with their disks first (girginosvm vm delete VM --purge)"),
+                where="image = ?1 AND full_copy = 0",
+            ),
+            Block(
+                phrase("these VMs are still being created from it"),
+                hint=WAIT_HINT,
+                where="image = ?1 AND vm NOT IN (SELECT vm FROM vm_found WHERE generation > 0)",
+                level=3,
+            ),
+        ),
+        clone=BY_COMMAND,
+        join=BY_COMMAND,
+    ),
+    Holding(
+        "vm_nic",
+        vm=Delete(),
+        network=Block(
+            phrase("these VMs use it"),
+            hint=lambda name: phrase("girginosvm vm list --filter network={name} shows all of them", name=name),
+        ),
+        clone=BY_COMMAND,
+        join=BY_COMMAND,
+    ),
+    # Without its last report, a VM that joins would count as new, and get an empty disk in place of a missing one.
+    Holding("vm_found", vm=Delete(), clone=LEFT_OUT, join=Copy(reset={"reboots": 0})),
+    Holding("vm_restart", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
+    Holding("vm_surplus", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=Copy(), move=Follow()),
+    Holding("vm_delete_protection", vm=Delete(), clone=LEFT_OUT, join=Copy()),
+    Holding("vm_foreign", node=Delete()),
+    Holding("placement", vm=Delete(), node=Keep(), clone=BY_COMMAND, join=BY_COMMAND, move=Call(_move_placement)),
+    Holding(
+        "vm_option",
+        vm=Delete(),
+        image=Block(
+            phrase("these VMs have it in their drive"),
+            hint='girginosvm vm set VM --iso "" --second-iso ""',
+            where="instr(options, ?1)",
+        ),
+        clone=BY_COMMAND,
+        join=BY_COMMAND,
+    ),
+    Holding(
+        "vm_task",
+        vm=Delete(),
+        image=Block(
+            phrase("these VMs are rebuilt from it, or get it in their drive"), hint=WAIT_HINT, where="instr(task, ?1)"
+        ),
+        clone=LEFT_OUT,
+        join=Copy(store=_restart_task, wait=Block(phrase("these VMs are being changed"), hint=WAIT_HINT)),
+    ),
+    Holding("vm_home", vm=Delete(), node=Delete(level=3), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+)

@@ -1,0 +1,497 @@
+"""Decides the next steps for one VM from its desired and its observed state. Pure.
+
+A VM starts in this order: volumes, seed, bridge and anti-spoofing filter, domain, guest. It is deleted in the opposite
+order, and its row goes last. After a crash at any point the next round finishes the rest.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, Acceleration, ObservedDomain, PowerState, drive_serial
+from girginosvm.core.host.hung_domains import is_hung
+from girginosvm.core.texts.messages import Message, message
+from girginosvm.features.vm.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk, DesiredVm
+from girginosvm.features.vm.vm.options import PLATFORM
+
+
+class Wait(msgspec.Struct, frozen=True):
+    """Do nothing until something changes, or until ``until_ms``.
+
+    A request fails with the message when it has waited for ``WAIT_LIMIT_MS``. A wait that ``is_expected`` has no such
+    limit: it is for a download that goes on, or for the guest, which a user can power off.
+    """
+
+    message: Message
+    until_ms: int = 0
+    is_expected: bool = False
+
+
+class EnsureVolume(msgspec.Struct, frozen=True):
+    """Create a disk."""
+
+    disk: DesiredDisk
+
+
+class VolumeMissing(msgspec.Struct, frozen=True):
+    """Report that a disk which existed before is missing. It is never replaced by an empty one."""
+
+    path: str
+
+
+class RequirePool(msgspec.Struct, frozen=True):
+    """Report why a deletion waits for the pool at ``directory``, unless that is back by now."""
+
+    directory: str
+
+
+class FullDisk(msgspec.Struct, frozen=True):
+    """Report that a guest is paused because the pool at ``path`` is full."""
+
+    path: str
+
+
+class RequireCopy(msgspec.Struct, frozen=True):
+    """Report that a guest is paused because no copy of its replicated disks can be used, unless one can by now."""
+
+
+class Expire(msgspec.Struct, frozen=True):
+    """Withdraw an old request to shut down or reboot instead of carrying it out."""
+
+
+class EnsureSeed(msgspec.Struct, frozen=True):
+    """Write the cloud-init seed."""
+
+
+class Define(msgspec.Struct, frozen=True):
+    """Define the domain in libvirt, in this generation."""
+
+    reason: str
+
+
+class Adopt(msgspec.Struct, frozen=True):
+    """Write girginosvm's metadata into an adopted domain."""
+
+
+class LowerRebootCount(msgspec.Struct, frozen=True):
+    """Let a domain forget the reboots that were requested before its VM got its present row, as by a join.
+
+    ``generation`` is the one that the domain has, and keeps.
+    """
+
+    generation: int
+
+
+class Start(msgspec.Struct, frozen=True):
+    """Start or resume the guest. ``is_warm``: activate its warm standby, or else define the domain first."""
+
+    reason: str
+    is_warm: bool = False
+
+
+class Shutdown(msgspec.Struct, frozen=True):
+    """Ask the guest to shut down."""
+
+
+class PowerOff(msgspec.Struct, frozen=True):
+    """Stop the guest at once."""
+
+    reason: str
+
+
+class Reboot(msgspec.Struct, frozen=True):
+    """Ask the guest to reboot, or reset it."""
+
+    force: bool
+
+
+class Undefine(msgspec.Struct, frozen=True):
+    """Remove the stopped domain from libvirt."""
+
+
+class RemoveFiles(msgspec.Struct, frozen=True):
+    """Delete the seed, the serial log and these disks."""
+
+    disks: tuple[str, ...]
+
+
+class Done(msgspec.Struct, frozen=True):
+    """End a plan: the VM is as this generation describes it."""
+
+
+Step = (
+    Wait
+    | EnsureVolume
+    | VolumeMissing
+    | RequirePool
+    | FullDisk
+    | RequireCopy
+    | Expire
+    | EnsureSeed
+    | Define
+    | Adopt
+    | LowerRebootCount
+    | Start
+    | Shutdown
+    | PowerOff
+    | Reboot
+    | Undefine
+    | RemoveFiles
+    | Done
+)
+# Reasons for which libvirt pauses a guest briefly and resumes it by itself.
+_TRANSIENT_PAUSES: Final = frozenset(
+    {"migration", "save", "dump", "snapshot", "starting up", "shutting down", "postcopy"}
+)
+# Time between two attempts to resume a guest that a full disk has paused.
+RESUME_INTERVAL_MS: Final = 30_000
+# Time between two shutdown requests. A guest that is still starting ignores them.
+SHUTDOWN_INTERVAL_MS: Final = 20_000
+WAIT_LIMIT_MS: Final = 10 * 60_000
+
+
+class ObservedVm(msgspec.Struct, frozen=True):
+    """What the host has of one VM now."""
+
+    domain: ObservedDomain | None
+    volumes: frozenset[str]
+    bridges: frozenset[str]
+    filtered_taps: frozenset[str]
+    seed_written: bool
+    shutdown_sent_ms: int | None  # when the guest was last asked to shut down in this generation, in the log's time
+    files_removed: bool  # the files of a VM that is being deleted were removed
+    now_ms: int  # the log's time
+    wall_ms: int = 0  # the host's time
+    full_pool: str = ""  # a pool of its disks without free space; checked for paused guests only
+    resumed_ms: int = 0  # when it was last resumed after a full disk had paused it
+    request_confirmed: bool = False  # the cluster has confirmed that the present request is not too old
+    host_shuts_down: bool = False  # the host is shutting all guests down
+    unreadable: frozenset[str] = frozenset()  # directories and volume groups whose volumes cannot be seen now
+    has_warm_standby: bool = False  # it has no domain yet. Defining one would end its warm standby
+    acceleration: Acceleration | None = None  # what the node starts guests with
+
+
+def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    """Return the steps that can be taken now, in order. The last one is always ``Done`` or a ``Wait``."""
+    domain = observed.domain
+    if power_off := urgent_power_off(desired, observed):
+        return (power_off, Done())
+    if obstacle := domain and _obstacle(desired, domain):
+        return (Wait(obstacle),)
+    if desired.deletion:
+        return _plan_deletion(desired, observed)
+    if domain and _counts_former_reboots(desired, domain):
+        return (LowerRebootCount(domain.generation), *_plan_existing(desired, observed))
+    return _plan_existing(desired, observed)
+
+
+def _plan_existing(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    domain = observed.domain
+    if desired.adopted:
+        return _plan_adopted(desired, observed)
+    if pending := _pending_image(desired, observed):
+        return (Wait(pending, is_expected=pending.code != "step.image-fails"),)
+    steps = _plan_files(desired, observed)
+    if pending := _pending_replica(desired, observed):  # defining the domain meanwhile makes a cold start faster
+        has_qemu = has_guest(domain) or observed.has_warm_standby
+        return (*steps, *(() if has_qemu else _plan_definition(desired, domain)), Wait(pending))
+    if desired.power == "off":
+        return (*steps, *_plan_stopped(desired, observed))
+    return (*steps, *_plan_running(desired, observed))
+
+
+def urgent_power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
+    """Return the power-off that has to come before every other step, or None.
+
+    It comes first because the other steps may wait for a QEMU that does not answer.
+    """
+    domain = observed.domain
+    if domain is None or domain.generation > desired.generation:
+        return None
+    if not (is_hung(domain) or (domain.managed and has_guest(domain))):
+        return None
+    if desired.deletion:  # otherwise the power-off is the first step of the deletion
+        return PowerOff("it is being deleted") if is_hung(domain) else None
+    if desired.power == "off":
+        return forced_stop(desired, observed)
+    is_reset = desired.reboot_force and _reboot_is_due(desired, domain) and not _is_expired(desired, observed)
+    return PowerOff("it is reset") if is_reset and is_hung(domain) else None
+
+
+def forced_stop(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
+    """Return the power-off of a VM that is to be off, if that was requested or its time for a shutdown is over."""
+    if desired.stop_mode == "force":
+        return PowerOff("a user has requested it")
+    if desired.stop_deadline_ms and observed.now_ms >= desired.stop_deadline_ms:
+        return PowerOff("the guest did not shut down in time")
+    return None
+
+
+def _obstacle(desired: DesiredVm, domain: ObservedDomain) -> Message | None:
+    """Return why a VM's domain cannot be changed now, or None if it can."""
+    if domain.power is PowerState.UNKNOWN or is_hung(domain):
+        return message("step.unreadable", why=domain.reason or "no state")
+    if not domain.managed and not desired.adopted:
+        return message("step.domain-foreign", id=desired.id)
+    if domain.generation > desired.generation:
+        return message("step.domain-newer", held=domain.generation, wanted=desired.generation)
+    return None
+
+
+def _pending_image(desired: DesiredVm, observed: ObservedVm) -> Message | None:
+    """Return the message for a new VM that waits until this node has one of its images, or None."""
+    if desired.reported_generation:
+        return None
+    missing = [disk for disk in desired.disks if disk.path not in observed.volumes]
+    return next((disk.waiting_for for disk in missing if disk.waiting_for), desired.iso_waiting_for)
+
+
+def _pending_replica(desired: DesiredVm, observed: ObservedVm) -> Message | None:
+    """Return the message for a VM that waits until this node may write to its replicated disks, or None."""
+    is_waiting = any(disk.is_replicated and disk.path not in observed.volumes for disk in desired.disks)
+    return message("step.replica") if is_waiting and desired.power == "on" else None
+
+
+def _plan_files(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    """Return the steps that create the disks and the seed of a VM.
+
+    If a VM was ready before and a disk is missing now (its pool is not mounted, or the file was deleted), the VM cannot
+    start, but it can always be stopped.
+    """
+    missing = [disk for disk in desired.disks if disk.path not in observed.volumes and not disk.is_replicated]
+    steps: list[Step] = []
+    if not desired.reported_generation:
+        steps += [EnsureVolume(disk) for disk in missing]
+    elif desired.power == "on" and not has_guest(observed.domain):
+        steps += [VolumeMissing(disk.path) for disk in missing]
+    if not observed.seed_written:
+        steps.append(EnsureSeed())
+    return tuple(steps)
+
+
+def _unreadable_pool(desired: DesiredVm, observed: ObservedVm) -> RequirePool | None:
+    """Return the step for a pool in which a disk that is not observed may still exist, or None."""
+    directories = (disk.path.rpartition("/")[0] for disk in desired.disks if not disk.is_replicated)
+    return next((RequirePool(directory) for directory in directories if directory in observed.unreadable), None)
+
+
+def has_guest(domain: ObservedDomain | None) -> bool:
+    """Whether the domain has a guest, running or paused."""
+    return domain is not None and domain.power in (PowerState.RUNNING, PowerState.PAUSED)
+
+
+def _guest_shut_down(desired: DesiredVm, domain: ObservedDomain | None) -> bool:
+    """Whether the guest shut itself down after this generation was reached. It then stays off until a user starts it.
+    After a crash, a kill or a restart of the host the reason is another one, and the guest is started again."""
+    is_reached = desired.reported_generation == desired.generation
+    return is_reached and domain is not None and domain.power is PowerState.STOPPED and domain.reason == "shutdown"
+
+
+def _plan_running(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    reason = _network_not_ready(desired, observed)
+    if reason:
+        return (Wait(reason),)
+    if _guest_shut_down(desired, observed.domain):
+        return (Done(),)
+    if observed.has_warm_standby and not observed.host_shuts_down:
+        return (Start("its desired state is on", is_warm=True), Done())
+    definition = _plan_definition(desired, observed.domain) or _plan_acceleration(observed)
+    return (*definition, *_plan_guest(desired, observed))
+
+
+def _plan_acceleration(observed: ObservedVm) -> tuple[Step, ...]:
+    """Define a stopped domain again if the node has got or given up KVM since its definition."""
+    domain = observed.domain
+    if domain is None or has_guest(domain) or None in (domain.acceleration, observed.acceleration):
+        return ()
+    return () if domain.acceleration == observed.acceleration else (Define(f"it is defined for {domain.acceleration}"),)
+
+
+def _plan_definition(desired: DesiredVm, domain: ObservedDomain | None) -> tuple[Step, ...]:
+    if domain is None:
+        return (Define("not defined"),)
+    if domain.generation < desired.generation:
+        return (Define(f"generation {domain.generation} is defined"),)
+    return ()
+
+
+def _plan_guest(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    """Start or resume the guest of a defined domain, then reboot it if that was requested."""
+    domain = observed.domain
+    resume = _plan_resume(desired, observed, domain) if domain and domain.power is PowerState.PAUSED else ()
+    if resume and isinstance(resume[-1], Wait):
+        return resume
+    if observed.host_shuts_down:  # a paused guest could not react to the host's request
+        return (*resume, Wait(message("step.host-shutdown"), is_expected=True))
+    if domain is None or not has_guest(domain):
+        return (Start("its desired state is on"), Done())
+    if not _reboot_is_due(desired, domain):
+        return (*resume, Done())
+    if guest_lacks(desired, domain) and not _is_expired(desired, observed):  # only a new QEMU has the changes
+        return (PowerOff("it is reset"), Done()) if desired.reboot_force else _plan_shutdown(desired, observed)
+    return (*resume, Expire() if _is_expired(desired, observed) else Reboot(desired.reboot_force), Done())
+
+
+def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
+    """Return what a running guest gets only at its next start.
+
+    That is ``devices``, ``size`` (which includes firmware and processor), or an empty text for nothing.
+    """
+    changes = changes_at_restart(desired, domain)
+    return (
+        "devices"
+        if {"disks", "iso", "second_iso", "nics", *PLATFORM}.intersection(changes)
+        else "size"
+        if changes
+        else ""
+    )
+
+
+def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tuple[str, ...]:
+    """Name the settings that a running guest gets only at its next start. ``iso`` is the drive and the boot order."""
+    if desired.adopted or domain is None or not has_guest(domain):
+        return ()
+    serials, options = {disk.serial for disk in domain.disks}, desired.options
+    differs = {
+        "vcpu": desired.vcpu != domain.vcpu,
+        "memory": desired.memory_bytes != domain.memory_bytes,
+        "firmware": desired.firmware != domain.firmware,
+        "processor": domain.processor and desired.processor.differ_from(domain.processor),
+        "disks": {desired.seed_serial, *map(desired.disk_serial, desired.disks)} - serials,
+        "iso": options.iso and drive_serial(boots_iso=options.boots_iso) not in serials,
+        "nics": {nic.mac for nic in desired.nics} - {nic.mac for nic in domain.nics},
+        "watchdog": options.watchdog != domain.watchdog,
+        "second_iso": options.second_iso and SECOND_ISO_SERIAL not in serials,
+        "os": options.os != domain.os,
+        "disk_bus": any(disk.bus != options.disk_bus for disk in domain.disks if not disk.read_only),
+        "nic_model": any((nic.mac in domain.emulated_nics) != (options.nic_model == "e1000e") for nic in domain.nics),
+    }
+    return tuple(name for name, is_different in differs.items() if is_different)
+
+
+def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomain) -> tuple[Step, ...]:
+    """Resume a paused guest. One that a full disk paused is resumed when there is space again. One that was paused by
+    hand, or has suspended itself, is resumed by the next request, or when the host shuts down."""
+    if domain.reason == "ioerror":
+        is_replicated = any(disk.is_replicated for disk in desired.disks)  # then the other node's copy is enough
+        if observed.full_pool and not is_replicated:
+            return (FullDisk(observed.full_pool),)
+        if observed.now_ms - observed.resumed_ms < RESUME_INTERVAL_MS:
+            return (Wait(message("step.full-again"), observed.resumed_ms + RESUME_INTERVAL_MS),)
+        return (*((RequireCopy(),) if is_replicated else ()), Start("its disks have free space again"))
+    if desired.reported_generation >= desired.generation and not observed.host_shuts_down:
+        return ()
+    if domain.reason in _TRANSIENT_PAUSES:
+        return (Wait(message("step.paused", why=domain.reason)),)
+    return (Start("it is paused, and its desired state is on"),)
+
+
+def _is_expired(desired: DesiredVm, observed: ObservedVm) -> bool:
+    """Whether the request is older than ``REQUEST_TIMEOUT_MS``, so that carrying it out now would surprise users.
+
+    A node that was unreachable knows the log's time only up to its last entry, so the host's clock counts, too. The
+    cluster then decides which of the two is right.
+    """
+    now_ms = max(observed.now_ms, observed.wall_ms)
+    is_old = bool(desired.requested_ms) and now_ms - desired.requested_ms > REQUEST_TIMEOUT_MS
+    return is_old and not observed.request_confirmed
+
+
+def _network_not_ready(desired: DesiredVm, observed: ObservedVm) -> Message | None:
+    if observed.domain is not None and observed.domain.power is PowerState.RUNNING:
+        return None
+    for nic in desired.nics:
+        if nic.bridge not in observed.bridges:
+            return message("step.bridge", bridge=nic.bridge)
+        if nic.tap not in observed.filtered_taps:
+            return message("step.guard", tap=nic.tap)
+    return None
+
+
+def _reboot_is_due(desired: DesiredVm, domain: ObservedDomain | None) -> bool:
+    """Return whether a requested reboot has not been carried out yet.
+
+    The domain's metadata counts the reboots, too, so that a node that was killed before its report does not repeat one.
+    """
+    counted = 0 if domain is None or _counts_former_reboots(desired, domain) else domain.reboot_count
+    return desired.reboot_requests > max(desired.reported_reboots, counted)
+
+
+def _counts_former_reboots(desired: DesiredVm, domain: ObservedDomain) -> bool:
+    """Return whether a domain has counted more reboots than were requested. It would ignore the next requests."""
+    return domain.reboot_count > desired.reboot_requests
+
+
+def _plan_stopped(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    steps = _plan_definition(desired, observed.domain)
+    if not has_guest(observed.domain):
+        return (*steps, Done())
+    return (*steps, *_plan_shutdown(desired, observed))
+
+
+def _plan_shutdown(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    if power_off := forced_stop(desired, observed):
+        return (power_off, Done())
+    is_expired = _is_expired(desired, observed)
+    if observed.shutdown_sent_ms is not None:
+        repeat_ms = 0 if is_expired else observed.shutdown_sent_ms + SHUTDOWN_INTERVAL_MS
+        if is_expired or observed.now_ms < repeat_ms:
+            next_ms = min(filter(None, (repeat_ms, desired.stop_deadline_ms)), default=0)
+            return (Wait(message("step.stops"), next_ms, is_expected=True),)
+    elif is_expired and not desired.stop_deadline_ms:
+        return (Expire(), Done())
+    domain = observed.domain
+    # A paused guest does not react to a shutdown request, so it is resumed first.
+    resume = _plan_resume(desired, observed, domain) if domain and domain.power is PowerState.PAUSED else ()
+    if resume and isinstance(resume[-1], Wait):
+        return resume
+    return (*resume, Shutdown(), Wait(message("step.stop-asked"), desired.stop_deadline_ms, is_expected=True))
+
+
+def _plan_adopted(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    domain = observed.domain
+    if domain is None:
+        return (Wait(message("step.domain-gone")),)
+    steps: tuple[Step, ...] = (Adopt(),) if not domain.managed or domain.generation < desired.generation else ()
+    if desired.power == "off":
+        return (*steps, *(_plan_shutdown(desired, observed) if has_guest(domain) else (Done(),)))
+    reason = _network_not_ready(desired, observed)
+    if reason:
+        return (*steps, Wait(reason))
+    if _guest_shut_down(desired, domain):
+        return (*steps, Done())
+    return (*steps, *_plan_guest(desired, observed))
+
+
+def _plan_deletion(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
+    domain = observed.domain
+    # Disks that are retained need not be seen, unless it is unknown whether they were created.
+    needs_disks = desired.deletion == "purge" or desired.memory_files or not desired.reported_generation
+    if needs_disks and (pool := _unreadable_pool(desired, observed)):
+        power_off = (PowerOff("it is being deleted"),) if domain and domain.managed and has_guest(domain) else ()
+        return (*power_off, pool, Done())
+    purged = desired.disks if desired.deletion == "purge" else ()
+    paths = tuple(disk.path for disk in purged if not disk.is_replicated)  # the replica reconciler deletes the others
+    # The files may have been removed while the disks were still to be kept.
+    if domain is None and observed.files_removed and not observed.volumes & set(paths):
+        return (Done(),)
+    steps: list[Step] = []
+    if domain is not None:
+        # The VM is deleted before its metadata was written. Without that, the host's driver refuses to touch the
+        # domain.
+        if desired.adopted and not domain.managed:
+            steps.append(Adopt())
+        if has_guest(domain):
+            steps.append(PowerOff("it is being deleted"))
+        steps.append(Undefine())
+    return (*steps, RemoveFiles(paths), Done())
+
+
+def disks_never_created(desired: DesiredVm, observed: ObservedVm) -> tuple[int, ...]:
+    """The numbers of the disks that were never created, for a VM that is deleted before it was ready. If a VM was ready
+    before, a missing disk may return with its pool, and is not in the list."""
+    if not desired.deletion or desired.reported_generation:
+        return ()
+    return tuple(disk.number for disk in desired.disks if disk.path not in observed.volumes)

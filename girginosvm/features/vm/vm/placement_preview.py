@@ -1,0 +1,87 @@
+"""Shows on which node a new VM would be placed now. Nothing is reserved: `vm create` decides again."""
+
+from typing import Annotated, Literal
+
+import msgspec
+
+from girginosvm.core.action import Query, action
+from girginosvm.core.fields import NameOrId, field
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.placement import main_reason, summarize
+from girginosvm.features.storage.image import service as images
+from girginosvm.features.storage.pool import service as storage
+from girginosvm.features.vm.vm.commands import CreateVm
+from girginosvm.features.vm.vm.new_hardware import new_hardware, placement_request
+from girginosvm.features.vm.vm.responses import PlacementReason
+from girginosvm.features.vm.vm.service import group_members_by_node
+from girginosvm.state.reader import Reader
+
+
+class PlacementPreview(msgspec.Struct, frozen=True, kw_only=True):
+    """``node``: name of the node that the VM would be placed on. Empty if no node is suitable; ``code`` is then the
+    error code that creating the VM would return. ``fit``: number of suitable nodes, of ``nodes`` in total. ``reasons``:
+    the result for each node."""
+
+    node: str
+    code: str
+    fit: int
+    nodes: int
+    reasons: list[PlacementReason]
+
+
+@action(
+    "GET /v1/placement",
+    cli="vm placement",
+    permission="vm.read",
+    summary="Show on which node a new VM would be placed, and why",
+    response=PlacementPreview,
+    examples=("girginosvm vm placement --image almalinux-10 --memory 8192 --disk 80",),
+    name="ForeseePlacement",
+)
+class PreviewPlacement(Query, frozen=True, kw_only=True):
+    """Nothing is created or reserved. Use the same options as for `vm create`. The result can change until then."""
+
+    image: Annotated[NameOrId, field("Image to create the VM from.", resource="image")]
+    plan: Annotated[str, field("Plan that sets the size.", resource="plan", max_length=63)] = ""
+    memory_mb: Annotated[int, field("Memory size.", ge=64, le=16 * 1024 * 1024, flag="memory", unit="MiB")] = 1024
+    disk_gb: Annotated[
+        int,
+        field(
+            "Size of the first disk; 0: the smallest that the image allows.", ge=0, le=65536, flag="disk", unit="GiB"
+        ),
+    ] = 0
+    pool: Annotated[str, field("Storage pool for the first disk.", resource="pool", max_length=63)] = "default"
+    firmware: Annotated[Literal["auto", "bios", "uefi"], field("Firmware; auto: the one that the image needs.")] = (
+        "auto"
+    )
+    secure_boot: Annotated[bool, field("Use UEFI, and boot only signed systems.")] = False
+    tpm: Annotated[bool, field("Add a virtual TPM 2.0.")] = False
+    cpu_model: Annotated[str, field("Processor of the guest; empty: the cluster's default.", max_length=63)] = ""
+    network: Annotated[str, field("Network of the first interface.", resource="network", max_length=63)] = ""
+    project: Annotated[str, field("Project that the VM will belong to.", max_length=63)] = "default"
+    node: Annotated[
+        str, field("Node to place the VM on; empty: the cluster chooses one.", resource="node", max_length=63)
+    ] = ""
+    anti_affinity: Annotated[str, field("Anti-affinity group: its VMs run on different nodes.", max_length=63)] = ""
+    anti_affinity_soft: Annotated[
+        bool, field("Allow several VMs of the group on one node if no other node is suitable.")
+    ] = False
+
+    def fetch(self, reader: Reader) -> PlacementPreview:
+        image = images.get_ready_image(reader, self.image)
+        pool = storage.pool_capacity(reader, self.pool)
+        create = CreateVm(name="", **msgspec.structs.asdict(self))
+        request = placement_request(reader, create, new_hardware(reader, create, image), pool.name)
+        members = group_members_by_node(reader, self.project, self.anti_affinity, with_copies=True)
+        result = nodes.preview_placement(reader, request, pool.nodes, members)
+        candidates = result.candidates
+        return PlacementPreview(
+            node=candidates[0].name if result.node else "",
+            code="" if result.node else main_reason(candidates) if candidates else "no-node",
+            fit=sum(not candidate.code for candidate in candidates),
+            nodes=len(candidates),
+            reasons=[
+                PlacementReason(reason.name, reason.text, reason.message_code, reason.values)
+                for reason in summarize(candidates)
+            ],
+        )

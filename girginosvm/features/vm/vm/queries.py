@@ -1,0 +1,445 @@
+"""Queries for VMs, managed and unmanaged ones in one list."""
+
+from typing import Annotated, Any, Final
+
+import msgspec
+
+from girginosvm.core.access import Role
+from girginosvm.core.action import ListQuery, Query, StreamingRequest, action
+from girginosvm.core.errors import Conflict, ErrorInfo, NotFound
+from girginosvm.core.fields import VmRef, field
+from girginosvm.core.host.vm_types import VmOnHost
+from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.vm_external_ids import find_by_external_id
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.messages import shown_text
+from girginosvm.features.cluster.operation.queries import recent_operations
+from girginosvm.features.cluster.processor import service as processors
+from girginosvm.features.cluster.processor.pinning_service import find_pinning
+from girginosvm.features.network.network.records import interfaces_of
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.storage.image import service as images
+from girginosvm.features.vm.vm import records
+from girginosvm.features.vm.vm.desired_state import REQUEST_TIMEOUT_MS, decode_running_guest
+from girginosvm.features.vm.vm.options import get_options, platform_of
+from girginosvm.features.vm.vm.records import has_delete_protection
+from girginosvm.features.vm.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
+from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.vm.vm.suspensions import describe_suspension
+from girginosvm.features.vm.vm_list.host_fields import host_fields
+from girginosvm.features.vm.vm_list.search import WORD_LISTS, find_candidates, within_scope
+from girginosvm.features.vm.vm_list.source import (
+    ALL_VMS,
+    CHOSEN_VMS,
+    PUBLIC_STATE,
+    UNMANAGED_VMS,
+    json_list,
+    with_given_states,
+)
+from girginosvm.state.pagination import fetch_page
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record, to_record
+
+COLUMNS: Final = {
+    name: name
+    for name in (
+        "id",
+        "name",
+        "project",
+        "customer",
+        "suspended",
+        "state",
+        "desired",
+        "vcpu",
+        "addresses",
+        "macs",
+        "network",
+        "tags",
+        "external_id",
+        "image",
+        "firmware",
+        "plan",
+        "acceleration",
+        "agent",
+        "ours",
+        "restart_needed",
+    )
+} | {
+    "node": "node_name",
+    "memory_mb": f"memory_bytes / {MIB}",
+    "disk_gb": f"disk_bytes / {GIB}",
+    "created_at": "created_at_ms",
+    "state_reason": "reason",
+    "delete_protection": "EXISTS (SELECT 1 FROM vm_delete_protection p WHERE p.vm = id)",
+}
+
+
+class _ListedVm(Record, frozen=True, kw_only=True, rename={"deletion": "doomed", "observed_state": "found_state"}):
+    """A row of ``ALL_VMS`` or ``UNMANAGED_VMS``. Addresses, networks and tags are separated by blanks."""
+
+    id: str
+    name: str
+    project: str
+    state: str
+    reason: str
+    desired: str
+    node: str
+    node_name: str | None
+    vcpu: int
+    memory_bytes: int
+    disk_bytes: int
+    addresses: str
+    macs: str
+    network: str
+    tags: str
+    external_id: str
+    image: str
+    firmware: str
+    plan: str
+    acceleration: str
+    agent: bool
+    observed_state: str | None
+    deletion: str
+    stop_mode: str
+    stop_by_ms: int
+    reboot_force: bool
+    reboots: bool  # a requested reboot has not happened yet
+    asked_at_ms: int | None
+    due: bool  # the node has not reached the newest generation yet
+    ours: bool
+    generation: int
+    problem_code: str
+    problem: str
+    created_at_ms: int | None
+    restart_needed: bool
+    customer: str
+    suspended: bool
+
+
+class _NamedDisk(records.Disk, frozen=True, kw_only=True):
+    pool_name: str | None
+    image_name: str | None
+
+
+class _NamedNic(records.Nic, frozen=True, kw_only=True):
+    network_name: str | None
+    on_bridge: str
+
+
+class _Overlay(msgspec.Struct, frozen=True):
+    """What changes the view of VMs beyond their own rows: nodes whose data is old, errors of VMs that run on a
+    second node, and VMs of which this node's host says something else than the database. The last two are by VM id."""
+
+    stale_nodes: frozenset[str]
+    duplicates: dict[str, ErrorInfo]
+    on_host: dict[str, VmOnHost]
+
+
+def _overlay(reader: Reader, stale_nodes: frozenset[str], vms: list[str]) -> _Overlay:
+    rows = reader.all(
+        "SELECT f.id, node.name, f.node FROM vm_foreign f CROSS JOIN vm ON vm.id = f.id AND vm.node <> f.node "
+        "LEFT JOIN node ON node.id = f.node WHERE f.state IN ('running', 'paused') "
+        "AND f.id IN (SELECT value FROM json_each(?)) ORDER BY f.node, f.id",
+        (json_list(vms),),
+    )
+    duplicates = {
+        row["id"]: ErrorInfo(
+            code="runs-twice",
+            detail=f"the VM is also running on {row['name'] or row['node']}: check both hosts now and stop the "
+            "wrong copy, before the VM's data is damaged",
+        )
+        for row in rows
+    }
+    return _Overlay(stale_nodes, duplicates, reader.viewpoint.host.changed)
+
+
+def _restart_fields(reader: Reader, row: _ListedVm) -> dict[str, Any]:
+    """The fields of a ``Vm`` that say what its guest has until it is restarted."""
+    stored = reader.one("SELECT * FROM vm_restart WHERE vm = ?", (row.id,)) if row.restart_needed else None
+    guest = decode_running_guest(stored.get("guest", "")) if stored else None
+    if guest is None:
+        return {"restart_needed": row.restart_needed}
+    return {
+        "restart_needed": True,
+        "restart_changes": list(guest.changes),
+        "running_vcpu": None if guest.vcpu == row.vcpu else guest.vcpu,
+        "running_memory_mb": None if guest.memory_bytes == row.memory_bytes else guest.memory_bytes // MIB,
+    }
+
+
+def _vm_fields(reader: Reader, row: _ListedVm, overlay: _Overlay) -> dict[str, Any]:
+    """The fields of a ``Vm`` from a row of ``ALL_VMS`` or ``UNMANAGED_VMS``."""
+    return {
+        "id": row.id,
+        "name": row.name,
+        "project": row.project,
+        "customer": row.customer,
+        "suspended": row.suspended,
+        "state": row.state,
+        "state_reason": row.reason,
+        "desired": row.desired,
+        "pending": _pending(row, overlay),
+        "heard": row.node not in overlay.stale_nodes,
+        "node": row.node_name or row.node,
+        "vcpu": row.vcpu,
+        "memory_mb": row.memory_bytes // MIB,
+        **_restart_fields(reader, row),
+        "disk_gb": row.disk_bytes // GIB,
+        "addresses": row.addresses.split(),
+        "macs": row.macs.split(),
+        "network": row.network.partition(" ")[0],
+        "tags": row.tags.split(),
+        "external_id": row.external_id,
+        "image": row.image,
+        "firmware": row.firmware,
+        "plan": row.plan,
+        "acceleration": row.acceleration,
+        "agent": row.agent,
+        "ours": row.ours,
+        "generation": row.generation,
+        "problem": overlay.duplicates.get(row.id)
+        or (ErrorInfo(row.problem_code, row.problem) if row.problem_code else None),
+        "created_at": rfc3339(row.created_at_ms) if row.created_at_ms is not None else None,
+    } | host_fields(overlay.on_host.get(row.id))
+
+
+def _pending(row: _ListedVm, overlay: _Overlay) -> Pending | None:
+    """Return the request that the VM's node has not carried out yet, or None."""
+    request = _request(row) if row.due else None
+    if request is None:
+        return None
+    since_ms, is_waiting = row.asked_at_ms, row.node in overlay.stale_nodes
+    can_expire = is_waiting and (request in ("reboot", "reset") or (request == "shutdown" and not row.stop_by_ms))
+    return Pending(
+        request=request,
+        since=rfc3339(since_ms) if since_ms is not None else None,
+        waits_for=(row.node_name or row.node) if is_waiting else "",
+        expires_at=rfc3339(since_ms + REQUEST_TIMEOUT_MS) if can_expire and since_ms is not None else None,
+    )
+
+
+def _request(row: _ListedVm) -> Any:
+    """Return the kind of the pending request, or None if the guest is in the desired state already."""
+    has_guest = row.observed_state in ("running", "paused")
+    if row.deletion:
+        return "destroy"
+    if row.observed_state is None:
+        return "create"
+    if row.desired == "off":
+        return ("power-off" if row.stop_mode == "force" else "shutdown") if has_guest else None
+    if not has_guest or row.observed_state == "paused":
+        return "start"
+    return ("reset" if row.reboot_force else "reboot") if row.reboots else None
+
+
+def find_id(reader: Reader, text: str) -> str | None:
+    """Find a VM by id, ``project/name``, name or ``external:ID``. Raises Conflict ``vm-ambiguous`` when several VMs
+    fit, because the wrong VM could be deleted."""
+    if reader.one("SELECT 1 FROM vm WHERE id = ?", (text,)):
+        return text
+    if text.startswith("external:"):
+        return find_by_external_id(reader, text.removeprefix("external:"))
+    project, slash, name = text.rpartition("/")
+    where = "project = ? AND name = ?" if slash else "name = ?"
+    sql = f"SELECT id, project FROM vm WHERE {where} ORDER BY project, id LIMIT 10"
+    rows = reader.all(sql, (project, name) if slash else (name,))
+    if len(rows) > 1:
+        names = ", ".join(f"{row['project']}/{name}" for row in rows)
+        raise Conflict(
+            "vm-ambiguous",
+            phrase("several projects have a VM named {name}: {names}", name=name, names=names),
+            hint=phrase(
+                "add the project, as in {project}/{name}, or use the ID", project=rows[0]["project"], name=name
+            ),
+        )
+    return rows[0]["id"] if rows else None
+
+
+def states_on(reader: Reader, node: str) -> list[dict[str, str]]:
+    """Return ID, name, project, public state and desired state of each VM of a node that responds."""
+    return reader.all(
+        f"SELECT vm.id, vm.name, vm.project, {PUBLIC_STATE} AS state, vm.power AS desired FROM vm "
+        "LEFT JOIN vm_found found ON found.vm = vm.id WHERE vm.node = ? ORDER BY vm.name, vm.id",
+        ("[]", node),
+    )
+
+
+def node_id_of(reader: Reader, vm: str) -> str:
+    """The id of a VM's node. Raises NotFound ``vm-missing``."""
+    return get_vm(reader, vm).node
+
+
+@action("GET /v1/vms", cli="vm list", permission="vm.read", summary="List VMs", response=Vms)
+class ListVms(ListQuery, frozen=True, kw_only=True):
+    """`--foreign` also shows unmanaged VMs: libvirt VMs on the nodes that girginosvm does not manage."""
+
+    foreign: Annotated[bool, field("Include unmanaged VMs.")] = False
+    customer: Annotated[str, field("Only the VMs of this customer.", resource="customer", max_length=127)] = ""
+
+    def fetch(self, reader: Reader) -> Vms:
+        stale_nodes = nodes.stale_nodes(reader)
+        states = {vm.id: vm.state for vm in reader.viewpoint.host.changed.values() if vm.is_managed}
+        sql, params = self._rows_to_choose_from(reader, sorted(stale_nodes), list(states))
+        params = (json_list(sorted(stale_nodes)), *params)
+        if states:  # so that filter and order go by them, too
+            sql, params = with_given_states(sql), (msgspec.json.encode(states).decode(), *params)
+        rows, cursor = fetch_page(
+            reader,
+            sql,
+            COLUMNS,
+            self,
+            indexed_fields=frozenset({"name"}),
+            word_list_fields=WORD_LISTS,
+            numbered_fields=frozenset({"addresses"}),
+            sql_params=params,
+        )
+        overlay = _overlay(reader, stale_nodes, [row["id"] for row in rows])
+        listed = (to_record(_ListedVm, row) for row in rows)
+        items = [Vm(**_vm_fields(reader, row, overlay), networks=row.network.split()) for row in listed]
+        return Vms(items, cursor, reader.applied_index)
+
+    def _rows_to_choose_from(
+        self, reader: Reader, stale_nodes: list[str], changed: list[str]
+    ) -> tuple[str, tuple[str, ...]]:
+        """Return the SQL for the VMs that can be on the page, and its parameters after the first.
+
+        Below feature level 3 there are neither indexes nor customers, so these are all VMs, or none. The index
+        has another state of the ``changed`` VMs than their host, so each of them may be on the page, or drop out of it.
+        """
+        only_of_customers = bool(self.customer) or reader.role is Role.BILLING
+        unmanaged = f" UNION ALL {UNMANAGED_VMS}" if self.foreign and not only_of_customers else ""
+        if not reader.has_table("vm_list"):
+            return f"{ALL_VMS} WHERE false" if only_of_customers else ALL_VMS + unmanaged, ()
+        scope: dict[str, Any] = {"customer": self.customer, "only_of_customers": only_of_customers}
+        vms = find_candidates(
+            reader, msgspec.structs.replace(self, limit=self.limit + len(changed)), stale_nodes, **scope
+        )
+        if changed:
+            vms = sorted({*vms, *within_scope(reader, changed, **scope)})
+        return CHOSEN_VMS + unmanaged, (json_list(vms),)
+
+
+@action("GET /v1/vms/{vm}", cli="vm show", permission="vm.read", summary="Show a VM", response=VmDetail)
+class ShowVm(Query, frozen=True, kw_only=True):
+    """Configuration, current state, disks, network interfaces and the latest operations of a VM."""
+
+    etag_rows = (
+        ("vm", "id"),
+        ("vm_found", "vm"),
+        ("vm_disk", "vm"),
+        ("vm_nic", "vm"),
+        ("placement", "vm"),
+        ("operation", "subject_id"),
+    )
+    vm: VmRef
+
+    def fetch(self, reader: Reader) -> VmDetail:
+        overlay = _overlay(reader, nodes.stale_nodes(reader), [self.vm])
+        row = reader.load_one(
+            _ListedVm, f"{ALL_VMS} WHERE vm.id = ?", (json_list(sorted(overlay.stale_nodes)), self.vm)
+        )
+        if row is None:
+            raise NotFound("vm-missing", phrase("there is no VM {vm}", vm=self.vm))
+        details = get_vm(reader, self.vm)
+        options, processor = get_options(reader, self.vm), processors.get_settings(reader, self.vm)
+        return VmDetail(
+            **_vm_fields(reader, row, overlay),
+            disks=_disks(reader, self.vm),
+            nics=_nics(reader, self.vm),
+            limits=options.limits,
+            iso=options.iso and images.get_image(reader, options.iso).name,
+            boot="iso" if options.boots_iso else "disk",
+            secure_boot=options.secure_boot,
+            tpm=options.tpm,
+            second_iso=options.second_iso and images.get_image(reader, options.second_iso).name,
+            **platform_of(options),
+            cpu_model=processor.cpu_model,
+            machine_type=processor.machine_type,
+            pinning=find_pinning(reader, self.vm, row.node),
+            adopted=details.adopted,
+            snapshots=len(reader.column("SELECT name FROM snapshot WHERE vm = ? ORDER BY name", (self.vm,))),
+            ssh_keys=msgspec.json.decode(details.ssh_keys),
+            notes=details.notes,
+            anti_affinity=details.anti_affinity,
+            anti_affinity_soft=details.anti_affinity_soft,
+            delete_protection=has_delete_protection(reader, self.vm),
+            suspension=describe_suspension(reader, self.vm),
+            placement=_placement(reader, self.vm),
+            operations=recent_operations(reader, self.vm),
+        )
+
+
+def _disks(reader: Reader, vm: str) -> list[Disk]:
+    rows = reader.load(
+        _NamedDisk,
+        "SELECT vm_disk.*, pool.name AS pool_name, image.name AS image_name FROM vm_disk "
+        "LEFT JOIN pool ON pool.id = vm_disk.pool LEFT JOIN image ON image.id = vm_disk.image "
+        "WHERE vm = ? ORDER BY n",
+        (vm,),
+    )
+    return [
+        Disk(
+            row.n,
+            row.path,
+            row.pool_name or "",
+            row.size_bytes // GIB,
+            row.format,
+            row.image_name or "",
+            row.full_copy,
+        )
+        for row in rows
+    ]
+
+
+def _nics(reader: Reader, vm: str) -> list[Nic]:
+    rows = reader.load(
+        _NamedNic,
+        "SELECT vm_nic.*, network.name AS network_name, ifnull(network.bridge, vm_nic.bridge) AS on_bridge "
+        "FROM vm_nic LEFT JOIN network ON network.id = vm_nic.network WHERE vm = ? ORDER BY n",
+        (vm,),
+    )
+    known = {nic.mac: (nic.address6, nic.secondary) for nic in interfaces_of(reader, vm)}
+    return [
+        Nic(
+            row.n,
+            row.mac,
+            row.network_name or "",
+            row.on_bridge,
+            row.address,
+            row.tap,
+            *known.get(row.mac, ("", ())),
+        )
+        for row in rows
+    ]
+
+
+def _placement(reader: Reader, vm: str) -> Placement | None:
+    row = reader.one(
+        "SELECT placement.*, node.name FROM placement LEFT JOIN node ON node.id = placement.node WHERE vm = ?", (vm,)
+    )
+    if row is None:  # the VM was created before placements were stored
+        return None
+    stored_reasons = [PlacementReason(*reason) for reason in msgspec.json.decode(row["reasons"])]
+    reasons = [
+        msgspec.structs.replace(reason, text=shown_text(reason.text, reason.word, reason.values))
+        for reason in stored_reasons
+    ]
+    return Placement(
+        node=row["name"] or row["node"], generation=row["generation"], at=rfc3339(row["at_ms"]), reasons=reasons
+    )
+
+
+@action(
+    "GET /v1/vms/{vm}/serial",
+    cli="vm serial",
+    permission="vm.console",
+    summary="Show a VM's serial console log",
+    audit="",
+)
+class SerialOutput(StreamingRequest, frozen=True, kw_only=True):
+    """Shows the end of the log. With `--follow`, new output is shown as the VM writes it."""
+
+    vm: VmRef
+    follow: Annotated[bool, field("Keep showing new output until interrupted.")] = False
+    tail: Annotated[int, field("Number of bytes to show from the end of the log.", ge=0, le=1024 * 1024)] = 65536

@@ -1,0 +1,105 @@
+"""A billing system reaches customers and their VMs, and nothing else."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+
+from girginosvm.core.access import Actor, Role, is_allowed
+from girginosvm.core.clock import SystemClock, SystemRandomSource
+from girginosvm.core.errors import Forbidden, NotFound, Problem
+from girginosvm.core.feature_levels import encode_for_level
+from girginosvm.daemon.api.executor import Executor
+from girginosvm.daemon.secrets import Keyring
+from girginosvm.features.access.auth.token_commands import RecordToken
+from girginosvm.features.access.customer.billing import is_open_to_billing
+from girginosvm.features.access.customer.project_commands import ChangeProject, RemoveProject
+from girginosvm.features.access.quota.commands import SetQuota
+from girginosvm.features.cluster.operation.queries import ListOperations, ShowOperation
+from girginosvm.features.registry import REGISTRY
+from girginosvm.features.tenants.suspension.commands import SuspendVm
+from girginosvm.features.tenants.usage.queries import ListUsage, ListUsageIntervals, ShowTraffic
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.queries import ListVms, ShowVm
+from girginosvm.http.backend import Caller
+from girginosvm.http.credentials import _as_viewer
+from girginosvm.state.reader import ReaderPool
+from tests.support.customer_cluster import CustomerCluster
+
+BILLING = Actor("token", "t1", "invoices", Role.BILLING)
+# The paths that begin with one of these are open as a whole. Of the others, only these routes are.
+OPEN_PATHS = ("/v1/customers", "/v1/projects", "/v1/quota", "/v1/usage", "/v1/auth/")
+OPEN_ROUTES = {
+    *("GET /v1/vms", "POST /v1/vms", "GET /v1/vms/{vm}", "DELETE /v1/vms/{vm}"),
+    *(f"POST /v1/vms/{{vm}}/{verb}" for verb in ("start", "stop", "reboot", "suspend", "unsuspend", "settings")),
+    *("POST /v1/vms/{vm}/disks/resize", "GET /v1/operations/{operation}", "GET /v1/health"),
+    *("GET /v1/images", "GET /v1/images/{image}", "GET /v1/plans", "POST /v1/vms/{vm}/password"),
+    *("GET /v1/vms/{vm}/traffic", "GET /v1/traffic-volumes", "GET /v1/offers"),
+}
+
+
+@pytest.fixture
+async def executor(cluster: CustomerCluster) -> AsyncIterator[Executor]:
+    async def propose(command: bytes) -> bytes:
+        return cluster.engine.append(command)
+
+    readers, source = ReaderPool(cluster.engine.path), SystemRandomSource()
+    keyring = Keyring(bytes(32), random_source=source)
+    yield Executor(
+        REGISTRY, readers, propose, keyring=keyring, hash_password=str, clock=SystemClock(), random_source=source
+    )
+    readers.close()
+
+
+def test_routes_of_the_role_are_the_listed_ones() -> None:
+    allowed = [
+        kind.action
+        for kind in REGISTRY.actions
+        if is_allowed(Role.BILLING, kind.action.permission) and is_open_to_billing(kind)
+    ]
+    assert {f"{a.method} {a.path}" for a in allowed if not a.path.startswith(OPEN_PATHS)} == OPEN_ROUTES
+
+
+async def test_reads_show_only_vms_of_customers_and_own_operations(
+    cluster: CustomerCluster, executor: Executor
+) -> None:
+    cluster.add_vm("web")
+    others = cluster.run(cluster.creation("dns", "default"))["operation"]
+    own = (await executor.execute(SuspendVm(vm="web"), BILLING)).value["operation"]
+    assert [vm.name for vm in (await executor.query(ListVms(foreign=True), BILLING)).value.items] == ["web"]
+    assert (await executor.query(ShowOperation(operation=own), BILLING)).value.id == own
+    for usage in (ListUsage(), ListUsageIntervals()):
+        assert {row.name for row in (await executor.query(usage, BILLING)).value.items} == {"web"}
+    for query in (ShowVm(vm="dns"), ShowTraffic(vm="dns"), ShowOperation(operation=others)):
+        with pytest.raises(NotFound):
+            await executor.query(query, BILLING)
+    with pytest.raises(Forbidden):
+        await executor.query(ListOperations(), BILLING)
+
+
+def test_commands_reach_nothing_of_the_operator_when_they_are_applied(cluster: CustomerCluster) -> None:
+    vm, internal = cluster.add_vm("web"), cluster.add_vm("dns", "internal")
+    project = cluster.id("project", "internal")
+    cluster.expect_refusal("vm-missing", DestroyVm(vm=internal, force=True), actor=BILLING)
+    for command in (
+        ChangeProject(project=project, customer=cluster.acme),
+        RemoveProject(project=project),
+        ChangeVm(vm=vm, project="internal"),
+        SetQuota(project=project, vms=0),
+        *(cluster.creation("new", name) for name in ("internal", "unknown", "", "ACME")),
+    ):
+        cluster.expect_refusal("permission-missing", command, actor=BILLING)
+    cluster.run(cluster.creation("new"), actor=BILLING)
+
+
+def test_node_without_a_leader_does_not_make_billing_a_viewer() -> None:
+    assert _as_viewer(Caller(actor=BILLING, is_isolated=True), "node.read").actor == BILLING
+
+
+def test_token_of_the_role_needs_level_3() -> None:
+    """Nodes of earlier releases could not decode its requests."""
+    with pytest.raises(Problem) as caught:
+        encode_for_level(RecordToken(name="invoices", role="billing", token_hash="0" * 64), 2)
+    assert caught.value.code == "level-low"

@@ -22,6 +22,7 @@ _BEGINNINGS: Final = {
 }
 # The certificate services of Windows give a chain in PKCS#7 the label of a single certificate.
 _POSSIBLE_CONTAINER: Final = re.compile(r"-----BEGIN (CERTIFICATE|PKCS7|CMS|PKCS12)-----([^-]*)-----END \1-----")
+_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.S)
 _LINE_LENGTH: Final = 64
 
 
@@ -35,6 +36,23 @@ def to_pem(text: str) -> str:
     data = _decode(text.removeprefix("\ufeff"))
     label = _label_of(data)
     return (_unpack(data) or _block(label, data)) if label else text
+
+
+def clean_pem(text: str) -> str:
+    """Return what ``to_pem`` does, without a byte order mark and without spaces around its lines."""
+    return "".join(f"{line.strip()}\n" for line in to_pem(text).removeprefix("\ufeff").strip().splitlines())
+
+
+def parse_ca_cert(text: str) -> str:
+    """Return only the certificates of a file, which may have a private key as well. Raises ValueError."""
+    from cryptography import x509  # slow to import, and rarely needed
+
+    pem = "".join(f"{block}\n" for block in _CERTIFICATE.findall(clean_pem(text)))
+    try:
+        x509.load_pem_x509_certificates(pem.encode())
+    except ValueError:
+        raise ValueError(phrase("expected a certificate in the format PEM, DER or PKCS#7")) from None
+    return pem
 
 
 def _decode(text: str) -> bytes:

@@ -12,13 +12,13 @@ import msgspec
 from girginosvm.core.access import Role
 from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.parsing.pem import parse_ca_cert
 from girginosvm.core.parsing.text import fold_case
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.access.auth.records import USER_ROLES
 from girginosvm.features.access.center.service import host_of
 from girginosvm.features.access.identity_provider.records import GroupRole, ProviderSettings, normalize_login
-from girginosvm.features.backup.destination.validation import parse_ca_cert
 
 OWN_SETTINGS: Final = {
     "oidc": ("client_id", "scopes", "groups_claim"),

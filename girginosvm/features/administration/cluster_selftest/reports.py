@@ -15,9 +15,9 @@ from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_restore.request import RestoreRequest
 from girginosvm.features.backup.vm_restore.service import start_restore
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.commands import CreateVm
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
 # Less than users can choose, because each move, replication and backup of a logical volume reads all of it.

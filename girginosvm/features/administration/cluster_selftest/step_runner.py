@@ -18,9 +18,9 @@ from girginosvm.core.texts.stored_messages import decode_message, shorten
 from girginosvm.features.administration.cluster_selftest.queries import AskSelftestGuest, SelftestGuest
 from girginosvm.features.administration.cluster_selftest.records import Run, Step, StepKind, StepState
 from girginosvm.features.administration.cluster_selftest.reports import ReportSelftestStep
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.cluster.operation.records import Operation, find_operation
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 from girginosvm.features.vm.vm.service import get_vm
 
 T = TypeVar("T")

@@ -17,9 +17,9 @@ from girginosvm.features.backup.destination import records, requests, service
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.destination.responses import CheckedDestination, DestinationAccess
 from girginosvm.features.backup.destination.validation import fingerprint_of, with_changes
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.cluster.node.service import node_names
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 from girginosvm.features.shared.user_commands import propose_as_user
 
 R = TypeVar("R")

@@ -16,7 +16,7 @@ import msgspec
 from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.errors import Invalid, field_error
-from girginosvm.core.parsing.pem import to_pem
+from girginosvm.core.parsing.pem import clean_pem, parse_ca_cert
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
 
@@ -39,7 +39,7 @@ _HOST_NAME: Final = re.compile(r"[a-z0-9_]([a-z0-9_.-]{0,251}[a-z0-9])?")
 _WORD: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 _HOST_LABEL: Final = re.compile(r"[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
 _FINGERPRINT: Final = re.compile(r"(?:^|\s)(?:(?i:SHA256):)?([A-Za-z0-9+/]{43})=?(?:\s|$)")
-_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----", re.S)
+
 _SYSTEM_DIRECTORIES: Final = ("/bin", "/boot", "/etc", "/lib", "/lib64", "/proc", "/sbin", "/sys", "/usr")
 
 
@@ -179,15 +179,11 @@ def _fingerprint(text: str) -> str:
     return f"SHA256:{found[1]}"
 
 
-def _pem(text: str) -> str:
-    return "".join(f"{line.strip()}\n" for line in to_pem(text).removeprefix("\ufeff").strip().splitlines())
-
-
 def _private_key(text: str) -> str:
     from cryptography.exceptions import UnsupportedAlgorithm
     from cryptography.hazmat.primitives import serialization
 
-    pem = _pem(text)
+    pem = clean_pem(text)
     load = serialization.load_ssh_private_key if "OPENSSH" in pem else serialization.load_pem_private_key
     try:
         load(pem.encode(), None, unsafe_skip_rsa_key_validation=True)
@@ -195,18 +191,6 @@ def _private_key(text: str) -> str:
         raise ValueError(
             phrase("expected a private key in the format of OpenSSH or PEM, without a passphrase")
         ) from None
-    return pem
-
-
-def parse_ca_cert(text: str) -> str:
-    """Return only the certificates of a file, which may have a private key as well. Raises ValueError."""
-    from cryptography import x509
-
-    pem = "".join(f"{block}\n" for block in _CERTIFICATE.findall(_pem(text)))
-    try:
-        x509.load_pem_x509_certificates(pem.encode())
-    except ValueError:
-        raise ValueError(phrase("expected a certificate in the format PEM, DER or PKCS#7")) from None
     return pem
 
 

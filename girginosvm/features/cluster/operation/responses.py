@@ -37,3 +37,13 @@ class Operations(msgspec.Struct, frozen=True):
     items: list[Operation]
     next: str
     applied_index: int
+
+
+class OperationStarted(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The request was accepted. ``operation`` ends when the VM's node has carried it out. ``waits_for``: name of the
+    node if it is unreachable; the request is then carried out when the node is back."""
+
+    vm: str
+    operation: str
+    node: str
+    waits_for: str = ""

@@ -8,12 +8,14 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.ha.drill import proof_service as proofs
 from girginosvm.features.ha.drill.plan import due_comparison, is_obsolete, may_move
-from girginosvm.features.ha.drill.proof_records import Depth, Result, find_run
+from girginosvm.features.ha.drill.proof_records import Result, find_run
 from girginosvm.features.vm.migration.evacuation import return_later
 from girginosvm.features.vm.migration.start import start_migration
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm
+from girginosvm.features.vm.schedule.attached_actions import Depth
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 _Vm = Annotated[str, field("ID of the VM.", max_length=64)]

@@ -1,10 +1,13 @@
-"""The drills of replicated VMs that are under way, and what the past ones have proved. ``drill`` carries them out."""
+"""The drills of replicated VMs that are under way, and what the past ones have proved."""
 
 from typing import Final
 
 from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.ha.drill import proof_schema
+from girginosvm.features.ha.drill import proof_schema, proof_service
+from girginosvm.features.vm.schedule.attached_actions import ATTACHED, AttachedAction
+
+ATTACHED["drill"] = AttachedAction(proof_service.require_replicated, proof_service.begin_scheduled_drill)
 
 MANIFEST: Final = Feature(
     name="proof",

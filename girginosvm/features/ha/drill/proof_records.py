@@ -7,10 +7,10 @@ from typing import Final, Literal
 import msgspec
 
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.vm.schedule.attached_actions import Depth
 from girginosvm.state.records import Database, Record
 
 KIND: Final = "vm.drill"  # of the operation
-Depth = Literal["check", "boot", "switch", "compare"]
 Result = Literal["passed", "failed", "skipped"]
 
 

@@ -7,8 +7,9 @@ from typing import Final, get_args
 import msgspec
 
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.ha.drill.proof_records import Depth, DrillResult
+from girginosvm.features.ha.drill.proof_records import DrillResult
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.vm.schedule.attached_actions import Depth
 from girginosvm.state.reader import Reader
 
 _UNITS_MS: Final = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000))

@@ -10,8 +10,9 @@ from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.records import Operation
-from girginosvm.features.ha.drill.proof_records import KIND, Depth, DrillRun, Result, find_run
+from girginosvm.features.ha.drill.proof_records import KIND, DrillRun, Result, find_run
 from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.vm.schedule.attached_actions import Depth
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
@@ -50,6 +51,11 @@ def begin_drill(tx: Tx, vm: Vm, depth: Depth) -> str:
     return operations.start(
         tx, kind=KIND, resource="vm", subject_id=_subject(run), name=vm.name, node=vm.node, generation=tx.index
     )
+
+
+def begin_scheduled_drill(tx: Tx, vm: Vm, depth: Depth) -> str:
+    """Like ``begin_drill``, but return an empty text if the drill would prove nothing."""
+    return "" if vm.deletion or lacks_guest(tx, vm, depth) else begin_drill(tx, vm, depth)
 
 
 def record_move(tx: Tx, run: DrillRun) -> None:

@@ -11,6 +11,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.ha.failover import legacy
 from girginosvm.features.ha.failover.failover import may_take_from_connected_host, take_from_connected_host, take_over
 from girginosvm.features.ha.failover.standby import choose_standby
@@ -20,7 +21,7 @@ from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.vm.migration.disks import target_path
 from girginosvm.features.vm.migration.start import start_disk_copy
 from girginosvm.features.vm.vm.records import Vm, disks_of, find_observed
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm, require_not_migrating
+from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 

@@ -10,6 +10,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.ha.failover import legacy
 from girginosvm.features.ha.failover.decision import RECONNECT_MS, Decision, FailoverFacts, Rule, decide
 from girginosvm.features.ha.failover.facts import closed_failovers, load_facts, load_vm, recent_failovers
@@ -21,7 +22,7 @@ from girginosvm.features.replication.replica.failover_policy import Policy, load
 from girginosvm.features.vm.migration.takeover import discard_guests
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.records import Vm
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm, request_change
+from girginosvm.features.vm.vm.service import get_vm, request_change
 from girginosvm.features.vm.vm.tasks import cancel_task, kept_power
 from girginosvm.state import removals
 from girginosvm.state.reader import Reader

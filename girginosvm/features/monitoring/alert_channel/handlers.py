@@ -17,6 +17,7 @@ from girginosvm.core.system.server_connection import TIMEOUT_S
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.cluster.membership import service as members
 from girginosvm.features.cluster.membership.votes import reported_voters
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.monitoring.alert_channel import records, requests
 from girginosvm.features.monitoring.alert_channel.commands import StoreAlertChannel
 from girginosvm.features.monitoring.alert_channel.deliveries import ReportAlertChannel
@@ -26,7 +27,6 @@ from girginosvm.features.monitoring.alert_channel.responses import ChannelAccess
 from girginosvm.features.monitoring.alert_channel.sending.sender import Sender
 from girginosvm.features.monitoring.alert_channel.validation import SIGNING_PREFIX, with_changes
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.shared.user_commands import propose_as_user
 from girginosvm.state.reader import Reader

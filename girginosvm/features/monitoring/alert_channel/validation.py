@@ -13,9 +13,9 @@ import msgspec
 
 from girginosvm.core.backup.addresses import is_forbidden_host
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.parsing.pem import parse_ca_cert
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
-from girginosvm.features.backup.destination.validation import parse_ca_cert
 from girginosvm.features.monitoring.alert_channel.records import ChannelSettings, OpenChannel
 from girginosvm.features.monitoring.alert_channel.requests import MAX_RECIPIENTS
 

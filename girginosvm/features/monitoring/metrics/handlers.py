@@ -14,6 +14,7 @@ from girginosvm.core.errors import HostError, Invalid, Problem, Unavailable
 from girginosvm.core.host.vm_types import Counters
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.other_nodes import older_release
 from girginosvm.features.cluster.node.service import node_name, stale_nodes
 from girginosvm.features.monitoring.metrics import history_files, requests
 from girginosvm.features.monitoring.metrics.prometheus import Gauge, format_gauge, format_metrics
@@ -21,7 +22,6 @@ from girginosvm.features.monitoring.metrics.requests import HostLoad, HostLoads,
 from girginosvm.features.monitoring.metrics.sampler import present_loads
 from girginosvm.features.monitoring.metrics.states import cluster_gauges, own_gauges
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import older_release
 from girginosvm.features.vm.vm.queries import node_id_of
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row

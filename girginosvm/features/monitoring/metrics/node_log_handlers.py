@@ -10,10 +10,10 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.system.own_secrets import TOKEN_TABLES, own_secrets
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.redaction import Redactor
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.monitoring.metrics.log_lines import matching_line
 from girginosvm.features.monitoring.metrics.node_log_requests import LogLine, NodeLog, ShowNodeLog
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.hypervisor import system_log
 

@@ -11,6 +11,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.network_types import PacketRule
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.cluster.node.service import node_name
 from girginosvm.features.network.firewall import service
 from girginosvm.features.network.firewall.commands import SetFirewall
@@ -27,7 +28,6 @@ from girginosvm.features.network.firewall.rule_file import parse_rule_file
 from girginosvm.features.network.firewall.rules import PRESETS, FirewallPolicy, FirewallRule, invalid, normalize
 from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 

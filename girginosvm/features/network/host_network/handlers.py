@@ -7,11 +7,11 @@ from typing import Final
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Problem
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.cluster.node.service import stale_nodes
 from girginosvm.features.network.host_network.requests import ListNetworkDevices, NetworkDevices
 from girginosvm.features.network.host_network.service import own_devices
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 
 _TIMEOUT_S: Final = 3.0  # `net show` waits for all nodes
 

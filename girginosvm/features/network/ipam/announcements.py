@@ -8,7 +8,8 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm
+from girginosvm.features.cluster.operation.responses import OperationStarted
+from girginosvm.features.shared.vm_view import get_vm_state
 from girginosvm.state.tx import Tx
 
 # Both columns are log indexes: of the last request, and of the last one that the VM's node has carried out.
@@ -40,7 +41,7 @@ class AnnounceVm(Command, frozen=True, kw_only=True):
     vm: VmRef
 
     def apply(self, tx: Tx) -> OperationStarted:
-        row = get_vm(tx, self.vm, allow_deleting=False)
+        row = get_vm_state(tx, self.vm, allow_deleting=False)
         if row.power != "on":
             raise Conflict("vm-off", phrase("cannot announce VM {name}: it is not running", name=row.name))
         if tx.one("SELECT 1 FROM vm_nic WHERE vm = ? AND network <> ''", (self.vm,)) is None:

@@ -10,6 +10,7 @@ from typing import Final
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_types import ObservedDomain
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.network.ipam.differences import SeenAddress
 from girginosvm.features.network.ipam.reservations import find_text
 from girginosvm.features.network.ipam.sync import (
@@ -22,7 +23,6 @@ from girginosvm.features.network.ipam.sync import (
 )
 from girginosvm.features.network.network.records import Network, all_networks, interfaces
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 
 _MAX_SCANNED: Final = 1024
 _MAX_PER_INTERFACE: Final = 16

@@ -11,7 +11,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.ipam.port_forward_ports import StoredForward, require_free
 from girginosvm.features.network.network.records import IS_BEHIND_NAT, interfaces
-from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.shared.vm_view import get_vm_state
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -33,7 +33,7 @@ def get_forward(db: Database, forward: str) -> StoredForward:
 
 def _choose_interface(tx: Tx, vm: str, number: int | None) -> int:
     """Return the interface with this number, or the first one behind NAT. Raises Conflict if it is not behind NAT."""
-    name = get_vm(tx, vm, allow_deleting=False).name
+    name = get_vm_state(tx, vm, allow_deleting=False).name
     suitable = [nic.n for nic in interfaces(tx, f"vm.id = ? AND {IS_BEHIND_NAT}", vm) if number in (None, nic.n)]
     if suitable:
         return min(suitable)
@@ -48,7 +48,7 @@ def _choose_interface(tx: Tx, vm: str, number: int | None) -> int:
 
 
 def _record_removal(tx: Tx, forward: StoredForward) -> None:
-    text = event_text("vm.forward-removed", forward=forward.name, name=get_vm(tx, forward.vm).name)
+    text = event_text("vm.forward-removed", forward=forward.name, name=get_vm_state(tx, forward.vm).name)
     tx.event("vm.forward-removed", "vm", forward.vm, text)
 
 
@@ -84,7 +84,9 @@ class AddForward(Command, frozen=True, kw_only=True):
         )
         require_free(tx, new)
         tx.insert("port_forward", created_index=tx.index, **msgspec.structs.asdict(new))
-        text = event_text("vm.forward-added", forward=new.name, vm_port=str(vm_port), name=get_vm(tx, self.vm).name)
+        text = event_text(
+            "vm.forward-added", forward=new.name, vm_port=str(vm_port), name=get_vm_state(tx, self.vm).name
+        )
         tx.event("vm.forward-added", "vm", self.vm, text)
         return {"forward": new.id, "name": new.name}
 
@@ -132,7 +134,11 @@ class ChangeForward(Command, frozen=True, kw_only=True):
         if vm != old.vm:
             _record_removal(tx, old)
         text = event_text(
-            "vm.forward-changed", former=old.name, forward=new.name, vm_port=str(new.vm_port), name=get_vm(tx, vm).name
+            "vm.forward-changed",
+            former=old.name,
+            forward=new.name,
+            vm_port=str(new.vm_port),
+            name=get_vm_state(tx, vm).name,
         )
         tx.event("vm.forward-changed", "vm", vm, text)
         return {"forward": old.id, "name": new.name}

@@ -6,7 +6,7 @@ from girginosvm.core.errors import Conflict, field_error
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.shared.vm_view import get_vm_state
 from girginosvm.state.records import Record, to_record
 from girginosvm.state.tx import Tx
 
@@ -42,7 +42,11 @@ def require_free(tx: Tx, forward: StoredForward) -> None:
     if forward.port in configured or any(first <= forward.port <= last for first, last in NODE_PORTS):
         detail = phrase("cannot forward {forward}: the nodes need this port themselves", forward=forward.name)
     elif vm:
-        detail = phrase("{forward} is already forwarded to VM {name}", forward=forward.name, name=get_vm(tx, vm).name)
+        detail = phrase(
+            "{forward} is already forwarded to VM {name}",
+            forward=forward.name,
+            name=get_vm_state(tx, vm).name,
+        )
     else:
         return
     hint = phrase("choose another port, for example from 10000 to 16000")
@@ -57,7 +61,7 @@ def store_imported(tx: Tx, row: dict[str, Any]) -> None:
     try:
         require_free(tx, forward)
     except Conflict:
-        text = event_text("vm.forward-dropped", name=get_vm(tx, forward.vm).name, forward=forward.name)
+        text = event_text("vm.forward-dropped", name=get_vm_state(tx, forward.vm).name, forward=forward.name)
         tx.event("vm.forward-dropped", "vm", forward.vm, text)
     else:
         tx.insert("port_forward", **row)

@@ -16,7 +16,7 @@ from girginosvm.features.network.network.definition import prefixes
 from girginosvm.features.network.network.ipv6 import lease_text
 from girginosvm.features.network.network.records import Network, get_network, interfaces
 from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.shared.vm_view import get_vm_state
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -121,7 +121,7 @@ class ReserveAddress(Command, frozen=True, kw_only=True):
         for nic in interfaces(tx, has_address, self.network, text, f" {text} "):
             raise Conflict(
                 "address-taken",
-                phrase("{value} is already assigned to VM {vm}", value=text, vm=get_vm(tx, nic.vm).name),
+                phrase("{value} is already assigned to VM {vm}", value=text, vm=get_vm_state(tx, nic.vm).name),
             )
         reserve(tx, network, text, note=self.note)
         return {"address": text, "state": "reserved"}

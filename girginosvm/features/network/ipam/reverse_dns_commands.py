@@ -10,7 +10,7 @@ from girginosvm.core.host.networks import parse_address
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.ipam import reverse_dns_service
-from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.shared.vm_view import get_vm_state
 from girginosvm.state.tx import Tx
 
 MAX_NAMES: Final = 100  # of one VM; an IPv6 network has room for any number
@@ -39,7 +39,7 @@ class SetReverseName(Command, frozen=True, kw_only=True):
     name: Annotated[str, field('The host name; "": delete it.', max_length=300)]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        vm = get_vm(tx, self.vm, allow_deleting=False)
+        vm = get_vm_state(tx, self.vm, allow_deleting=False)
         address, lease = self._find_address(reverse_dns_service.public_leases(tx, self.vm), vm.name)
         sql = f"DELETE FROM reverse_name WHERE vm = ? AND (address = ? OR NOT {reverse_dns_service.IS_CURRENT})"
         tx.execute(sql, (self.vm, address))

@@ -10,8 +10,8 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import NotFound, Problem
 from girginosvm.core.texts.phrases import phrase, reason_of
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.health.assessment import last_known, to_response
 from girginosvm.features.storage.health.members import WatchedMember, load_members

@@ -11,9 +11,9 @@ from weakref import WeakKeyDictionary
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import HostError, Problem
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.cluster.node.service import stale_nodes
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 from girginosvm.features.storage.pool import disk_usage_queries, disk_usage_requests
 from girginosvm.features.storage.pool.disk_usage_queries import Measurements
 from girginosvm.state.reader import Reader

@@ -9,11 +9,11 @@ from girginosvm.core.errors import Conflict, SafetyCheckFailed
 from girginosvm.core.fields import NameOrId, VmRef, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.transfer.adopted_conversion.interfaces import parse_address
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.records import Vm
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
 

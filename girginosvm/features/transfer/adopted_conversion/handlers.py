@@ -15,8 +15,8 @@ from girginosvm.core.host.vm_types import Definition
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import clauses, phrase
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.other_nodes import ask_node
 from girginosvm.features.shared.settled_domain import settled_domain
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.transfer.adopted_conversion.commands import (

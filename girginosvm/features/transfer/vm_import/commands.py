@@ -6,10 +6,11 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Invalid
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.transfer.vm_import.fields import Bandwidth, ImportFields, ImportRef, SignInFields
 from girginosvm.features.transfer.vm_import.task import get_task
 from girginosvm.features.vm.vm import tasks
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 

@@ -15,13 +15,14 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.operation.requesters import attribute_events
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.transfer.vm_import.fields import Bandwidth, ImportChoices
 from girginosvm.features.transfer.vm_import.new_vm import create_vm
 from girginosvm.features.transfer.vm_import.plan import plan_hardware
 from girginosvm.features.transfer.vm_import.task import ImportOrigin, ImportTask, get_task
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options, store_options
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 _VmId = Annotated[str, field("ID of the VM.", max_length=64)]

@@ -12,6 +12,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import customer_of_project
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.image.records import find_image
 from girginosvm.features.storage.pool import service as storage
@@ -23,7 +24,7 @@ from girginosvm.features.vm.hardware import disks
 from girginosvm.features.vm.snapshot.changed_disks import record_added_disk
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.records import Disk, Vm
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 

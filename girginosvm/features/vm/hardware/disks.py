@@ -12,6 +12,7 @@ from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import Pool
@@ -24,7 +25,6 @@ from girginosvm.features.vm.snapshot.service import require_keepable_snapshots
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_space
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 

@@ -8,6 +8,7 @@ from girginosvm.core.fields import NameOrId, VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.network.firewall import service as firewalls
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.leases import macs
@@ -16,7 +17,6 @@ from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.records import Nic, Vm, nics_of
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
 MAX_INTERFACES: Final = 8

@@ -7,11 +7,12 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.migration.start import start_disk_copy, start_migration
 from girginosvm.features.vm.vm.records import Vm, disks_of
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm, require_not_migrating
+from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
 
 Bandwidth = Annotated[

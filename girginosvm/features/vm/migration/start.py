@@ -15,6 +15,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement_types import GroupMembers, PlacementRequest, PlacementResult
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.network.network import service as networks
@@ -41,13 +42,7 @@ from girginosvm.features.vm.vm.capacity import booked_size, require_space
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, find_observed
 from girginosvm.features.vm.vm.requirements import with_processor, with_requirements
-from girginosvm.features.vm.vm.service import (
-    OperationStarted,
-    get_vm,
-    group_members_by_node,
-    require_not_migrating,
-    save_placement,
-)
+from girginosvm.features.vm.vm.service import get_vm, group_members_by_node, require_not_migrating, save_placement
 from girginosvm.features.vm.vm.tasks import kept_power, require_no_task
 from girginosvm.state import removals
 from girginosvm.state.reader import Reader

@@ -9,11 +9,11 @@ from girginosvm.core.host.host_types import WINDOWS_ADMINISTRATOR
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.repair.root_password_service import forget_password
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
 GuestUser = Annotated[

@@ -10,11 +10,11 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.snapshot.commands import CreateSnapshotTask, plan_snapshot
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.options import get_options, store_options
 from girginosvm.features.vm.vm.records import Vm
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
 

@@ -12,6 +12,7 @@ from girginosvm.core.parsing.ssh_keys import MAX_KEYS, parse_authorized_keys
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.disks import has_backing
 from girginosvm.features.storage.image import service as images
@@ -33,7 +34,6 @@ from girginosvm.features.vm.vm.commands import SshKey
 from girginosvm.features.vm.vm.options import get_options, platform_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.vm.requirements import require_uefi
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 

@@ -11,11 +11,11 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.host_types import Firmware
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.firmware.uefi_service import forget_variables
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.tx import Tx
 
 

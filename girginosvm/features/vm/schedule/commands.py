@@ -10,11 +10,10 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
-from girginosvm.features.ha.drill import proof_service as proofs
-from girginosvm.features.ha.drill.proof_records import Depth
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.vm.schedule import legacy, service
+from girginosvm.features.vm.schedule.attached_actions import ATTACHED, Depth
 from girginosvm.features.vm.schedule.cron import parse_cron, to_stored_form
 from girginosvm.features.vm.schedule.records import StoredSchedule
 from girginosvm.features.vm.snapshot.commands import MAX_SNAPSHOTS, CreateSnapshot, plan_snapshot, supports_snapshots
@@ -110,7 +109,7 @@ class AddSchedule(Command, frozen=True, kw_only=True, rename={"what": "action"})
     def _stored_action(self, tx: Tx, row: Vm) -> str:
         if self.what == "drill":
             depth = self.depth or "check"
-            proofs.require_replicated(tx, row, depth)
+            ATTACHED["drill"].check(tx, row, depth)
             return f"drill {depth}"
         if self.depth:
             raise _invalid("/depth", phrase("--depth is for drills only"))
@@ -191,7 +190,7 @@ class RunSchedule(Command, frozen=True, kw_only=True):
 def _start(tx: Tx, schedule: StoredSchedule, vm: Vm) -> str:
     """Start what a schedule says. Returns the operation, or an empty text if the VM is in that state already."""
     if depth := schedule.depth:
-        return "" if vm.deletion or proofs.lacks_guest(tx, vm, depth) else proofs.begin_drill(tx, vm, depth)
+        return ATTACHED["drill"].start(tx, vm, depth)
     if schedule.action == "snapshot":
         task = plan_snapshot(tx, tasks.get_own_vm(tx, vm.id))
         task = msgspec.structs.replace(task, schedule=schedule.id, keep=schedule.keep)

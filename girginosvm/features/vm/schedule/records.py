@@ -2,7 +2,7 @@
 
 from typing import cast
 
-from girginosvm.features.ha.drill.proof_records import Depth
+from girginosvm.features.vm.schedule.attached_actions import Depth
 from girginosvm.state.records import Record
 
 

@@ -18,6 +18,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement_types import PlacementRequest
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.network.network import service as networks
@@ -32,7 +33,7 @@ from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.options import VmOptions, get_options, store_options
 from girginosvm.features.vm.vm.records import Disk, Nic, Vm, disks_of, nics_of
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm, save_placement
+from girginosvm.features.vm.vm.service import get_vm, save_placement
 from girginosvm.state import row_copies
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since

@@ -12,6 +12,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.processors import host_processor
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.compatibility import lacks_to_continue
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
@@ -29,7 +30,6 @@ from girginosvm.features.vm.vm.capacity import require_capacity, require_space
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm, disks_of
 from girginosvm.features.vm.vm.requirements import require_uefi
-from girginosvm.features.vm.vm.service import OperationStarted
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since

@@ -16,6 +16,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement_types import candidate_result
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.network.firewall import service as firewalls
 from girginosvm.features.network.firewall.rules import OPEN, FirewallPolicy
 from girginosvm.features.network.network import service as networks
@@ -27,7 +28,7 @@ from girginosvm.features.vm.vm import legacy
 from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.records import UnmanagedVm
 from girginosvm.features.vm.vm.rows import check_name_free, check_name_unused, claim_disk, insert_vm, update_vm
-from girginosvm.features.vm.vm.service import OperationStarted, save_placement
+from girginosvm.features.vm.vm.service import save_placement
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 

@@ -15,6 +15,7 @@ from girginosvm.features.access.customer.vm_external_ids import require_free_ext
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement_types import PlacementResult
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.network.firewall import service as firewalls
@@ -37,13 +38,7 @@ from girginosvm.features.vm.vm.new_hardware import (
 from girginosvm.features.vm.vm.options import VmOptions, store_options
 from girginosvm.features.vm.vm.records import has_delete_protection
 from girginosvm.features.vm.vm.rows import check_name_free, insert_vm
-from girginosvm.features.vm.vm.service import (
-    OperationStarted,
-    get_vm,
-    group_members_by_node,
-    request_change,
-    save_placement,
-)
+from girginosvm.features.vm.vm.service import get_vm, group_members_by_node, request_change, save_placement
 from girginosvm.features.vm.vm.tasks import require_complete_disks
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx

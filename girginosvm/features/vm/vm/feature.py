@@ -3,6 +3,7 @@
 from typing import Any, Final
 
 from girginosvm.core.registry import Feature
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.vm import (
     adopted_disks,
     adoption,
@@ -15,7 +16,6 @@ from girginosvm.features.vm.vm import (
     reports,
     responses,
     schema,
-    service,
     tasks,
 )
 
@@ -64,7 +64,7 @@ MANIFEST: Final = Feature(
         desired_state.ImportedNic: "BroughtNic",
         responses.PlacementReason: "Reason",
         placement_preview.PlacementPreview: "Foreseen",
-        service.OperationStarted: "Accepted",
+        OperationStarted: "Accepted",
     },
     reconcilers=_reconcilers,
     starts_without_quorum=True,

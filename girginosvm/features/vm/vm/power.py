@@ -7,8 +7,9 @@ from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.expected_vm.service import require_no_other_guest
-from girginosvm.features.vm.vm.service import OperationStarted, get_kept_vm, get_vm, request_change, skip_reboots
+from girginosvm.features.vm.vm.service import get_kept_vm, get_vm, request_change, skip_reboots
 from girginosvm.features.vm.vm.suspensions import require_not_suspended
 from girginosvm.features.vm.vm.tasks import require_usable
 from girginosvm.state import removals

@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
+from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
@@ -12,6 +12,8 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement import summarize
 from girginosvm.features.cluster.node.placement_types import CandidateResult, GroupMembers
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.cluster.operation.responses import OperationStarted
+from girginosvm.features.shared.vm_view import require_vm
 from girginosvm.features.vm.vm import legacy
 from girginosvm.features.vm.vm.orphans import MovingVms, VmLocation
 from girginosvm.features.vm.vm.records import Vm, find_vm
@@ -24,12 +26,7 @@ from girginosvm.state.versions import since
 
 def get_vm(tx: Reader | Tx, vm: str, *, allow_deleting: bool = True) -> Vm:
     """Return a VM. Raises NotFound, or Conflict when it is being deleted and ``allow_deleting`` is false."""
-    row = find_vm(tx, vm)
-    if row is None:
-        raise NotFound("vm-missing", phrase("there is no VM {vm}", vm=vm))
-    if row.deletion and not allow_deleting:
-        raise Conflict("vm-doomed", phrase("VM {name} is being deleted", name=row.name))
-    return row
+    return require_vm(find_vm(tx, vm), vm, allow_deleting=allow_deleting)
 
 
 def get_kept_vm(tx: Tx, vm: str) -> Vm:
@@ -50,16 +47,6 @@ def _deletion_waits(tx: Tx, row: Vm) -> bool:
         return False
     requested_ms = operations.first_request_ms(tx, row.id, "vm.destroy")
     return requested_ms is not None and nodes.unreachable_since_ms(tx, row.node) <= requested_ms
-
-
-class OperationStarted(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The request was accepted. ``operation`` ends when the VM's node has carried it out. ``waits_for``: name of the
-    node if it is unreachable; the request is then carried out when the node is back."""
-
-    vm: str
-    operation: str
-    node: str
-    waits_for: str = ""
 
 
 def require_not_migrating(tx: Tx, row: Vm) -> None:

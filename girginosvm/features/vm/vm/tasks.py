@@ -18,9 +18,10 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.records import Disk, StoredTask, Vm
-from girginosvm.features.vm.vm.service import OperationStarted, get_vm, require_not_migrating
+from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 

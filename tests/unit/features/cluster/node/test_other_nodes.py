@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from girginosvm.core.errors import Unavailable
+from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.monitoring.metrics.requests import ListNodeLoad, NodeLoad
-from girginosvm.features.shared.other_nodes import ask_node
 from tests.support.node_records import create_cluster
 
 

@@ -43,6 +43,7 @@ class Markers:
         self._imports = set()  # the VMs whose import has begun since the last check
         self._snapshots = {}  # states by VM and name
         self._retained = {}  # the marker of each retained disk, by node and path
+        self._forgotten = {}  # the same for those that were forgotten since the last check
         self._requests = []  # those that change or copy disks, and were accepted since the last check
 
     def note(self, command, fields, vm, request, clone):
@@ -54,6 +55,10 @@ class Markers:
         """Record the markers that the disks of an imported VM must get."""
         self._set(vm, {number: {marker} for number, marker in enumerate(markers)})
         self._imports.add(vm)
+
+    def note_forgotten(self, cluster, disk):
+        """Record the marker of a retained disk before it is taken away. It may not have been checked yet."""
+        self._forgotten[disk.node, disk.path] = cluster.node(disk.node).host.read(disk.path)
 
     def write(self, cluster):
         """Let all running guests write, except where the model would not know what a request in progress copies."""
@@ -146,6 +151,7 @@ class Markers:
 
     def _check_retained(self, cluster, newly_retained):
         found = {(d.node, d.path): cluster.node(d.node).host.read(d.path) for d in cluster.list("ListDisks")}
+        found, self._forgotten = self._forgotten | found, {}
         for key, marker in found.items():
             if marker != self._retained.get(key, marker):
                 yield f"the retained disk {key} has {marker!r} instead of {self._retained[key]!r}"

@@ -150,7 +150,9 @@ class Run:
         if result.get("operation") and result.get("accepted") != 0:
             self.audit.expect_event(request)
         if name == "ForgetDisk":
-            incidents.take_disk_away(self.cluster, next(disk for disk in retained_disks if disk.id == fields["disk"]))
+            forgotten = next(disk for disk in retained_disks if disk.id == fields["disk"])
+            self.markers.note_forgotten(self.cluster, forgotten)
+            incidents.take_disk_away(self.cluster, forgotten)
         elif name == "RemoveMember":
             incidents.take_host_away(self.cluster, fields["member"])
         return None if name == "FailOperation" else result.get("operation")

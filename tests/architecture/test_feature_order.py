@@ -80,6 +80,13 @@ def test_each_manifest_is_registered():
     assert [file for file in manifests if not file.name.endswith("feature.py")] == []
 
 
+def test_architecture_page_names_each_package_in_the_row_of_its_area():
+    page = (ROOT / "docs/development/architecture.md").read_text(encoding="utf-8")
+    rows = dict(re.findall(r"^\| \[`(\w+)`\]\(#area-\w+\) (.*)", page, re.MULTILINE))
+    packages = [file.parent for file in FOLDER.glob("*/*/__init__.py")]
+    assert [each.name for each in packages if f"`{each.name}`" not in rows[each.parent.name]] == []
+
+
 def test_no_folder_has_more_than_25_modules():
     folders = [file.parent for file in ROOT.glob("girginosvm/**/__init__.py")]
     sizes = {str(folder.relative_to(ROOT)): len(list(folder.glob("[!_]*.py"))) for folder in folders}

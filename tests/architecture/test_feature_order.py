@@ -5,8 +5,6 @@ import re
 from graphlib import TopologicalSorter
 from pathlib import Path
 
-import pytest
-
 from girginosvm.features.registry import FEATURES, REGISTRY
 from tests.support import syntax_trees
 
@@ -62,7 +60,6 @@ def module_name(file):
     return ".".join(file.relative_to(ROOT).with_suffix("").parts)
 
 
-@pytest.mark.xfail(reason="some commands and their old versions import each other")
 def test_modules_of_features_import_each_other_in_no_cycle():
     """Fails if there is a cycle, and names it. Imports inside functions, and those only for types, count too."""
     files = {module_name(file): file for file in FOLDER.rglob("*.py")}

@@ -67,7 +67,7 @@ class CreateUser(Command, frozen=True, kw_only=True):
         passwords.check(self.password, self.email)
 
     def apply(self, tx: Tx) -> UserResult:
-        email = self._stored_email(tx)
+        email = _stored_email(tx, self.email)
         if tx.one("SELECT 1 FROM user WHERE email = ?", (email,)):
             raise Conflict(
                 "user-exists", phrase("cannot create user {email}: a user with this e-mail address exists", email=email)
@@ -88,14 +88,15 @@ class CreateUser(Command, frozen=True, kw_only=True):
         tx.event("user.created", "user", user, event_text("user.created", email=email, role=self.role))
         return UserResult(user)
 
-    @since(version=2, before=legacy.new_user_email)
-    def _stored_email(self, tx: Tx) -> str:
-        return service.normalize_email(tx, self.email)
-
     @since(version=2)
     def _forget_earlier_attempts(self, tx: Tx, email: str) -> None:
         """Forget the attempts to sign in from before the account existed."""
         sign_in_attempts.clear_attempts(tx, email)
+
+
+@since(version=2, before=legacy.new_user_email)
+def _stored_email(tx: Tx, email: str) -> str:
+    return service.normalize_email(tx, email)
 
 
 @action(

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Final
 
+from girginosvm.core.action import Command
 from girginosvm.features.access.auth import sign_in_attempts
 from girginosvm.features.access.auth.records import Account, Session
 from girginosvm.features.access.auth.responses import Disabled, RemainingSchedule
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
-
-if TYPE_CHECKING:
-    from girginosvm.features.access.auth.commands import CreateUser, DisableUser
-    from girginosvm.features.access.auth.sessions import OpenSession, RecordSignInAttempt
 
 _MAX_ATTEMPTS: Final = 10
 _MAX_ADDRESS_ATTEMPTS: Final = 100
@@ -24,12 +21,12 @@ def normalize_email(db: Database, email: str) -> str:
     return email.strip().lower()
 
 
-def new_user_email(command: CreateUser, tx: Tx) -> str:
+def new_user_email(tx: Tx, email: str) -> str:
     """Return the address of a new user in lower case. Neither Turkish letters nor a final line break are removed."""
-    return command.email.lower()
+    return email.lower()
 
 
-def keep_tokens(command: DisableUser, tx: Tx, account: Account) -> Disabled:
+def keep_tokens(command: Command, tx: Tx, account: Account) -> Disabled:
     """Leave the tokens of a disabled user valid."""
     return Disabled(account.id)
 
@@ -42,30 +39,27 @@ def check_sign_in(db: Database, email: str, address: str, now_ms: int) -> None:
             raise sign_in_attempts.lockout_error(last_at_ms + _LOCKOUT_MS - now_ms)
 
 
-def record_sign_in_attempt(command: RecordSignInAttempt, tx: Tx) -> dict[str, Any]:
+def record_sign_in_attempt(tx: Tx, email: str, address: str) -> None:
     """Count an attempt by its exact address. Accounts have no counter over all addresses, and no event is written."""
-    check_sign_in(tx, command.email, command.address, tx.log_time_ms)
+    check_sign_in(tx, email, address, tx.log_time_ms)
     tx.execute("DELETE FROM sign_in_attempt WHERE last_at_ms <= ?", (tx.log_time_ms - _LOCKOUT_MS,))
-    for key in (command.email, ""):
+    for key in (email, ""):
         tx.execute(
             "INSERT INTO sign_in_attempt VALUES (?, ?, 1, ?) ON CONFLICT DO UPDATE "
             "SET count = count + 1, last_at_ms = excluded.last_at_ms",
-            (key, command.address, tx.log_time_ms),
+            (key, address, tx.log_time_ms),
         )
-    return {}
 
 
-def accept_any_password(command: OpenSession, tx: Tx, account: Account) -> bool:
+def accept_any_password(command: Command, tx: Tx, account: Account) -> bool:
     """Open the session also if the password was changed after it had been checked."""
     return True
 
 
-def record_success(command: OpenSession, tx: Tx, account: Account) -> int:
+def record_success(tx: Tx, account: Account, address: str) -> int:
     """Reset the attempts for the account, and take this one off those of the address. Failures are not mentioned."""
-    tx.execute("DELETE FROM sign_in_attempt WHERE email = ? AND address = ?", (account.email, command.address))
-    tx.execute(
-        "UPDATE sign_in_attempt SET count = max(0, count - 1) WHERE email = '' AND address = ?", (command.address,)
-    )
+    tx.execute("DELETE FROM sign_in_attempt WHERE email = ? AND address = ?", (account.email, address))
+    tx.execute("UPDATE sign_in_attempt SET count = max(0, count - 1) WHERE email = '' AND address = ?", (address,))
     return 0
 
 

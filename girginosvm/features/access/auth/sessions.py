@@ -43,11 +43,15 @@ class RecordSignInAttempt(Command, frozen=True, kw_only=True):
     email: Annotated[str, field("E-mail address as entered, in lowercase. The user may not exist.", max_length=254)]
     address: Address
 
-    @since(version=2, before=legacy.record_sign_in_attempt)
     def apply(self, tx: Tx) -> Answer:
-        sign_in_attempts.check(tx, self.email, self.address, tx.log_time_ms)
-        sign_in_attempts.record_attempt(tx, self.email, self.address)
+        _record_attempt(tx, self.email, self.address)
         return {}
+
+
+@since(version=2, before=legacy.record_sign_in_attempt)
+def _record_attempt(tx: Tx, email: str, address: str) -> None:
+    sign_in_attempts.check(tx, email, address, tx.log_time_ms)
+    sign_in_attempts.record_attempt(tx, email, address)
 
 
 @action(
@@ -92,15 +96,16 @@ class OpenSession(Command, frozen=True, kw_only=True):
         if account is None or account.disabled or not self._has_checked_password(tx, account):
             raise Unauthenticated("sign-in-failed", phrase("wrong e-mail address or password"))
         check_factor(tx, account, self.factor)
-        return create_session(tx, account, self.token_hash, self.address, self._record_success(tx, account))
+        return create_session(tx, account, self.token_hash, self.address, _record_success(tx, account, self.address))
 
     @since(version=2, before=legacy.accept_any_password)
     def _has_checked_password(self, tx: Tx, account: Account) -> bool:
         return self.checked == tokens.digest(account.password_hash)
 
-    @since(version=2, before=legacy.record_success)
-    def _record_success(self, tx: Tx, account: Account) -> int:
-        return sign_in_attempts.record_success(tx, account.id, account.email, self.address)
+
+@since(version=2, before=legacy.record_success)
+def _record_success(tx: Tx, account: Account, address: str) -> int:
+    return sign_in_attempts.record_success(tx, account.id, account.email, address)
 
 
 def code_required() -> Unauthenticated:

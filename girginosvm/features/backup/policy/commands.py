@@ -20,7 +20,7 @@ from girginosvm.features.backup.policy.retention import Retention
 from girginosvm.features.backup.vm_backup import runs
 from girginosvm.features.shared.restore_pause import is_paused, restored_at_index
 from girginosvm.features.vm.schedule.cron import parse_cron, to_stored_form
-from girginosvm.features.vm.vm.commands import Tag
+from girginosvm.features.vm.vm.new_hardware import Tag
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since

@@ -17,7 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.firewall.rules import FirewallPolicy
 from girginosvm.features.network.network.records import MAX_SECONDARY_ADDRESSES
 from girginosvm.features.vm.schedule.service import ImportedSchedule
-from girginosvm.features.vm.vm.commands import SshKey, Tag
+from girginosvm.features.vm.vm.new_hardware import SshKey, Tag
 from girginosvm.features.vm.vm.options import VmOptions
 
 FORMAT: Final = 1

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from girginosvm.core.action import Command
 from girginosvm.state.tx import Tx
-
-if TYPE_CHECKING:
-    from girginosvm.features.cluster.node.commands import BeginMaintenance
 
 
 def moving_vms(tx: Tx) -> str:
@@ -15,7 +11,7 @@ def moving_vms(tx: Tx) -> str:
     return "the running VMs"
 
 
-def leave_vms(command: BeginMaintenance, tx: Tx, name: str, count: int, few_names: str) -> str:
+def leave_vms(command: Command, tx: Tx, name: str, count: int, few_names: str) -> str:
     """Leave the VMs on a node in maintenance, and say so in the words of release 0.1.0, since answers are stored."""
     if not count:
         return f"no machine is on {name}"

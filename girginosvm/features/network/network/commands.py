@@ -7,7 +7,7 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import InUse
-from girginosvm.core.fields import Name, NameOrId, ReportNumber, field
+from girginosvm.core.fields import NameOrId, ReportNumber, field
 from girginosvm.core.host.networks import parse_network
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
@@ -15,6 +15,8 @@ from girginosvm.features.access.customer.service import project_for_stranger
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.network.network import creation, legacy
 from girginosvm.features.network.network.definition import (
+    Addresses,
+    NetworkFields,
     address_range,
     check_name_servers,
     define_network,
@@ -31,12 +33,7 @@ from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
-_ADDRESS = r"^$|^[0-9]{1,3}(\.[0-9]{1,3}){3}$"
-_ADDRESS_HELP = "an IPv4 address such as 192.0.2.1"
-_DEVICE = r"^[A-Za-z][A-Za-z0-9_.-]{0,14}$"
-_DEVICE_HELP = "letters, digits and _ . -, beginning with a letter, at most 15 characters"
 _RangeLimit = Annotated[str, msgspec.Meta(max_length=15)]
-Addresses = tuple[Annotated[str, msgspec.Meta(max_length=45)], ...]
 
 
 @action(
@@ -55,79 +52,10 @@ Addresses = tuple[Annotated[str, msgspec.Meta(max_length=45)], ...]
         "girginosvm net pool add extra --address 203.0.113.7,198.51.100.9 --bridge br-extra",
     ),
 )
-class AddNetwork(Command, frozen=True, kw_only=True):
+class AddNetwork(NetworkFields, frozen=True, kw_only=True):
     """Every node creates the bridge, if it does not exist. VMs in the network get their addresses from the range.
     Without `--cidr`, guests get their addresses elsewhere, for example by DHCP. With `--file`, this is
     `net pool import`."""
-
-    name: Annotated[Name, field("Name of the network.")]
-    bridge: Annotated[
-        str, field("Name of the Linux bridge, the same on every node.", pattern=_DEVICE, pattern_help=_DEVICE_HELP)
-    ]
-    cidr: Annotated[
-        str, field("IPv4 network, such as 192.0.2.0/24; empty: girginosvm assigns no addresses.", max_length=31)
-    ] = ""
-    gateway: Annotated[
-        str,
-        field(
-            "Gateway for the guests, inside the network. NAT, routed: the node's own address in it.",
-            pattern=_ADDRESS,
-            pattern_help=_ADDRESS_HELP,
-        ),
-    ] = ""
-    range_start: Annotated[
-        str,
-        field(
-            "First address to assign; empty: the first of the network.", pattern=_ADDRESS, pattern_help=_ADDRESS_HELP
-        ),
-    ] = ""
-    range_end: Annotated[
-        str,
-        field("Last address to assign; empty: the last of the network.", pattern=_ADDRESS, pattern_help=_ADDRESS_HELP),
-    ] = ""
-    kind: Annotated[
-        Literal["bridge", "nat", "routed", "vpc"],
-        field(
-            "`bridge`: VMs are directly in the bridge's network; `nat`: their node routes and masquerades; "
-            "`routed`: it routes their own addresses; `vpc`: see `vpc create`."
-        ),
-    ] = "bridge"
-    dns: Annotated[
-        Addresses,
-        field("DNS servers for the guests; empty: those of the VM's node.", max_length=4, separated=True, unique=True),
-    ] = ()
-    vlan: Annotated[
-        int, field("VLAN on the uplink of the nodes, to which the bridge is connected; 0: none.", ge=0, le=4094)
-    ] = 0
-    mtu: Annotated[int, field("MTU in bytes.", ge=576, le=9216)] = 1500
-    addresses: Annotated[
-        Addresses,
-        field(
-            "Single IPv4 addresses that the node routes, instead of --cidr.",
-            flag="address",
-            max_length=1024,
-            separated=True,
-            since=2,
-        ),
-    ] = ()
-    cidr6: Annotated[
-        str, field("IPv6 network. If it is routed and larger than a /64, each VM gets a /64.", max_length=49, since=2)
-    ] = ""
-    gateway6: Annotated[
-        str, field("IPv6 gateway on a bridge: inside the network, or link-local.", max_length=45, since=2)
-    ] = ""
-    slaac: Annotated[bool, field("Guests can get their IPv6 address from router advertisements.", since=2)] = False
-    node: Annotated[
-        str, field("The only node that has the network; empty: all.", resource="node", max_length=63, since=2)
-    ] = ""
-    project: Annotated[str, field("The only project whose VMs may use it; empty: all.", max_length=63, since=2)] = ""
-    firewall: Annotated[
-        Literal["auto", "open", "web", "db", "ssh-only", "locked"],
-        field("Preset for new VMs; auto: locked for public addresses with VLAN, routing or IPv6, else open.", since=2),
-    ] = "auto"
-    dhcp: Annotated[
-        bool | None, field("The nodes tell VMs their addresses by DHCP. Default: on, except on a bridge.", since=3)
-    ] = None
 
     def validate(self) -> None:
         check_dhcp(define_network(self.without_ranges()), self.dhcp)

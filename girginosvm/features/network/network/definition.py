@@ -1,15 +1,17 @@
-"""Checks the fields of a new network, and derives from a network what hosts and guests need. It reads nothing else."""
+"""Declares and checks the fields of a new network, and derives what hosts and guests need. It reads nothing else."""
 
 from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Annotated, Final, Literal
 
 import msgspec
 
+from girginosvm.core.action import Command
 from girginosvm.core.errors import Invalid, field_error
+from girginosvm.core.fields import Name, field
 from girginosvm.core.host.network_types import LINK_GATEWAY, LINK_GATEWAY6, BridgeSpec, NetworkSpec
 from girginosvm.core.host.networks import (
     is_usable_name_server,
@@ -23,9 +25,11 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.network.network.records import AddressSpace, NetworkDefinition
 
-if TYPE_CHECKING:
-    from girginosvm.features.network.network.commands import AddNetwork
-
+_ADDRESS = r"^$|^[0-9]{1,3}(\.[0-9]{1,3}){3}$"
+_ADDRESS_HELP = "an IPv4 address such as 192.0.2.1"
+_DEVICE = r"^[A-Za-z][A-Za-z0-9_.-]{0,14}$"
+_DEVICE_HELP = "letters, digits and _ . -, beginning with a letter, at most 15 characters"
+Addresses = tuple[Annotated[str, msgspec.Meta(max_length=45)], ...]
 _MAX_SINGLE_ADDRESSES: Final = 1024
 # Python's own lists differ between its releases, and all nodes must get the same result.
 _PRIVATE: Final = tuple(
@@ -34,12 +38,85 @@ _PRIVATE: Final = tuple(
 _UNICAST6: Final = tuple(map(parse_prefix, ("2000::/3", "fc00::/7")))
 
 
+class NetworkFields(Command, frozen=True, kw_only=True):
+    """The fields of a new network, as a user gives them."""
+
+    name: Annotated[Name, field("Name of the network.")]
+    bridge: Annotated[
+        str, field("Name of the Linux bridge, the same on every node.", pattern=_DEVICE, pattern_help=_DEVICE_HELP)
+    ]
+    cidr: Annotated[
+        str, field("IPv4 network, such as 192.0.2.0/24; empty: girginosvm assigns no addresses.", max_length=31)
+    ] = ""
+    gateway: Annotated[
+        str,
+        field(
+            "Gateway for the guests, inside the network. NAT, routed: the node's own address in it.",
+            pattern=_ADDRESS,
+            pattern_help=_ADDRESS_HELP,
+        ),
+    ] = ""
+    range_start: Annotated[
+        str,
+        field(
+            "First address to assign; empty: the first of the network.", pattern=_ADDRESS, pattern_help=_ADDRESS_HELP
+        ),
+    ] = ""
+    range_end: Annotated[
+        str,
+        field("Last address to assign; empty: the last of the network.", pattern=_ADDRESS, pattern_help=_ADDRESS_HELP),
+    ] = ""
+    kind: Annotated[
+        Literal["bridge", "nat", "routed", "vpc"],
+        field(
+            "`bridge`: VMs are directly in the bridge's network; `nat`: their node routes and masquerades; "
+            "`routed`: it routes their own addresses; `vpc`: see `vpc create`."
+        ),
+    ] = "bridge"
+    dns: Annotated[
+        Addresses,
+        field("DNS servers for the guests; empty: those of the VM's node.", max_length=4, separated=True, unique=True),
+    ] = ()
+    vlan: Annotated[
+        int, field("VLAN on the uplink of the nodes, to which the bridge is connected; 0: none.", ge=0, le=4094)
+    ] = 0
+    mtu: Annotated[int, field("MTU in bytes.", ge=576, le=9216)] = 1500
+    addresses: Annotated[
+        Addresses,
+        field(
+            "Single IPv4 addresses that the node routes, instead of --cidr.",
+            flag="address",
+            max_length=1024,
+            separated=True,
+            since=2,
+        ),
+    ] = ()
+    cidr6: Annotated[
+        str, field("IPv6 network. If it is routed and larger than a /64, each VM gets a /64.", max_length=49, since=2)
+    ] = ""
+    gateway6: Annotated[
+        str, field("IPv6 gateway on a bridge: inside the network, or link-local.", max_length=45, since=2)
+    ] = ""
+    slaac: Annotated[bool, field("Guests can get their IPv6 address from router advertisements.", since=2)] = False
+    node: Annotated[
+        str, field("The only node that has the network; empty: all.", resource="node", max_length=63, since=2)
+    ] = ""
+    project: Annotated[str, field("The only project whose VMs may use it; empty: all.", max_length=63, since=2)] = ""
+    firewall: Annotated[
+        Literal["auto", "open", "web", "db", "ssh-only", "locked"],
+        field("Preset for new VMs; auto: locked for public addresses with VLAN, routing or IPv6, else open.", since=2),
+    ] = "auto"
+    dhcp: Annotated[
+        bool | None, field("The nodes tell VMs their addresses by DHCP. Default: on, except on a bridge.", since=3)
+    ] = None
+
+
 def invalid(pointer: str, detail: Message | str) -> Invalid:
     """Return the error for a wrong field of a network."""
     return Invalid("network-invalid", detail, errors=(field_error(pointer, detail),))
 
 
-def define_network(command: AddNetwork) -> NetworkDefinition:
+def define_network(command: NetworkFields) -> NetworkDefinition:
     """Return the network that a command describes. Raises Invalid if its fields do not match each other."""
     check_bridge_name(command)
     network = _with_ipv4(command)
@@ -110,7 +187,7 @@ def network_spec(network: NetworkDefinition) -> NetworkSpec | None:
     return NetworkSpec(cidrs=cidrs, gateways=tuple(filter(None, gateways)), **fields)
 
 
-def with_range(command: AddNetwork, cidr: str, start: int, end: int) -> NetworkDefinition:
+def with_range(command: NetworkFields, cidr: str, start: int, end: int) -> NetworkDefinition:
     """Return the network of a command with this IPv4 range, and still without IPv6 and a firewall preset."""
     copied = ("name", "kind", "bridge", "gateway", "mtu", "vlan", "node", "project")
     fields = {name: getattr(command, name) for name in copied}
@@ -149,7 +226,7 @@ def with_single_addresses(network: NetworkDefinition, texts: Iterable[str]) -> N
     )
 
 
-def _with_ipv4(command: AddNetwork) -> NetworkDefinition:
+def _with_ipv4(command: NetworkFields) -> NetworkDefinition:
     net = parse_cidr(command.cidr, parse_network) if command.cidr else None
     if command.addresses or (net is not None and net.prefixlen == 32):
         if command.gateway:
@@ -169,20 +246,20 @@ def _with_ipv4(command: AddNetwork) -> NetworkDefinition:
     return with_range(command, str(net), *address_range(command, net))
 
 
-def check_bridge_name(command: AddNetwork) -> None:
+def check_bridge_name(command: NetworkFields) -> None:
     """Raise Invalid if the bridge could be taken for the interface of a VM."""
     if command.bridge.startswith("gvm"):
         raise invalid("/bridge", phrase("names that begin with gvm are reserved for the interfaces of VMs"))
 
 
-def check_needs_no_cidr(command: AddNetwork) -> None:
+def check_needs_no_cidr(command: NetworkFields) -> None:
     """Raise Invalid if the other fields make no sense without an IPv4 network."""
     needs_ipv4 = command.kind in ("nat", "vpc") or (command.kind == "routed" and not command.cidr6)
     if command.gateway or command.range_start or command.range_end or needs_ipv4:
         raise invalid("/cidr", phrase("--cidr is missing: a gateway, an address range, routing and NAT need a network"))
 
 
-def check_size(command: AddNetwork, net: ipaddress.IPv4Network) -> None:
+def check_size(command: NetworkFields, net: ipaddress.IPv4Network) -> None:
     """Raise Invalid if the IPv4 network has no room for a VM."""
     if net.prefixlen > 30 and (command.gateway or command.kind != "routed"):
         raise invalid("/cidr", phrase("{net} is too small for a gateway and a VM", net=net))
@@ -199,7 +276,7 @@ def parse_cidr(cidr: str, parse: Callable[[str], ipaddress.IPv4Network]) -> ipad
         ) from error
 
 
-def address_range(command: AddNetwork, net: ipaddress.IPv4Network) -> tuple[int, int]:
+def address_range(command: NetworkFields, net: ipaddress.IPv4Network) -> tuple[int, int]:
     """Return the first and the last address to assign. A gateway may lie between them, and is skipped later."""
     gateway = ipv4_number("/gateway", command.gateway) if command.gateway else None
     margin = 0 if gateway is None and command.kind == "routed" else 1  # as single addresses, all can be used
@@ -247,7 +324,7 @@ def _ipv6_address(pointer: str, text: str) -> ipaddress.IPv6Address:
         raise invalid(pointer, phrase("{value} is not an IPv6 address", value=repr(text))) from error
 
 
-def _with_ipv6(command: AddNetwork, network: NetworkDefinition) -> NetworkDefinition:
+def _with_ipv6(command: NetworkFields, network: NetworkDefinition) -> NetworkDefinition:
     kind = network.kind
     if not command.cidr6:
         if command.gateway6 or command.slaac:
@@ -287,7 +364,7 @@ def _with_ipv6(command: AddNetwork, network: NetworkDefinition) -> NetworkDefini
     return msgspec.structs.replace(network, cidr6=str(net), gateway6=str(gateway or own), slaac=command.slaac)
 
 
-def check_name_servers(command: AddNetwork) -> None:
+def check_name_servers(command: NetworkFields) -> None:
     """Raise Invalid if a DNS server is no address that the guests of the network can reach."""
     for server in command.dns:
         if ":" in server:

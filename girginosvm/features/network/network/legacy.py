@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
-from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.network import creation, definition
-from girginosvm.features.network.network.definition import invalid
+from girginosvm.features.network.network.definition import NetworkFields, invalid
 from girginosvm.features.network.network.dhcp.setting import set_dhcp
 from girginosvm.features.network.network.records import AddressSpace, Network, NetworkDefinition
 from girginosvm.state.records import Database
@@ -19,12 +18,12 @@ from girginosvm.state.tx import Tx
 
 if TYPE_CHECKING:
     from girginosvm.features.cluster.node.messages import PlacementMessage
-    from girginosvm.features.network.network.commands import AddNetwork
 
+_FieldsT = TypeVar("_FieldsT", bound=NetworkFields)
 _COLUMNS_AT_LEVEL_1: Final = ("name", "kind", "bridge", "cidr", "gateway", "range_start", "range_end", "dns", "mtu")
 
 
-def add_network(command: AddNetwork, tx: Tx) -> dict[str, str]:
+def add_network(command: NetworkFields, tx: Tx) -> dict[str, str]:
     """Apply version 1 of ``AddNetwork``, which lets networks overlap.
 
     It can meet the tables of level 2, if the level rose while it was being proposed.
@@ -40,12 +39,12 @@ def add_network(command: AddNetwork, tx: Tx) -> dict[str, str]:
     return {"network": network_id}
 
 
-def without_dhcp(command: AddNetwork, db: Database) -> AddNetwork:
+def without_dhcp(command: _FieldsT, db: Database) -> _FieldsT:
     """Return the command without the setting that feature levels 1 and 2 would refuse."""
     return msgspec.structs.replace(command, dhcp=None)
 
 
-def _define_network(command: AddNetwork) -> NetworkDefinition:
+def _define_network(command: NetworkFields) -> NetworkDefinition:
     """Check the fields as version 1 did: it knows no VLANs, accepts reserved networks, and stores ``cidr`` as typed."""
     if command.vlan:
         raise invalid("/vlan", phrase("VLANs are not supported yet: use 0 (untagged)"))
@@ -56,7 +55,7 @@ def _define_network(command: AddNetwork) -> NetworkDefinition:
     return definition.with_range(command, command.cidr, start, end)
 
 
-def _address_range(command: AddNetwork) -> tuple[int, int]:
+def _address_range(command: NetworkFields) -> tuple[int, int]:
     if not command.cidr:
         definition.check_needs_no_cidr(command)
         return 0, 0
@@ -84,11 +83,6 @@ def find_import_conflict(db: Database, network: AddressSpace, others: tuple[Addr
 def shares_no_bridge(db: Database, network: AddressSpace, other: AddressSpace) -> bool:
     """Below feature level 3, a VLAN has one network even on the same bridge."""
     return False
-
-
-def find_sharing_obstacle(db: Database, network: AddressSpace, other: AddressSpace) -> Message | str:
-    """Refuse every second network on a bridge, as feature levels 1 and 2 do."""
-    return phrase("a bridge can have several networks only after all nodes were upgraded")
 
 
 def nodes_without_link(db: Database, networks: Iterable[str]) -> dict[str, tuple[str, PlacementMessage]]:

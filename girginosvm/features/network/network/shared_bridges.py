@@ -7,14 +7,18 @@ import itertools
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.network.network import legacy
 from girginosvm.features.network.network.definition import prefixes
 from girginosvm.features.network.network.records import AddressSpace
 from girginosvm.state.records import Database
 from girginosvm.state.versions import since
 
 
-@since(level=3, before=legacy.find_sharing_obstacle)
+def _refuse_sharing(db: Database, network: AddressSpace, other: AddressSpace) -> Message | str:
+    """Refuse every second network on a bridge, as feature levels 1 and 2 do."""
+    return phrase("a bridge can have several networks only after all nodes were upgraded")
+
+
+@since(level=3, before=_refuse_sharing)
 def find_sharing_obstacle(db: Database, network: AddressSpace, other: AddressSpace) -> Message | str:
     """Return why a network cannot be on the bridge of another one, or "" if it can."""
     if network.kind != "bridge" or other.kind != "bridge":

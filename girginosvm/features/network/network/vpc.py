@@ -7,7 +7,8 @@ import msgspec
 from girginosvm.core.action import Command, ListQuery, action
 from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.host.networks import parse_network
-from girginosvm.features.network.network.commands import AddNetwork, Addresses, RemoveNetwork
+from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
+from girginosvm.features.network.network.definition import Addresses
 from girginosvm.features.network.network.queries import list_networks
 from girginosvm.features.network.network.responses import Networks
 from girginosvm.state.reader import Reader

@@ -2,18 +2,27 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.replication.replica.service import end_protection, free_port
 from girginosvm.features.shared.vm_view import VmView
 from girginosvm.state.tx import Tx
 
-if TYPE_CHECKING:
-    from girginosvm.features.replication.replica.reports import ReportReplica
+
+class _Report(Protocol):
+    """The fields that version 1 of ``ReportReplica`` uses here."""
+
+    vm: str
+    node: str
+    is_primary: bool
+    disk: str
+    connection: str
+    problem_code: str
+    problem: str
 
 
-def track_writes(report: ReportReplica, tx: Tx) -> None:
+def track_writes(report: _Report, tx: Tx) -> None:
     """Only a primary is marked as detached, and the other copy counts as current whenever it is connected."""
     copy, is_connected = (report.vm, report.node), report.connection == "connected"
     if report.is_primary and report.disk == "missing":
@@ -24,7 +33,7 @@ def track_writes(report: ReportReplica, tx: Tx) -> None:
         tx.execute("UPDATE replica_set SET wrote_alone = ? WHERE vm = ?", (int(not is_connected), report.vm))
 
 
-def track_new_copy(report: ReportReplica, tx: Tx) -> None:
+def track_new_copy(report: _Report, tx: Tx) -> None:
     """The operation that waits for a new copy also ends when the VM's own copy is reported as up to date."""
     if report.problem_code:
         operations.finish(tx, f"{report.vm} copy", 1, code=report.problem_code, problem=report.problem)

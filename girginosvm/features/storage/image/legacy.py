@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from girginosvm.core.action import Command
 from girginosvm.features.storage.image.records import Image
 from girginosvm.state.tx import Tx
 
-if TYPE_CHECKING:
-    from girginosvm.features.storage.image.commands import RecordImage
 
-
-def never_resume(command: RecordImage, tx: Tx, failed: Image) -> str:
+def never_resume(command: Command, tx: Tx, failed: Image) -> str:
     """Return no ID, so that a failed download starts again. The part that has arrived is not marked for deletion."""
     return ""

@@ -103,7 +103,7 @@ class AddPool(Command, frozen=True, kw_only=True):
             detail = phrase("invalid path {path}: it must not contain . or ..", path=path)
             raise Invalid("path-odd", detail, errors=(field_error("/path", detail),))
         self._require_allowed_path(tx)
-        existing = self._find_conflicting_pool(tx)
+        existing = _find_conflicting_pool(tx, self.name, path)
         if existing is not None:
             raise Conflict(
                 "pool-exists",
@@ -126,15 +126,16 @@ class AddPool(Command, frozen=True, kw_only=True):
         if tx.actor.kind != "node":  # a node that joins imports the pools of its VMs, wherever they are
             self.check_path()
 
-    @since(version=2, before=legacy.find_conflicting_pool)
-    def _find_conflicting_pool(self, tx: Tx) -> Pool | None:
-        return find_pool_by_name(tx, self.name)
-
     def check_path(self) -> None:
         """Raise Invalid ``path-reserved`` for directories of the operating system and of girginosvm."""
         if self.path and (reason := pool_paths.reserved_reason(self.path)):
             detail = phrase("{path} cannot be a storage pool: {reason}", path=self.path, reason=reason)
             raise Invalid("path-reserved", detail, errors=(field_error("/path", detail),))
+
+
+@since(version=2, before=legacy.find_conflicting_pool)
+def _find_conflicting_pool(tx: Tx, name: str, path: str) -> Pool | None:
+    return find_pool_by_name(tx, name)
 
 
 @action(

@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from girginosvm.features.cluster.node.placement_types import PlacementRequest
 from girginosvm.features.storage.pool.records import Pool, RetainedDisk
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
-if TYPE_CHECKING:
-    from girginosvm.features.storage.pool.commands import AddPool
 
-
-def find_conflicting_pool(command: AddPool, tx: Tx) -> Pool | None:
+def find_conflicting_pool(tx: Tx, name: str, path: str) -> Pool | None:
     """Return a pool with the same name or the same path: each pool needs a directory of its own."""
-    return tx.load_one(
-        Pool, "SELECT * FROM pool WHERE name = ? OR path = ? ORDER BY id", (command.name, command.location())
-    )
+    return tx.load_one(Pool, "SELECT * FROM pool WHERE name = ? OR path = ? ORDER BY id", (name, path))
 
 
 def describe_forgotten_disk(tx: Tx, disk: RetainedDisk) -> dict[str, str]:

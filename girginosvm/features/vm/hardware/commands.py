@@ -32,8 +32,8 @@ from girginosvm.features.vm.hardware.plan_service import Plan, get_plan
 from girginosvm.features.vm.hardware.project_change import check_project_change
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
-from girginosvm.features.vm.vm.commands import GROUP_PATTERN, GROUP_PATTERN_HELP, Tag
 from girginosvm.features.vm.vm.desired_state import VmSize
+from girginosvm.features.vm.vm.new_hardware import GROUP_PATTERN, GROUP_PATTERN_HELP, Tag
 from girginosvm.features.vm.vm.options import VmOptions, get_options, platform_of, store_options
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.requirements import missing_firmware, require_firmware, require_uefi

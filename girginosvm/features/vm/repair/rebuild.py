@@ -30,7 +30,7 @@ from girginosvm.features.vm.snapshot.service import leave_in_disks
 from girginosvm.features.vm.snapshot.systems import remember_system
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_capacity, require_space
-from girginosvm.features.vm.vm.commands import SshKey
+from girginosvm.features.vm.vm.new_hardware import SshKey
 from girginosvm.features.vm.vm.options import get_options, platform_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.vm.requirements import require_uefi

@@ -1,14 +1,12 @@
 """Commands that create and delete VMs."""
 
-from typing import Annotated, Literal
-
-import msgspec
+from typing import Annotated
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse, Invalid, SafetyCheckFailed, field_error
-from girginosvm.core.fields import Name, NameOrId, VmRef, field
+from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.pool_paths import default_format, disk_path
-from girginosvm.core.parsing.ssh_keys import KEY_HELP, KEY_PATTERN, MAX_KEYS, has_options, parse_authorized_keys
+from girginosvm.core.parsing.ssh_keys import has_options, parse_authorized_keys
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.vm_external_ids import require_free_external_id
@@ -29,9 +27,8 @@ from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.vm.repair.root_password_service import store_password
 from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.new_hardware import (
-    DEFAULT_MEMORY_MB,
-    DEFAULT_VCPUS,
     NewHardware,
+    NewVmFields,
     new_hardware,
     placement_request,
 )
@@ -43,21 +40,7 @@ from girginosvm.features.vm.vm.tasks import require_complete_disks
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
-GROUP_PATTERN = r"^([A-Za-z0-9][A-Za-z0-9_.:-]{0,62})?$"
-GROUP_PATTERN_HELP = "letters, digits and _ . : -, beginning with a letter or digit, at most 63 characters"
-Tag = Annotated[
-    str,
-    field(
-        "",
-        pattern=r"^[A-Za-z0-9][A-Za-z0-9_.:-]{0,39}$",
-        pattern_help="letters, digits and _ . : -, beginning with a letter or digit, at most 40 characters",
-    ),
-]
-# One value may be a whole authorized_keys file. The log has one key in each value.
-SshKey = Annotated[str, field("", pattern_help=KEY_HELP, pattern=KEY_PATTERN, max_length=64 * 1024)]
-# These limit the encrypted user-data, which is a third longer than the plain text. Version 1 of the command has the
-# lower limit.
-_MAX_USER_DATA_CHARS = 160 * 1024
+# Version 1 of the command has a lower limit for the encrypted user-data.
 _MAX_USER_DATA_CHARS_V1 = 96 * 1024
 
 
@@ -73,179 +56,10 @@ _MAX_USER_DATA_CHARS_V1 = 96 * 1024
     positionals=("name",),
     examples=("girginosvm vm create web01 --image almalinux-10 --vcpu 4 --memory 8192 --disk 80 --network br-vsw",),
 )
-class CreateVm(Command, frozen=True, kw_only=True):
+class CreateVm(NewVmFields, frozen=True, kw_only=True):
     """The cluster chooses a node with enough free memory and disk space, unless you name one. That node copies the
     image if it does not have it yet, creates the disk and starts the VM. With an ISO image the disk is empty, 32 GiB
     unless you name a size, and the VM boots from its drive."""
-
-    name: Annotated[
-        Name, field("Name of the VM, and host name of the guest. Unique within the project.", form={"group": "what"})
-    ]
-    image: Annotated[NameOrId, field("Image to create the VM from.", resource="image", form={"group": "what"})]
-    plan: Annotated[
-        str,
-        field(
-            "Plan that sets vCPUs, memory, disk and limits; vds-* plans have dedicated cores.",
-            resource="plan",
-            max_length=63,
-            since=2,
-            form={"group": "size"},
-        ),
-    ] = ""
-    vcpu: Annotated[int, field("Number of virtual CPUs.", ge=1, le=512, form={"group": "size"})] = DEFAULT_VCPUS
-    memory_mb: Annotated[
-        int, field("Memory size.", ge=64, le=16 * 1024 * 1024, flag="memory", unit="MiB", form={"group": "size"})
-    ] = DEFAULT_MEMORY_MB
-    disk_gb: Annotated[
-        int,
-        field(
-            "Size of the first disk; 0: the smallest that the image allows.",
-            ge=0,
-            le=65536,
-            flag="disk",
-            unit="GiB",
-            form={"group": "size"},
-        ),
-    ] = 0
-    network: Annotated[
-        str, field("Network of the first interface.", resource="network", max_length=63, form={"group": "network"})
-    ] = "default"
-    address: Annotated[
-        str,
-        field(
-            "IPv4 address of the first interface; empty: the next free one.", max_length=15, form={"group": "network"}
-        ),
-    ] = ""
-    address6: Annotated[
-        str,
-        field("Its IPv6 address or /64; empty: the next free one.", max_length=49, since=2, form={"group": "network"}),
-    ] = ""
-    mac: Annotated[
-        str, field("Its MAC address; empty: a generated one.", max_length=32, since=3, form={"group": "network"})
-    ] = ""
-    firewall: Annotated[
-        Literal["auto", "open", "web", "db", "ssh-only", "locked"],
-        field("Preset of the firewall; auto: that of the network.", since=2, form={"group": "network"}),
-    ] = "auto"
-    pool: Annotated[
-        str, field("Storage pool for the first disk.", resource="pool", max_length=63, form={"group": "size"})
-    ] = "default"
-    full_copy: Annotated[
-        bool,
-        field(
-            "Copy the whole image, so that the disk does not need it later. Default: a linked clone; on LVM always "
-            "a copy.",
-            form={"group": "size"},
-        ),
-    ] = False
-    firmware: Annotated[
-        Literal["auto", "bios", "uefi"], field("Firmware; auto: the one that the image needs.", form={"group": "what"})
-    ] = "auto"
-    secure_boot: Annotated[bool, field("Use UEFI, and boot only signed systems.", since=2, form={"group": "what"})] = (
-        False
-    )
-    tpm: Annotated[bool, field("Add a virtual TPM 2.0.", since=2, form={"group": "what"})] = False
-    os: Annotated[
-        Literal["auto", "linux", "windows"],
-        field("System of the guest; auto: that of the image.", since=3, form={"group": "devices"}),
-    ] = "auto"
-    disk_bus: Annotated[
-        Literal["auto", "virtio", "sata"],
-        field("Disk bus; sata needs no virtio driver; auto: that of the image.", since=3, form={"group": "devices"}),
-    ] = "auto"
-    nic_model: Annotated[
-        Literal["auto", "virtio", "e1000e"],
-        field(
-            "Interface model; e1000e needs no virtio driver; auto: as the image.", since=3, form={"group": "devices"}
-        ),
-    ] = "auto"
-    second_iso: Annotated[
-        Annotated[str, msgspec.Meta(max_length=63)] | None,
-        field(
-            'ISO image in a second drive; "": none. Windows gets virtio-win by default, if that exists.',
-            resource="image",
-            since=3,
-            form={"group": "devices"},
-        ),
-    ] = None
-    cpu_model: Annotated[
-        str,
-        field(
-            "Processor of the guest: host, or a model of `cpu-model list`; empty: the cluster's default.",
-            max_length=63,
-            since=3,
-            form={"group": "size"},
-        ),
-    ] = ""
-    ssh_keys: Annotated[
-        tuple[SshKey, ...],
-        field(
-            "SSH public keys for logging in to the guest, in the format of an authorized_keys file.",
-            max_length=MAX_KEYS,
-            flag="ssh-key",
-            form={"group": "guest"},
-        ),
-    ] = ()
-    password: Annotated[  # the preflight check replaces it by its hash
-        str,
-        field(
-            "Password of root or Administrator, for the console. Whether SSH accepts it is up to the guest.",
-            max_length=256,
-            secret="seal",
-            since=3,
-            form={"group": "guest", "hint": "root-password"},
-        ),
-    ] = ""
-    user_data: Annotated[
-        str,
-        field(
-            "cloud-init user-data: #cloud-config, a script, or another format of cloud-init.",
-            max_length=_MAX_USER_DATA_CHARS,
-            secret="seal",
-            file="user-data",
-            form={"group": "guest"},
-        ),
-    ] = ""
-    start: Annotated[bool, field("Start the VM after creating it.", form={"group": "what"})] = True
-    project: Annotated[str, field("Project that the VM belongs to.", max_length=63, form={"group": "notes"})] = (
-        "default"
-    )
-    tags: Annotated[
-        tuple[Tag, ...],
-        field(
-            "Tags for searching and filtering.",
-            max_length=32,
-            flag="tag",
-            separated=True,
-            unique=True,
-            form={"group": "notes"},
-        ),
-    ] = ()
-    notes: Annotated[str, field("Notes, as free text.", max_length=4000, form={"group": "notes"})] = ""
-    external_id: Annotated[
-        str, field("ID of the VM in another system, such as billing.", max_length=100, form={"group": "notes"})
-    ] = ""
-    node: Annotated[
-        str,
-        field(
-            "Node to create the VM on; empty: the cluster chooses one.",
-            resource="node",
-            max_length=63,
-            form={"group": "place"},
-        ),
-    ] = ""
-    anti_affinity: Annotated[
-        str,
-        field(
-            "Anti-affinity group: its VMs run on different nodes, and in different failure domains where possible.",
-            pattern=GROUP_PATTERN,
-            pattern_help=GROUP_PATTERN_HELP,
-            form={"group": "place"},
-        ),
-    ] = ""
-    anti_affinity_soft: Annotated[
-        bool, field("Allow several VMs of the group on one node if no other node is suitable.", form={"group": "place"})
-    ] = False
 
     def validate(self) -> None:
         parse_authorized_keys(self.ssh_keys)

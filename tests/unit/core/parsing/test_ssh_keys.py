@@ -5,7 +5,7 @@ import pytest
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.parsing.ssh_keys import has_options, parse_authorized_keys
-from girginosvm.features.vm.vm.commands import SshKey
+from girginosvm.features.vm.vm.new_hardware import SshKey
 
 KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWFxgZGhscHR4f ada@desk"
 OTHER = (

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import msgspec
-from msgspec.structs import replace
 
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.messages import Message, event_text
@@ -31,7 +30,7 @@ from girginosvm.features.storage.pool.space import bytes_on_file_system
 from girginosvm.features.vm.snapshot import service as snapshots
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_space
-from girginosvm.features.vm.vm.options import VmOptions, get_options, platform_of, store_options
+from girginosvm.features.vm.vm.options import VmOptions, get_options, options_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, find_vm
 from girginosvm.features.vm.vm.requirements import missing_firmware, require_uefi
 from girginosvm.state.reader import Reader
@@ -61,7 +60,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
     def with_firmware(self, options: VmOptions) -> VmOptions:
         """Return the options with Secure Boot, TPM and devices as the restored system needs them."""
-        return replace(options, secure_boot=self.options.secure_boot, tpm=self.options.tpm, **platform_of(self.options))
+        return options.taking(options_of("firmware", "platform"), self.options)
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         disks = self._take_new_disks(tx, vm)
@@ -101,20 +100,15 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
         user_data, backup = _take_user_data(tx, vm.id), find_backup(tx, self.backup)
         if user_data is not None and backup is not None and may_return_login(tx, backup, vm):
             rows.update_vm(tx, vm.id, user_data=user_data, ssh_keys=msgspec.json.encode(backup.spec.ssh_keys).decode())
-            store_options(tx, vm.id, replace(get_options(tx, vm.id), is_clone=self.options.is_clone))
+            store_options(tx, vm.id, get_options(tx, vm.id).taking(options_of("user-data"), self.options))
 
     def _new_options(self, tx: Tx, vm: Vm) -> VmOptions:
         """cloud-init must find the instance that the disks know, or it would set the guest up again."""
         present, saved = self.with_firmware(get_options(tx, vm.id)), self.options
-        present = replace(present, was_adopted=saved.was_adopted)
-        if not has_same_interfaces(self.nics, saved_nics(tx, vm.id)):
-            return with_network_reset(present, max(present.instance, saved.instance) + 1)
-        return replace(
-            present,
-            instance=saved.instance,
-            network_only=saved.network_only,
-            has_reset_hook=saved.has_reset_hook,
-        )
+        restored = present.taking(options_of("setup"), saved)
+        if has_same_interfaces(self.nics, saved_nics(tx, vm.id)):
+            return restored
+        return with_network_reset(restored, max(present.instance, saved.instance) + 1)
 
 
 @since(version=2)

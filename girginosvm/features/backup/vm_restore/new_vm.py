@@ -37,7 +37,7 @@ from girginosvm.features.vm.expected_vm import service as expected_vms
 from girginosvm.features.vm.schedule.service import insert_schedule
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.desired_state import tap_name
-from girginosvm.features.vm.vm.options import store_options
+from girginosvm.features.vm.vm.options import options_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Nic, Vm, disks_of
 from girginosvm.features.vm.vm.service import get_vm, save_placement
 from girginosvm.state.records import Database
@@ -167,9 +167,7 @@ def _store_settings(tx: Tx, vm: str, plan: NewVmPlan) -> None:
     spec = plan.spec
     options = spec.options.without_isos()
     if not plan.returns:  # cloud-init runs for the new ID, as in a clone
-        options = replace(
-            options, instance=0, network_only=False, has_reset_hook=False, was_adopted=False, is_clone=True
-        )
+        options = replace(options.without(options_of("setup")), is_clone=True)
     elif not has_same_interfaces(spec.nics, saved_nics(tx, vm)):
         options = with_network_reset(options, options.instance + 1)
     store_options(tx, vm, options)

@@ -34,7 +34,7 @@ from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
 from girginosvm.features.vm.vm.desired_state import VmSize
 from girginosvm.features.vm.vm.new_hardware import GROUP_PATTERN, GROUP_PATTERN_HELP, Tag
-from girginosvm.features.vm.vm.options import VmOptions, get_options, platform_of, store_options
+from girginosvm.features.vm.vm.options import OPTIONS, VmOptions, get_options, platform_of, store_options
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.requirements import missing_firmware, require_firmware, require_uefi
 from girginosvm.features.vm.vm.rows import check_name_free
@@ -351,12 +351,7 @@ def _request_iso_on_standby(tx: Tx, row: Vm, iso: str) -> None:
 
 def _live_part(options: VmOptions) -> dict[str, Any]:
     """The options that a task gives to the running guest."""
-    return {
-        "limits": options.limits,
-        "iso": options.iso,
-        "boots_iso": options.boots_iso,
-        "second_iso": options.second_iso,
-    }
+    return {option.name: getattr(options, option.name) for option in OPTIONS if option.is_live}
 
 
 @since(level=3, before=legacy.allow_tpm)

@@ -31,7 +31,7 @@ from girginosvm.features.vm.snapshot.systems import remember_system
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_capacity, require_space
 from girginosvm.features.vm.vm.new_hardware import SshKey
-from girginosvm.features.vm.vm.options import get_options, platform_of, store_options
+from girginosvm.features.vm.vm.options import OPTIONS, get_options, platform_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of
 from girginosvm.features.vm.vm.requirements import require_uefi
 from girginosvm.state.records import Database
@@ -100,7 +100,8 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
         if self.image != vm.image and (image := find_image(tx, self.image)):
             options = msgspec.structs.replace(options, **platform_of(image))
         changes = {"instance": options.instance + 1, "is_clone": options.is_clone and draft is None}
-        store_options(tx, vm.id, msgspec.structs.replace(options, network_only=False, was_adopted=False, **changes))
+        options = options.without(option.name for option in OPTIONS if option.is_reset_by_rebuild)
+        store_options(tx, vm.id, msgspec.structs.replace(options, **changes))
         tx.event("vm.rebuilt", "vm", vm.id, event_text("vm.rebuilt", name=vm.name, image=self.image_name))
 
 

@@ -30,7 +30,7 @@ from girginosvm.features.vm.snapshot.commands import supports_snapshots
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_space
 from girginosvm.features.vm.vm.desired_state import tap_name
-from girginosvm.features.vm.vm.options import VmOptions, get_options, store_options
+from girginosvm.features.vm.vm.options import VmOptions, get_options, options_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Nic, Vm, disks_of, nics_of
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import get_vm, save_placement
@@ -217,14 +217,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
             rows.insert_nic(
                 tx, Nic(vm=clone, n=number, network=nic.network, mac=lease.mac, address=lease.address, tap=tap)
             )
-        kept = VmOptions(
-            limits=options.limits,
-            plan=options.plan,
-            secure_boot=options.secure_boot,
-            tpm=options.tpm,
-            watchdog=options.watchdog,
-            has_seed_last=options.has_seed_last,
-        )
+        kept = VmOptions().taking(options_of("vm", "firmware"), options)  # the platform comes with the disks
         store_options(tx, clone, msgspec.structs.replace(kept, is_clone=bool(source.user_data)))
         pinnings.book(tx, clone, source.node, demand)
         row_copies.clone_rows(tx, self.vm, clone)

@@ -72,17 +72,7 @@ def _hardware(tx: Tx, vm: Vm) -> str:
     options = get_options(tx, vm.id)
     usual = (vm.vcpu, vm.memory_bytes, vm.firmware, options.iso, options.instance)
     pinning = find_pinning(tx, vm.id, vm.node)
-    rare = (
-        options.secure_boot and "secure-boot",
-        options.tpm and "tpm",
-        options.interface_changes and f"interfaces-{options.interface_changes}",
-        options.watchdog and "watchdog",
-        options.second_iso,
-        options.os != "linux" and options.os,
-        options.disk_bus != "virtio" and options.disk_bus,
-        options.nic_model != "virtio" and options.nic_model,
-        pinning and msgspec.json.encode(pinning.layout).decode(),
-    )
+    rare = (*options.for_saved_memory(), pinning and msgspec.json.encode(pinning.layout).decode())
     return " ".join(map(str, (*usual, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
 
 

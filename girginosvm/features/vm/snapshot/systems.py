@@ -9,14 +9,20 @@ import msgspec
 
 from girginosvm.features.vm.snapshot.service import snapshots_of
 from girginosvm.features.vm.vm import rows
-from girginosvm.features.vm.vm.options import PLATFORM, get_options, platform_of, store_options
+from girginosvm.features.vm.vm.options import (
+    get_options,
+    options_after,
+    options_of,
+    platform_of,
+    store_options,
+)
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 # What a rebuild changes, besides the encrypted user-data.
 _COLUMNS = ("image", "image_name", "firmware", "ssh_keys")
-_OPTIONS = ("instance", "is_clone", "network_only", "has_reset_hook", "was_adopted", *PLATFORM)
+_OPTIONS = options_of("setup", "user-data", "platform")
 
 
 class _System(msgspec.Struct, frozen=True):
@@ -32,9 +38,10 @@ def _find(tx: Tx, vm: str, snapshot: str) -> tuple[_System, str] | None:
 @since(level=3)
 def remember_system(tx: Tx, vm: Vm) -> None:
     """Record the system of a VM that is about to get another one, for the snapshots that were made of it."""
-    options = get_options(tx, vm.id)
+    options, unknown = get_options(tx, vm.id), options_after(tx.level)
     system = _System(
-        {name: getattr(vm, name) for name in _COLUMNS}, {name: getattr(options, name) for name in _OPTIONS}
+        {name: getattr(vm, name) for name in _COLUMNS},
+        {name: getattr(options, name) for name in _OPTIONS if name not in unknown},
     )
     encoded = msgspec.json.encode(system).decode()
     for row in snapshots_of(tx, vm.id):

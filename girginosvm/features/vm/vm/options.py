@@ -1,18 +1,85 @@
-"""Settings that few VMs have. A VM without a row in ``vm_option`` has the defaults."""
+"""Settings that few VMs have. A VM without a row in ``vm_option`` has the defaults.
+
+Each of them has a line in ``OPTIONS``, from which clones, snapshots, restores and rebuilds take what becomes of it.
+"""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Iterable
+from typing import Any, Final, Literal
 
 import msgspec
 
 from girginosvm.core.host.host_types import DiskBus, GuestOs, Limits, NicModel
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
-from girginosvm.state.versions import since
 
-# The settings that depend on the system on the disk and on its drivers. So they go wherever that disk goes.
-PLATFORM: Final = ("os", "disk_bus", "nic_model")
+Subject = Literal["vm", "state", "drive", "firmware", "platform", "setup", "user-data"]
+
+
+class Option(msgspec.Struct, frozen=True):
+    """Declares what becomes of the field ``name`` of ``VmOptions``, mainly by what it ``belongs_to``:
+
+    * ``vm``: a setting of the VM. A clone gets it. Reverts and restores in place leave it as it is.
+    * ``state``: what has happened to this VM. The same, but a clone does not get it.
+    * ``drive``: a drive for ISO images. Neither clones nor backups have it.
+    * ``firmware``: a clone gets it, and a restore in place takes it from the backup.
+    * ``platform``: depends on the system on the disk and on its drivers. So it goes wherever that disk goes: with
+      clones, reverts and restores, and from the image with a rebuild.
+    * ``setup``: what cloud-init has done on the disk. Reverts and restores bring it back, except under a new ID.
+    * ``user-data``: describes the user-data, and comes back with that.
+
+    Old log entries must give the same rows, so the declaration of a released option never changes.
+    """
+
+    name: str
+    belongs_to: Subject
+    # The feature level from which it is stored.
+    since: int
+    # How a snapshot names a value other than the default, if saved memory fits only with the same value.
+    in_memory: str = ""
+    # What a running guest lacks until its next start, after a change. ``changes_at_restart`` has the comparison.
+    guest_lacks: Literal["", "devices", "size"] = ""
+    # A task gives a new value to the running guest, and stores it only then.
+    is_live: bool = False
+    is_reset_by_rebuild: bool = False
+
+
+# Snapshots store options in this order, so a new one goes to the end.
+OPTIONS: Final = (
+    Option("limits", "vm", since=2, is_live=True),
+    Option("plan", "vm", since=2),
+    Option("has_seed_last", "vm", since=3),
+    Option("throttled_mbit_s", "state", since=3),
+    Option("iso", "drive", since=2, guest_lacks="devices", is_live=True),  # snapshots always name it
+    Option("boots_iso", "drive", since=2, is_live=True),
+    Option("instance", "setup", since=2, guest_lacks="devices"),  # snapshots always name it
+    Option("is_clone", "user-data", since=3),
+    Option("network_only", "setup", since=2, is_reset_by_rebuild=True),
+    Option("has_reset_hook", "setup", since=3),
+    Option("was_adopted", "setup", since=3, is_reset_by_rebuild=True),
+    Option("secure_boot", "firmware", since=2, in_memory="secure-boot"),
+    Option("tpm", "firmware", since=2, in_memory="tpm"),
+    Option("interface_changes", "state", since=3, in_memory="interfaces-{}"),
+    Option("watchdog", "vm", since=3, in_memory="watchdog", guest_lacks="size"),
+    Option("second_iso", "drive", since=3, in_memory="{}", guest_lacks="devices", is_live=True),
+    Option("os", "platform", since=3, in_memory="{}", guest_lacks="devices"),
+    Option("disk_bus", "platform", since=3, in_memory="{}", guest_lacks="devices"),
+    Option("nic_model", "platform", since=3, in_memory="{}", guest_lacks="devices"),
+)
+
+
+def options_of(*subjects: Subject) -> tuple[str, ...]:
+    """Return the names of the options that belong to one of these subjects."""
+    return tuple(option.name for option in OPTIONS if option.belongs_to in subjects)
+
+
+def options_after(level: int) -> tuple[str, ...]:
+    """Return the names of the options that a cluster at this feature level does not store."""
+    return tuple(option.name for option in OPTIONS if option.since > level)
+
+
+PLATFORM: Final = options_of("platform")
 
 
 class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -24,7 +91,6 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     last reset of the network keeps the user-data. ``throttled_mbit_s`` is the speed of a VM that has used up its
     traffic, or 0. ``was_adopted`` says that cloud-init has never set the guest up for us, and must not.
     ``has_seed_last`` puts the cloud-init seed behind all disks, so that an imported guest finds them in their order.
-    Only feature level 3 and later store these five, ``watchdog``, ``second_iso`` and the ``PLATFORM``.
     """
 
     limits: Limits = Limits()
@@ -40,7 +106,7 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     was_adopted: bool = False
     has_seed_last: bool = False
     watchdog: bool = False
-    interface_changes: int = 0  # counts `vm nic set`, after which saved memory no longer fits; from level 3 on
+    interface_changes: int = 0  # counts `vm nic set`, after which saved memory no longer fits
     throttled_mbit_s: int = 0
     os: GuestOs = "linux"
     disk_bus: DiskBus = "virtio"
@@ -52,9 +118,26 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """The IDs of the images in its drives."""
         return tuple(filter(None, (self.iso, self.second_iso)))
 
+    def taking(self, names: Iterable[str], source: VmOptions) -> VmOptions:
+        """Return these options with the values that ``source`` has for ``names``."""
+        return msgspec.structs.replace(self, **{name: getattr(source, name) for name in names})
+
+    def without(self, names: Iterable[str]) -> VmOptions:
+        """Return these options with the defaults for ``names``."""
+        return self.taking(names, VmOptions())
+
     def without_isos(self) -> VmOptions:
         """Return these options with empty drives."""
-        return msgspec.structs.replace(self, iso="", boots_iso=False, second_iso="")
+        return self.without(options_of("drive"))
+
+    def for_saved_memory(self) -> tuple[str, ...]:
+        """Return a word for each option that saved memory depends on, unless it has its default."""
+        defaults = VmOptions()
+        return tuple(
+            option.in_memory.format(value)
+            for option in OPTIONS
+            if option.in_memory and (value := getattr(self, option.name)) != getattr(defaults, option.name)
+        )
 
     @property
     def effective_limits(self) -> Limits:
@@ -79,21 +162,6 @@ def get_options(db: Reader | Tx, vm: str) -> VmOptions:
 
 
 def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
-    """Replace the options of a VM."""
-    options = _as_stored(tx, options)
+    """Replace the options of a VM. Those of later feature levels are left out, which a joining node may bring."""
+    options = options.without(options_after(tx.level))
     tx.execute("INSERT OR REPLACE INTO vm_option VALUES (?, ?)", (vm, msgspec.json.encode(options).decode()))
-
-
-def _without_level_3(tx: Tx, options: VmOptions) -> VmOptions:
-    """Leave out what feature level 2 does not store, also for a VM that comes from a cluster with a higher level."""
-    options = msgspec.structs.replace(
-        options, interface_changes=0, has_seed_last=False, second_iso="", **platform_of(VmOptions())
-    )
-    return msgspec.structs.replace(
-        options, is_clone=False, has_reset_hook=False, was_adopted=False, watchdog=False, throttled_mbit_s=0
-    )
-
-
-@since(level=3, before=_without_level_3)
-def _as_stored(tx: Tx, options: VmOptions) -> VmOptions:
-    return options

@@ -14,7 +14,7 @@ from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, Acceleration, Obs
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.vm.vm.desired_state import REQUEST_TIMEOUT_MS, DesiredDisk, DesiredVm
-from girginosvm.features.vm.vm.options import PLATFORM
+from girginosvm.features.vm.vm.options import OPTIONS
 
 
 class Wait(msgspec.Struct, frozen=True):
@@ -147,6 +147,7 @@ _TRANSIENT_PAUSES: Final = frozenset(
 )
 # Time between two attempts to resume a guest that a full disk has paused.
 RESUME_INTERVAL_MS: Final = 30_000
+_DEVICES: Final = frozenset(("disks", "nics", *(option.name for option in OPTIONS if option.guest_lacks == "devices")))
 # Time between two shutdown requests. A guest that is still starting ignores them.
 SHUTDOWN_INTERVAL_MS: Final = 20_000
 WAIT_LIMIT_MS: Final = 10 * 60_000
@@ -340,13 +341,9 @@ def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
     That is ``devices``, ``size`` (which includes firmware and processor), or an empty text for nothing.
     """
     changes = changes_at_restart(desired, domain)
-    return (
-        "devices"
-        if {"disks", "iso", "second_iso", "nics", *PLATFORM}.intersection(changes)
-        else "size"
-        if changes
-        else ""
-    )
+    if not changes:
+        return ""
+    return "size" if _DEVICES.isdisjoint(changes) else "devices"
 
 
 def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tuple[str, ...]:

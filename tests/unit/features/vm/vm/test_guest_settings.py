@@ -43,7 +43,7 @@ async def test_vm_whose_network_was_reset_by_0_2_0_keeps_that_seed_until_its_nex
     harness.trigger()
     await harness.wait_for(lambda: finished_state(harness, created), "the VM")
     with monkeypatch.context() as patch:  # as at feature level 2
-        patch.setattr(options, "_as_stored", options._without_level_3)
+        patch.setattr(options, "options_after", lambda _, later=options.options_after: later(2))
         assert await do(harness, ResetNetwork(vm=vm)) == "done"
     files = read_iso(path)
     assert "vendor-data" not in files

@@ -25,8 +25,11 @@ from girginosvm.features.vm.vm.on_host.plan import (
     VolumeMissing,
     Wait,
     disks_never_created,
+    guest_lacks,
     plan,
 )
+from girginosvm.features.vm.vm.options import OPTIONS, VmOptions
+from tests.support.changed_options import CHANGED_OPTIONS
 
 DISK = DesiredDisk("/pool/a.qcow2", "qcow2", 1)
 NIC = DesiredNic("52:54:00:00:00:01", "gvm1", "br0", 1500)
@@ -253,3 +256,10 @@ def test_disk_that_cannot_be_seen_is_neither_deleted_nor_never_created(deletion:
     vm = desired(deletion=deletion, reported_generation=reported_generation)
     host = observed(volumes=frozenset(), files_removed=True, unreadable=frozenset({"/pool"}))
     assert plan(vm, host) == (RequirePool("/pool"), Done())
+
+
+@pytest.mark.parametrize("option", OPTIONS, ids=lambda option: option.name)
+def test_guest_lacks_a_changed_option_as_declared(option) -> None:
+    changed = desired(options=VmOptions().taking([option.name], CHANGED_OPTIONS))
+    assert guest_lacks(desired(), domain()) == ""
+    assert guest_lacks(changed, domain()) == option.guest_lacks

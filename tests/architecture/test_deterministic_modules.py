@@ -17,6 +17,7 @@ from tests.support import syntax_trees
 FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 # These run on one node only, because they use the host or its clock.
 SINGLE_NODE_FILES = (
+    "acme_client.py",
     "address_waits.py",
     "attempt.py",
     "bookings.py",

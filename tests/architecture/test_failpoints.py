@@ -129,7 +129,7 @@ REASONS = {
     "self._executor.execute": PROPOSES,
     "self._auth.register_cluster_token": PROPOSES,
     "self._auth.create_first_admin": PROPOSES,
-    "preflight_check": "daemon/api/preflight.py resolve_image: reads a mirror's catalogue",
+    "preflight_check": "a check of a feature, which asks this host or another server before anything is proposed",
     "find_image": "reads a mirror's catalogue, and changes nothing",
     "list_images": "reads a mirror's catalogue, and changes nothing",
     "asyncio.to_thread": "argon2, a read of a serial log, a certificate (repeated in the next round): in this process",

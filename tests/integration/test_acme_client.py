@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.http.certificates.acme_client import AcmeClient, Challenge, create_key
-from girginosvm.http.certificates.public_certificate import read_certificate
+from girginosvm.core.system.public_certificate import read_certificate
+from girginosvm.features.access.center.acme_client import AcmeClient, Challenge, create_key
 from tests.support.pebble import Pebble
 from tests.support.public_ca import PublicCa
 

@@ -123,7 +123,8 @@ class Portal:
             clock=self.clock,
             random_source=random_source,
         )
-        register_preflight_checks(self.executor, context, self._is_cut_off)
+        context.is_isolated = self._is_cut_off
+        register_preflight_checks(self.executor, context)
         contact = SimpleNamespace(
             is_isolated=self._is_cut_off, is_cut_off=self._is_cut_off, is_outdated=self._is_cut_off
         )

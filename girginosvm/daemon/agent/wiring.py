@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
 from typing import Any, NamedTuple, cast
 
@@ -22,11 +22,9 @@ from girginosvm.daemon.agent.leader_contact import LeaderContact, follows_or_lea
 from girginosvm.daemon.agent.node_control import AgentControl
 from girginosvm.daemon.agent.reporter import Propose, Reporter
 from girginosvm.daemon.agent.vm_ownership import VmOwnership
-from girginosvm.daemon.api import preflight
 from girginosvm.daemon.api.authentication import AuthService
 from girginosvm.daemon.api.backend import ApiBackend, Services
 from girginosvm.daemon.api.executor import Executor
-from girginosvm.daemon.api.password_verifier import check_new_password
 from girginosvm.daemon.api.uploads import ImageUploads
 from girginosvm.daemon.cluster.identity import NodeIdentity
 from girginosvm.daemon.cluster.proposal_gate import ProposalGate
@@ -43,21 +41,10 @@ from girginosvm.daemon.tenants.backend import TenantApiBackend
 from girginosvm.daemon.tenants.call import AgentAccess
 from girginosvm.daemon.tenants.sign_in import TenantSignIn
 from girginosvm.daemon.worker.client import SOCKET_NAME, ProcessWorkers
-from girginosvm.features.access.auth.commands import SetPassword
 from girginosvm.features.access.auth.tokens import expected_actor_rows
-from girginosvm.features.access.center.acme_commands import OrderCertificate
-from girginosvm.features.access.center.certificate_commands import SetCertificate
-from girginosvm.features.access.center.commands import DemoteCenter, PromoteCenter
-from girginosvm.features.access.portal.certificate_commands import SetPortalCertificate
-from girginosvm.features.cluster.membership.commands import DrainMember, SetLeaderPreference, UndrainMember
-from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.cluster.membership.service import api_address_of
-from girginosvm.features.ha.failover.commands import PrepareVm
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.storage.image.commands import PullImage
-from girginosvm.features.storage.pool.commands import AddPool
-from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.http.backend import Result
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.peer_client import PeerClient
@@ -120,10 +107,10 @@ def build_components(
         certificates.client_context,
         cluster=identity.cluster,
     )
-    context = _build_context(base, identity, keyring, reporter, membership, peers, seen)
+    context = _build_context(base, identity, keyring, reporter, membership, peers, seen, leader_contact)
     own_host = OwnHost(context, leader_contact.is_cut_off)
     executor.viewpoint = own_host.viewpoint
-    register_preflight_checks(executor, context, leader_contact.is_isolated)
+    register_preflight_checks(executor, context)
     auth = _build_auth(base, propose, keyring, hashing_limiter, leader_contact)
     bootstrap = ClusterBootstrap(
         base.config,
@@ -193,6 +180,7 @@ def _build_context(
     membership: MembershipService,
     peers: PeerClient,
     seen: SeenEntry,
+    leader_contact: LeaderContact,
 ) -> NodeContext:
     """Create what the reconcilers of all features use."""
     query_database, raft_client = seen.read, base.raft_client
@@ -221,6 +209,7 @@ def _build_context(
         is_fully_connected=partial(is_fully_connected, raft_client.status),
         is_leader=partial(is_leader, raft_client.status),
         has_leader=partial(follows_or_leads, raft_client.status),
+        is_isolated=leader_contact.is_isolated,
         silence_at_leader_ms=raft_client.silence_at_leader_ms,
         open_probes=partial(FakeProbes, identity.member) if base.config.fake_host else TcpProbes,
         # A simulated host has no guests that need the processors more.
@@ -348,23 +337,9 @@ def _node_proposer(executor: Executor, node_actor: Actor) -> Propose:
     return propose
 
 
-def register_preflight_checks(
-    executor: Executor, context: NodeContext, is_isolated: Callable[[], Awaitable[bool]]
-) -> None:
-    """Give the executor the checks that run before a command is proposed."""
-    checks = executor.preflight_checks
-    checks |= {kind: partial(check, context) for kind, check in REGISTRY.handlers(Command).items()}
-    checks[PullImage] = lambda command, actor: preflight.resolve_image(command, actor, context)
-    checks[CreateVm] = partial(preflight.check_new_vm, context=context)
-    checks[SetCertificate] = lambda command, actor: preflight.read_certificate(command, actor, context)
-    checks[SetPortalCertificate] = lambda command, _: preflight.read_portal_certificate(command, context)
-    checks[OrderCertificate] = lambda command, actor: preflight.order_certificate(command, actor, context)
-    checks[AddPool] = lambda command, actor: preflight.add_pool(command, actor, context)
-    checks[PrepareVm] = preflight.create_replicas
-    checks[SetPassword] = check_new_password(context.read)
-    for node_command in (PromoteCenter, DemoteCenter, DrainMember, UndrainMember, SetLeaderPreference):
-        checks[node_command] = preflight.default_to_this_node(context.node)
-    checks[RemoveMember] = preflight.require_node_down(context.read, is_isolated)
+def register_preflight_checks(executor: Executor, context: NodeContext) -> None:
+    """Give the executor the checks of all features, which run before a command is proposed."""
+    executor.preflight_checks |= {kind: partial(check, context) for kind, check in REGISTRY.handlers(Command).items()}
 
 
 class _WitnessHost:

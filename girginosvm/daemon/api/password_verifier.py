@@ -1,18 +1,14 @@
-"""Verifies passwords with argon2id, and checks new ones."""
+"""Verifies passwords with argon2id."""
 
 from __future__ import annotations
 
 import base64
-from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
-from girginosvm.core.access import Actor
 from girginosvm.core.clock import RandomSource
 from girginosvm.daemon.secrets import HashingLimiter
-from girginosvm.features.access.auth import commands, passwords
-from girginosvm.features.access.auth.records import Account, find_account_by_id
+from girginosvm.features.access.auth.records import Account
 from girginosvm.features.access.auth.sign_in_attempts import normalize_source
-from girginosvm.features.shared.context import ReadFn
 
 if TYPE_CHECKING:
     from argon2 import PasswordHasher
@@ -56,16 +52,3 @@ def _dummy_hash(hasher: PasswordHasher, random_source: RandomSource) -> str:
     )
     costs = f"m={hasher.memory_cost},t={hasher.time_cost},p={hasher.parallelism}"
     return f"$argon2id$v=19${costs}${salt}${checksum}"
-
-
-def check_new_password(
-    query_database: ReadFn,
-) -> Callable[[commands.SetPassword, Actor], Awaitable[commands.SetPassword]]:
-    """Return the preflight check of ``SetPassword``: the password must not be the account's own e-mail address."""
-
-    async def check(command: commands.SetPassword, actor: Actor) -> commands.SetPassword:
-        account: Account | None = await query_database(lambda reader: find_account_by_id(reader, command.user))
-        passwords.check(command.password, account.email if account else "")
-        return command
-
-    return check

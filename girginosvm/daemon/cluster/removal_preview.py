@@ -6,12 +6,12 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
-from girginosvm.daemon.api.preflight import check_node_down
 from girginosvm.daemon.cluster.leave import check_can_leave
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.features.cluster.membership import removal_preview, requests, responses
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement import is_state_current
+from girginosvm.features.ha.failover.handlers import check_node_down
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.context import ReadFn
 from girginosvm.state.reader import Reader

@@ -11,6 +11,7 @@ from typing import Final
 
 from girginosvm.core.clock import Clock
 from girginosvm.core.logger import Logger
+from girginosvm.core.system.public_certificate import server_context
 from girginosvm.features.access.center import certificates as center_certificates
 from girginosvm.features.access.center import service as centers
 from girginosvm.features.access.center.certificates import CenterCertificate
@@ -18,7 +19,6 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.context import ReadFn
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.http.certificates.client_hello import is_node_hello
-from girginosvm.http.certificates.public_certificate import server_context
 from girginosvm.http.certificates.tls import CertificateStore
 
 _LEVEL_CHECK_INTERVAL_S: Final = 60.0  # while nodes of release 0.1.0 may still connect

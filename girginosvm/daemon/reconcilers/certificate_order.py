@@ -32,7 +32,7 @@ from girginosvm.raft.status import Status
 from girginosvm.state.reader import Reader
 
 if TYPE_CHECKING:
-    from girginosvm.http.certificates.acme_client import AcmeClient
+    from girginosvm.features.access.center.acme_client import AcmeClient
 
 _ORDER: Final = "order"
 # Shorter than the pause before the next order, so that two never run at the same time.
@@ -143,7 +143,7 @@ class CertificateOrderReconciler:
 
     async def _fetch(self, plan: OrderPlan, order: int) -> StoreCertificate:
         """Return the certificate that the CA issues. Raises HostError ``acme-*``."""
-        from girginosvm.http.certificates.acme_client import AcmeClient  # its libraries take 10 MB
+        from girginosvm.features.access.center.acme_client import AcmeClient  # its libraries take 10 MB
 
         account = plan.account
         client = await asyncio.to_thread(
@@ -196,7 +196,7 @@ class CertificateOrderReconciler:
             ) from error
 
     def _read(self, chain: str, key: str, order: int) -> StoreCertificate:
-        from girginosvm.http.certificates.public_certificate import read_certificate
+        from girginosvm.core.system.public_certificate import read_certificate
 
         certificate = msgspec.structs.replace(read_certificate(chain, key), warning="")  # the CA knows its chain
         return StoreCertificate(source="acme", order=order, **msgspec.structs.asdict(certificate))

@@ -43,6 +43,10 @@ async def _always() -> bool:
     return True
 
 
+async def _never() -> bool:
+    return False
+
+
 async def _nothing_to_release(vm: str) -> None:
     pass
 
@@ -78,6 +82,7 @@ class NodeContext:
         is_fully_connected: Callable[[], Awaitable[bool]] = _always,
         is_leader: Callable[[], Awaitable[bool]] = _always,
         has_leader: Callable[[], Awaitable[bool]] = _always,
+        is_isolated: Callable[[], Awaitable[bool]] = _never,
         silence_at_leader_ms: Callable[[str], Awaitable[int]] = _no_silence,
         open_probes: Callable[[], Probes] | None = None,
         workers: Workers | None = None,
@@ -125,6 +130,8 @@ class NodeContext:
         self.is_leader = is_leader
         # Returns whether this node is in contact with a leader, and so with a quorum.
         self.has_leader = has_leader
+        # Returns whether this node has had no leader for so long that changes on other nodes do not reach it.
+        self.is_isolated = is_isolated
         # Returns for how long the leader has had no message from a node; 0 if no leader answers.
         self.silence_at_leader_ms = silence_at_leader_ms
         # Returns a sender of probes to other nodes. Without it, the fast rule never applies.

@@ -1,1 +1,1 @@
-"""Certificates and TLS: those of the cluster, and the public one of the centers."""
+"""TLS with the certificates of the cluster, and the answers to the challenges of a public CA."""

@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from girginosvm.core.errors import Invalid
+from girginosvm.core.system import public_certificate
 from girginosvm.core.system.durable_files import replace_file
-from girginosvm.http.certificates import public_certificate
-from girginosvm.http.certificates.public_certificate import PublicCertificate
+from girginosvm.core.system.public_certificate import PublicCertificate
 
 # Mozilla's profile "intermediate" for TLS 1.2, without the suites that need parameters for Diffie-Hellman.
 _CIPHERS: Final = (

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.daemon.api.preflight import check_node_down
 from girginosvm.features.cluster.membership.commands import DrainMember
 from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.cluster.membership.removal_preview import removal_impact
 from girginosvm.features.cluster.node.commands import BeginMaintenance
 from girginosvm.features.ha.failover.commands import PromoteReplica, RecoverReplicas, UnprepareVm
+from girginosvm.features.ha.failover.handlers import check_node_down
 from girginosvm.features.ha.failover.queries import DrillFailover, ListProtections, SummarizeHa
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation

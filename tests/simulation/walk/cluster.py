@@ -130,8 +130,8 @@ class Cluster:
             clock=self._world,
             random_source=self._world,
         )
-        context = SimpleNamespace(node=node, read=read, settings=Settings(witness=True))
-        register_preflight_checks(executor, context, is_isolated)
+        context = SimpleNamespace(node=node, read=read, settings=Settings(witness=True), is_isolated=is_isolated)
+        register_preflight_checks(executor, context)
         executor.preflight_checks |= imports.preflight_checks(self)
         return executor
 

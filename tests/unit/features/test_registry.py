@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Annotated, Any
@@ -239,3 +240,9 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "cluster_selftest",
         ],
     ]
+
+
+def test_no_request_has_two_handlers() -> None:
+    """The later one would silently replace the other, which may be a check that keeps a VM from running twice."""
+    counts = Counter(kind for feature in REGISTRY.features for kind in feature.handlers())
+    assert [kind for kind, count in counts.items() if count > 1] == []

@@ -1,6 +1,6 @@
 """The manifest of the feature ``auth``."""
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
@@ -16,6 +16,13 @@ from girginosvm.features.access.auth import (
 )
 from girginosvm.features.access.auth.second_factor import commands as factor_commands
 from girginosvm.features.access.auth.second_factor import requests as factor_requests
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.access.auth.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
 
 MANIFEST: Final = Feature(
     name="auth",
@@ -66,6 +73,7 @@ MANIFEST: Final = Feature(
     holdings=(Holding("session", restore=Delete()),),
     schema_names={responses.Identity: "Self", responses.UserResult: "Made"},
     admin_permissions=("token", "user", "signin.change"),
+    handlers=_handlers,
     event_messages={
         "user.created": "user {email} was created with the role {role}",
         "user.changed": "{email} got the role {role}",

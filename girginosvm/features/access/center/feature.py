@@ -1,10 +1,17 @@
 """The manifest of the feature ``center``."""
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.holdings import Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.access.center import acme_commands, certificate_commands, commands, queries, schema
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.access.center.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
 
 MANIFEST: Final = Feature(
     name="center",
@@ -38,6 +45,7 @@ MANIFEST: Final = Feature(
         "center.demote",
         "center.promote",
     ),
+    handlers=_handlers,
     event_messages={
         "center.promoted": "node {name} became a center at {url} ({bind})",
         "center.demoted": "node {name} is no longer a center",

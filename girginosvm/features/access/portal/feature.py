@@ -1,10 +1,17 @@
 """The manifest of the feature ``portal``."""
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.access.portal import certificate_commands, commands, queries, schema
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.access.portal.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
 
 MANIFEST: Final = Feature(
     name="portal",
@@ -21,6 +28,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(Holding("portal_found", node=Delete()),),
     admin_permissions=("portal.change",),
+    handlers=_handlers,
     event_messages={
         "portal.enabled": "the tenant portal was enabled at {url}",
         "portal.disabled": "the tenant portal was disabled",

@@ -1,6 +1,6 @@
 """The manifest of the feature ``membership``."""
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.registry import Feature
 from girginosvm.features.cluster.membership import (
@@ -14,6 +14,13 @@ from girginosvm.features.cluster.membership import (
     service,
     votes,
 )
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.cluster.membership.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
 
 MANIFEST: Final = Feature(
     name="membership",
@@ -70,6 +77,7 @@ MANIFEST: Final = Feature(
         "membership.remove",
         "membership.token",
     ),
+    handlers=_handlers,
     event_messages={
         "membership.authority.offered": "CA rotation started after a node was removed: CA {generation} was created",
         "membership.authority.signs": "CA {generation} signs the certificates of all nodes from now on",

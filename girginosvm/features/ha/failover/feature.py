@@ -17,6 +17,12 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
     return (FailoverReconciler(context), FailedStartReconciler(context))
 
 
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.ha.failover.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
 MANIFEST: Final = Feature(
     name="ha",
     actions=(
@@ -50,6 +56,7 @@ MANIFEST: Final = Feature(
     schema_names={Policy: "HaPolicy"},
     admin_permissions=("ha.arm",),
     reconcilers=_reconcilers,
+    handlers=_handlers,
     event_messages={
         "vm.unreplicate-asked": "the end of the replication of VM {name} was requested",
         "vm.reconnect-asked": "a new connection between the copies of the disks of VM {name} was requested",

@@ -24,6 +24,12 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
     return ImageReconciler(context), IsoReconciler(context)
 
 
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.storage.image.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
 MANIFEST: Final = Feature(
     name="image",
     resolvers={"image": queries.find_id},
@@ -81,6 +87,7 @@ MANIFEST: Final = Feature(
     ),
     schema_names={responses.ImageCopy: "Copy"},
     reconcilers=_reconcilers,
+    handlers=_handlers,
     event_messages={
         "image.pulling": "download of image {name} from {source} started",
         "image.pulling.unsigned": "download of image {name} from {source} started (not signed)",

@@ -17,6 +17,12 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
     return (StorageReconciler(context), DiskExpiryReconciler(context))
 
 
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.storage.pool.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
 MANIFEST: Final = Feature(
     name="storage",
     resolvers={"pool": queries.find_id, "disk": queries.find_disk_id},
@@ -61,6 +67,7 @@ MANIFEST: Final = Feature(
     # A pool is a directory or a volume group on every host.
     admin_permissions=("pool.create",),
     reconcilers=_reconcilers,
+    handlers=_handlers,
     event_messages={
         "disk.delete-asked": "deletion of {name} was requested",
         "pool.accept-asked": "the replaced disk of storage pool {name} on {node} was accepted",

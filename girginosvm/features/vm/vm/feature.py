@@ -35,6 +35,12 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
     return (VmReconciler(context),)
 
 
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.vm.vm.user_data import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
 MANIFEST: Final = Feature(
     name="vm",
     resolvers={"vm": queries.find_id},
@@ -68,6 +74,7 @@ MANIFEST: Final = Feature(
     },
     reconcilers=_reconcilers,
     starts_without_quorum=True,
+    handlers=_handlers,
     event_messages={
         "vm.created": "VM {name} was created from image {image}",
         "vm.destroying.purge": "deletion of VM {name} and its disks was requested",

@@ -1,8 +1,20 @@
-"""Checks user-data before it enters the log, where it is encrypted. An error on the VM's node would come too late."""
+"""Checks user-data before it enters the log, where it is encrypted, and has the preflight check of a new VM."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable
+from typing import Any, Final
+
+import msgspec
+
+from girginosvm.core.access import Actor
+from girginosvm.core.action import Command
+from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.image.service import get_image
+from girginosvm.features.vm.repair.root_password_handlers import hash_password, windows_password
+from girginosvm.features.vm.vm.commands import CreateVm
 
 
 def normalize_user_data(encoded: str, *, has_keys: bool, os: str = "linux") -> str:
@@ -29,3 +41,28 @@ def names_over_limit(stored: Iterable[tuple[str, str]], decrypt: Callable[[str],
     from girginosvm.hypervisor import user_data  # slow to import, and most VMs have none
 
     return tuple(name for name, encrypted in stored if user_data.is_over_limit(decrypt(encrypted)))
+
+
+async def check_new_vm(context: NodeContext, command: CreateVm, actor: Actor) -> Command:
+    """Check what the guest of a new VM gets, by the rules of its system."""
+    image = await context.read(lambda reader: get_image(reader, command.image))
+    return await check_user_data(command, actor, image.os if command.os == "auto" else command.os)
+
+
+async def check_user_data(command: CreateVm, _: Actor, os: str = "linux") -> Command:
+    """Check the SSH keys and the user-data, and normalize both. Replace the password by its hash.
+
+    This is the last chance: in the log the user-data is encrypted, and an error on the VM's node would come too late.
+    """
+    keys = parse_authorized_keys(command.ssh_keys)
+    text = command.user_data and await asyncio.to_thread(
+        normalize_user_data, command.user_data, has_keys=bool(keys), os=os
+    )
+    if os == "windows":
+        password = command.password and windows_password(command.password)
+    else:
+        password = command.password and await asyncio.to_thread(hash_password, command.password, text)
+    return msgspec.structs.replace(command, ssh_keys=keys, user_data=text, password=password)
+
+
+HANDLERS: Final[dict[Any, Any]] = {CreateVm: check_new_vm}

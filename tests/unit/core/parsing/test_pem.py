@@ -12,9 +12,9 @@ from girginosvm.cli.client import _read_certificates
 from girginosvm.cli.errors import CliError
 from girginosvm.core.errors import Invalid
 from girginosvm.core.parsing.pem import parse_ca_cert
+from girginosvm.core.system.public_certificate import read_certificate
 from girginosvm.daemon.installation.ssh import Credentials, _read_private_key
 from girginosvm.features.backup.destination.validation import _private_key
-from girginosvm.http.certificates.public_certificate import read_certificate
 from tests.support.public_ca import PublicCa, key_to_pem, to_pem
 from tests.unit.cli.parsing.test_arguments import parse_line
 

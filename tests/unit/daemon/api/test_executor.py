@@ -25,7 +25,6 @@ from girginosvm.core.errors import (
 )
 from girginosvm.core.registry import Registry
 from girginosvm.daemon.api.executor import Executor
-from girginosvm.daemon.api.preflight import check_user_data
 from girginosvm.daemon.id_prefix import find_by_id_prefix
 from girginosvm.daemon.secrets import Keyring
 from girginosvm.features.access.auth.commands import CreateUser, DisableUser
@@ -41,6 +40,7 @@ from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.vm.commands import CreateVm
+from girginosvm.features.vm.vm.user_data import check_user_data
 from girginosvm.state.reader import ReaderPool
 from tests.support.feature_engine import ADMIN, Engine
 

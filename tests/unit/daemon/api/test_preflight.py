@@ -13,10 +13,10 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.core.host.network_types import BridgeSpec
-from girginosvm.daemon.api.preflight import check_user_data
 from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.network.handlers import check_network
 from girginosvm.features.vm.vm.commands import CreateVm
+from girginosvm.features.vm.vm.user_data import check_user_data
 from tests.support.feature_engine import ADMIN, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
 from girginosvm.core.errors import Invalid
-from girginosvm.daemon.api.password_verifier import check_new_password
 from girginosvm.features.access.auth import passwords
 from girginosvm.features.access.auth.commands import SetPassword
+from girginosvm.features.access.auth.handlers import check_new_password
 from tests.support.feature_engine import ADMIN
 from tests.unit.features.access.auth.conftest import SignIn
 
@@ -58,7 +60,7 @@ def test_email_address_is_refused_as_password(password: str) -> None:
 
 async def test_email_check_works_for_account_given_by_id(sign_in: SignIn) -> None:
     jo = sign_in.engine.rows("SELECT id FROM user")[0]["id"]
-    check = check_new_password(sign_in.read)
+    check = partial(check_new_password, sign_in)
     with pytest.raises(Invalid, match="own e-mail address"):
         await check(SetPassword(user=jo, password="jo@example.net"), ADMIN)
     command = SetPassword(user=jo, password="correct horse battery")

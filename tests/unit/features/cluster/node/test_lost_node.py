@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import msgspec
 import pytest
 
 from girginosvm.core.errors import NoQuorum, NotFound, SafetyCheckFailed
-from girginosvm.daemon.api.preflight import require_node_down
 from girginosvm.daemon.cluster.removal_preview import RemovalPreviewer
 from girginosvm.features.cluster.membership.commands import ReportMember
 from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.cluster.membership.requests import PreviewRemoval
 from girginosvm.features.cluster.node.commands import ReportNode, ReportReachability
 from girginosvm.features.cluster.node.service import node_name
+from girginosvm.features.ha.failover.handlers import require_node_down
 from girginosvm.features.vm.vm.reports import ReportVm
 from tests.support.cluster_status import FOLLOWER, ROWS, snapshot
 from tests.support.feature_engine import ADMIN, Engine
@@ -42,7 +44,7 @@ async def check_removal(engine: Engine, *, cut_off: bool) -> None:
     async def is_isolated() -> bool:
         return cut_off
 
-    await require_node_down(read, is_isolated)(LOST, ADMIN)
+    await require_node_down(SimpleNamespace(read=read, is_isolated=is_isolated), LOST, ADMIN)
 
 
 async def test_node_is_not_reported_reachable_without_a_leader(cluster_of_two: Engine) -> None:

@@ -1,4 +1,4 @@
-"""Reads the certificate that users bring for the centers, and serves it to browsers and programs.
+"""Reads the certificate that users bring for the centers or the portal, and makes the TLS context that serves it.
 
 The files come as people have them: the chain in any order, with or without its root, key and certificates in one file,
 with the line ends of any editor, in PEM or in what ``pem.to_pem`` reads.
@@ -25,7 +25,6 @@ from girginosvm.core.parsing import pem
 from girginosvm.core.system.host_ca import host_ca_bundle
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.http.certificates import client_hello
 
 _PEM_BLOCK: Final = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \1-----", re.DOTALL)
 _MAX_CHAIN: Final = 10
@@ -92,7 +91,7 @@ def server_context(chain: str, key: str) -> ssl.SSLContext:
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.set_alpn_protocols([client_hello.HTTP_PROTOCOL])
+    context.set_alpn_protocols(["http/1.1"])
     file = os.memfd_create("certificate", os.MFD_CLOEXEC)
     try:
         os.write(file, (key + chain).encode())

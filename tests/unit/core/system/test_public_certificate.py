@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from girginosvm.core.errors import Invalid
+from girginosvm.core.system.public_certificate import PublicCertificate, read_certificate
 from girginosvm.features.access.center.certificates import covers
-from girginosvm.http.certificates.public_certificate import PublicCertificate, read_certificate
 from tests.support.public_ca import PublicCa, key_to_pem, to_pem
 
 CA = PublicCa()

@@ -1,0 +1,33 @@
+"""The preflight check of a new storage pool, which looks at this host."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Any, Final
+
+from girginosvm.core.access import Actor
+from girginosvm.core.action import Command
+from girginosvm.core.errors import Conflict, field_error
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.pool.commands import AddPool
+from girginosvm.hypervisor.storage import pool_directory
+
+
+async def add_pool(context: NodeContext, command: AddPool, actor: Actor) -> Command:
+    """Check that a pool's directory can be used on this node. The other nodes check their own directory later.
+
+    A volume group is not checked, since it can be on other nodes only. Neither is a joining node: its pools already
+    have disks.
+    """
+    if actor.kind == "node" or command.volume_group:
+        return command
+    command.check_path()
+    if not (context.settings.fake_host or context.settings.witness):
+        path = Path(context.host_path(command.path))
+        if reason := await asyncio.to_thread(pool_directory.unsuitable_reason, path, Path(context.settings.root)):
+            raise Conflict("pool-unsuitable", reason, errors=(field_error("/path", reason),))
+    return command
+
+
+HANDLERS: Final[dict[Any, Any]] = {AddPool: add_pool}

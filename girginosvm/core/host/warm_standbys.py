@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
-from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -39,18 +37,6 @@ class ObservedWarmStandby(msgspec.Struct, frozen=True):
     def difference(self, spec: WarmStandbySpec) -> str:
         """Return why it cannot become the VM of ``spec``, or an empty text."""
         return self.defect or ("" if self.fingerprint == spec.fingerprint else "the VM has changed")
-
-
-class WarmStandbyState:
-    """What the reconcilers of one agent share about warm standbys. ``usable`` has the VMs that had one just now."""
-
-    def __init__(self) -> None:
-        self.usable: frozenset[str] = frozenset()
-        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-
-    def lock(self, vm: str) -> asyncio.Lock:
-        """Return the lock for changes of the domain and the seed of a VM, which its warm standby shares with it."""
-        return self._locks.setdefault(vm, asyncio.Lock())
 
 
 def file_versions(paths: Iterable[str], root: Path = Path("/")) -> dict[str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
+import functools
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -10,17 +10,13 @@ from typing import Any, Protocol, TypeVar
 from girginosvm.core.action import Command
 from girginosvm.core.backup.jobs import Workers
 from girginosvm.core.clock import Clock, LogClock
-from girginosvm.core.converter.credentials import ImportCredentials
 from girginosvm.core.host.host_shutdown import HostShutdown
-from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.host.probes import Probes
-from girginosvm.core.host.warm_standbys import WarmStandbyState
 from girginosvm.core.logger import Logger
 from girginosvm.core.node_control import NodeControl, SoleNode
 from girginosvm.core.peers import NoPeers, Peers
 from girginosvm.core.settings import Settings
-from girginosvm.features.shared.own_takeovers import OwnTakeovers
 from girginosvm.hypervisor.drivers import Host
 from girginosvm.hypervisor.release_drivers import Releases, open_releases
 from girginosvm.state.reader import Reader
@@ -45,10 +41,6 @@ async def _always() -> bool:
 
 async def _never() -> bool:
     return False
-
-
-async def _nothing_to_release(vm: str) -> None:
-    pass
 
 
 async def _no_silence(node: str) -> int:
@@ -136,19 +128,8 @@ class NodeContext:
         self.silence_at_leader_ms = silence_at_leader_ms
         # Returns a sender of probes to other nodes. Without it, the fast rule never applies.
         self.open_probes = open_probes
-        # The nodes that have failed by the fast rule, with the ms of their silence. ``liveness`` keeps it current.
-        self.silent_nodes: dict[str, int] = {}
-        self.own_takeovers = OwnTakeovers(clock)
-        self.import_credentials = ImportCredentials(clock)
-        # Held while the VM of the self-test exists. Its filter is applied together with those of the other VMs.
-        self.selftest_lock = asyncio.Lock()
-        self.selftest_filters: tuple[InterfaceFilter, ...] = ()
-        self.warm_standbys = WarmStandbyState()
-        # Ends a backup that reads the disks of a VM, and waits for that. The log cancels it before the disks are
-        # changed, moved or deleted, but this node may still be ending it then. ``vm_backup`` sets this.
-        self.release_disks: Callable[[str], Awaitable[None]] = _nothing_to_release
-        # The VMs whose disks a task is copying with the driver of backups. ``vm_backup`` leaves their exports alone.
-        self.exporting_vms: set[str] = set()
+        # What single features keep in memory. Only ``once_per_agent`` uses this.
+        self.feature_state: dict[object, Any] = {}
 
     def image_path(self, name: str) -> Path:
         """The path of a file in the image directory."""
@@ -173,3 +154,16 @@ class NodeContext:
     def host_path(self, path: str) -> str:
         """Return the path of a pool or disk on the host. In test environments, directories are below another root."""
         return path_on_host(path, self.settings.root)
+
+
+def once_per_agent(create: Callable[[NodeContext], T]) -> Callable[[NodeContext], T]:
+    """Let a function return the same object for each call with a context, so that reconcilers and handlers share it."""
+
+    @functools.wraps(create)
+    def get(context: NodeContext) -> T:
+        if create not in context.feature_state:
+            context.feature_state.setdefault(create, create(context))  # the first one stays if two threads get here
+        state: T = context.feature_state[create]
+        return state
+
+    return get

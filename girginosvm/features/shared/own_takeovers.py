@@ -11,6 +11,7 @@ from collections.abc import Awaitable
 from typing import Final
 
 from girginosvm.core.clock import Clock
+from girginosvm.features.shared.context import NodeContext, once_per_agent
 
 # An older answer proves nothing: a user can take a VM from a node that has been unreachable for a few seconds.
 _VALID_MS: Final = 3000
@@ -43,3 +44,9 @@ class OwnTakeovers:
         until_ms = asked_ms + _VALID_MS
         await asyncio.wait([answer], timeout=max(0, until_ms - self._clock.monotonic_ms()) / 1000)
         return answer.done() and answer.result() and asked_epoch + 1 == epoch and self._clock.monotonic_ms() < until_ms
+
+
+@once_per_agent
+def own_takeovers(context: NodeContext) -> OwnTakeovers:
+    """Return the takeovers that this agent has asked for."""
+    return OwnTakeovers(context.clock)

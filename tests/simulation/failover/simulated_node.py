@@ -26,6 +26,7 @@ from girginosvm.features.network.network.reconciler import NetworkReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replication.firmware.tpm_reconciler import TpmReconciler
 from girginosvm.features.replication.firmware.uefi_reconciler import UefiReconciler
+from girginosvm.features.replication.liveness.monitor import silent_nodes
 from girginosvm.features.replication.replica.reconciler import ReplicaReconciler
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image.service import file_name
@@ -159,9 +160,9 @@ class SimulatedNode:
     def accuse(self, node, seconds=1):
         """Let the fast rule apply to another node for a while, whether or not that one has failed."""
         if self.agent and (context := self.context):
-            context.silent_nodes[node.id] = 800
+            silent_nodes(context)[node.id] = 800
             context.hurry("ha")
-            asyncio.get_running_loop().call_later(seconds, context.silent_nodes.pop, node.id, None)
+            asyncio.get_running_loop().call_later(seconds, silent_nodes(context).pop, node.id, None)
 
     def kill(self, process):
         if task := getattr(self, process):

@@ -6,6 +6,7 @@ import asyncio
 import itertools
 from functools import partial
 
+from girginosvm.features.replication.liveness.monitor import silent_nodes
 from girginosvm.features.replication.liveness.reconciler import LivenessReconciler
 from tests.support.member_records import THIRD
 
@@ -39,7 +40,7 @@ class ProbeNetwork:
         for node in self.cluster.nodes:
             if self.cluster.reaches_leader(node):
                 self._contact_s[node.id] = self.cluster.now_s
-            self.accused |= node.context.silent_nodes.keys() if node.context else set()
+            self.accused |= silent_nodes(node.context).keys() if node.context else set()
 
     async def silence_at_leader_ms(self, asking, node):
         if not self.cluster.reaches_leader(asking):

@@ -6,6 +6,7 @@ from unittest import mock
 import pytest
 
 from girginosvm.core.errors import HostError
+from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from tests.simulation.walk.imports import IMPORT_COMMANDS, PASSWORD, SOURCE
 from tests.simulation.walk.sequences import step
 from tests.simulation.walk.test_backups import back_up, outcome, until, with_destination
@@ -86,8 +87,8 @@ async def test_credentials_are_only_in_memory_and_only_while_needed(run):
     assert SOURCE["source"] in repr(run.cluster.engine.log)
     assert PASSWORD not in repr(run.cluster.engine.log) + run.world.output.getvalue()
     ticket = run.cluster.engine.rows("SELECT task ->> '$.origin.ticket' AS ticket FROM ended_import")[0]["ticket"]
-    assert all(ticket in node.context.import_credentials for node in run.cluster.nodes)
-    await until(lambda: not any(ticket in node.context.import_credentials for node in run.cluster.nodes))
+    assert all(ticket in import_credentials(node.context) for node in run.cluster.nodes)
+    await until(lambda: not any(ticket in import_credentials(node.context) for node in run.cluster.nodes))
 
 
 @pytest.mark.parametrize(("outage_s", "expected"), [(30, "done"), (600, "paused ssh-unreachable")])

@@ -14,7 +14,13 @@ from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.features.administration.selftest import services
 from girginosvm.features.administration.selftest.requests import RunSelftest, SelftestReport, SelftestStep, StepState
-from girginosvm.features.administration.selftest.trial_vm import TrialError, TrialVm, read_qemu_log, uses_vhost
+from girginosvm.features.administration.selftest.trial_vm import (
+    TrialError,
+    TrialVm,
+    read_qemu_log,
+    selftest_lock,
+    uses_vhost,
+)
 from girginosvm.features.cluster.node.kvm import kvm_status
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.hypervisor.host_counters import read_host_counters
@@ -64,7 +70,7 @@ class _Selftest:
             ("updates", partial(services.try_update_service, self._context), _service_advice("update", "update.path")),
         )
         results: list[SelftestStep] = []
-        async with self._context.selftest_lock:
+        async with selftest_lock(self._context):
             try:
                 for step in steps:
                     results.append(await _run_step(*step))

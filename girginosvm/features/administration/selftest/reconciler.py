@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from girginosvm.features.administration.selftest.trial_vm import TrialVm
+from girginosvm.features.administration.selftest.trial_vm import TrialVm, selftest_lock
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 
@@ -19,6 +19,6 @@ class SelftestReconciler:
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round, after any test that is under way."""
-        async with self._context.selftest_lock:
+        async with selftest_lock(self._context):
             await TrialVm(self._context).delete()
         return None

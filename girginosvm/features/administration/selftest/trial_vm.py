@@ -18,7 +18,8 @@ from girginosvm.core.host.selftest_names import SELFTEST_BRIDGE, SELFTEST_VM
 from girginosvm.core.host.vm_types import SnapshotSpec
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.system.durable_files import write_file
-from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.network.firewall.reconciler import selftest_filters
+from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.hypervisor import file_ownership
 
@@ -42,8 +43,14 @@ class TrialError(Exception):
     """The host has reported no error, but has not done what it should."""
 
 
+@once_per_agent
+def selftest_lock(context: NodeContext) -> asyncio.Lock:
+    """Return the lock that is held while the VM of the self-test exists."""
+    return asyncio.Lock()
+
+
 class TrialVm:
-    """Creates, runs and deletes the VM. The caller holds ``selftest_lock`` of the context.
+    """Creates, runs and deletes the VM. The caller holds ``selftest_lock``.
 
     The image is written first and deleted last, so it shows whether the host has anything of the VM.
     """
@@ -73,14 +80,14 @@ class TrialVm:
 
     async def remove_filter(self) -> None:
         """Remove the filter, if it was added."""
-        if self._context.selftest_filters:
+        if selftest_filters(self._context):
             await self._set_filters(())
 
     async def _set_filters(self, filters: tuple[InterfaceFilter, ...]) -> None:
         async def is_applied() -> bool:
             return (_FILTER in await self._host.filter.observe()) == bool(filters)
 
-        self._context.selftest_filters = filters
+        selftest_filters(self._context)[:] = filters
         self._context.trigger("firewall")
         if not await _comes_true(is_applied, _FILTER_TIMEOUT_S):
             errors = [error for error in self._context.reconciler_errors() if error.startswith("firewall: ")]

@@ -20,6 +20,7 @@ from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.backup.vm_backup.reports import BeginVmBackup, Failure, ReportVmBackup
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
+from girginosvm.features.vm.vm.on_host.shared_state import disk_readers
 from girginosvm.state.reader import Reader
 
 _POLL_S: Final = 1.0
@@ -58,7 +59,7 @@ class BackupReconciler:
         self._work: dict[str, _Work] = {}
         # The VMs that may have an export. None until the host was asked.
         self._leftovers: set[str] | None = None
-        context.release_disks = self._release_disks
+        disk_readers(context).end_backup = self._release_disks
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Start and interrupt work. Returns the seconds until the next round, or None to wait for a change."""
@@ -68,7 +69,7 @@ class BackupReconciler:
             if work.backup not in wanted:
                 work.interrupt(phrase("it is no longer wanted"))
         self._leftovers = {export.vm for export in await self._context.host.disk_exports.observe()}
-        for vm in sorted(self._leftovers - self._work.keys() - self._context.exporting_vms):
+        for vm in sorted(self._leftovers - self._work.keys() - disk_readers(self._context).exporting_vms):
             queue.keep_running(f"{vm} export", partial(self._end_export, vm))
         for run in rows:
             self._steer(run, queue, is_ready=run.id in ready)
@@ -145,7 +146,7 @@ class BackupReconciler:
         return now if now is not None and now.id == run.id and now.attempts > run.attempts else None
 
     async def _end_export(self, vm: str) -> None:
-        if vm in self._context.exporting_vms:
+        if vm in disk_readers(self._context).exporting_vms:
             return
         leftovers = set() if self._leftovers is None else self._leftovers
         leftovers.add(vm)
@@ -153,7 +154,7 @@ class BackupReconciler:
         leftovers.discard(vm)
 
     async def _release_disks(self, vm: str) -> None:
-        """See ``NodeContext.release_disks``. Without a backup of the VM this costs nothing."""
+        """See ``DiskReaders.release``. Without a backup of the VM this costs nothing."""
         work = self._work.get(vm)
         if work is not None:
             work.releases += 1

@@ -25,8 +25,10 @@ from girginosvm.features.ha.failover.failover import DecideFailover, ReportNetwo
 from girginosvm.features.ha.failover.policy import load_node_policy
 from girginosvm.features.ha.failover.policy_commands import ReportHaSettings
 from girginosvm.features.ha.failover.records import WatchedVm
+from girginosvm.features.replication.liveness.monitor import silent_nodes
 from girginosvm.features.replication.replica.failover_policy import Policy, load_policy
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.own_takeovers import own_takeovers
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
@@ -100,7 +102,7 @@ class FailoverReconciler:
     def _load(self, reader: Reader) -> _State:
         if reader.level < 2:
             return _State(self._settings)
-        node, silent = self._context.node, self._context.silent_nodes
+        node, silent = self._context.node, silent_nodes(self._context)
         protected = protected_vms(reader, node)
         suspects = [vm for vm, its_node in protected.items() if its_node in silent or vm in self._overdue]
         return _State(
@@ -178,7 +180,7 @@ class FailoverReconciler:
         )
         if not row.protected or self._context.host_shutdown.has_begun():
             return command
-        if (silent_ms := self._context.silent_nodes.get(row.node)) is not None:
+        if (silent_ms := silent_nodes(self._context).get(row.node)) is not None:
             return msgspec.structs.replace(command, rule="fast", silent_ms=silent_ms, lease_left_ms=left_ms)
         had_leader = now_ms - self._answered_ms.get(_situation(command), now_ms) >= _LEADER_MS
         return msgspec.structs.replace(command, rule="slow") if had_leader and command.lease_left_ms <= 0 else command
@@ -216,7 +218,7 @@ class FailoverReconciler:
 
     async def _propose(self, command: DecideFailover) -> None:
         context = self._context
-        await context.own_takeovers.ask(command.vm, command.epoch, context.propose(command))
+        await own_takeovers(context).ask(command.vm, command.epoch, context.propose(command))
         context.hurry("replica")
         if command.rule == "fast":
             self._asked.add((command.vm, command.epoch))

@@ -18,6 +18,7 @@ from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host.host_state import current_taps
+from girginosvm.features.vm.vm.on_host.shared_state import warm_standbys
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
 
 # A warm standby outlasts the protection of its VM by this time. Each absence of a voter ends that of all VMs.
@@ -68,7 +69,7 @@ class WarmStandbyReconciler:
         kvm = await kvm_status(context)
         self._step_executor.acceleration = kvm.acceleration
         standbys, leases = await context.host.warm_standbys.observe(), await context.host.leases.observe()
-        context.warm_standbys.usable = frozenset(vm for vm, standby in standbys.items() if not standby.defect)
+        warm_standbys(context).usable = frozenset(vm for vm, standby in standbys.items() if not standby.defect)
         # An earlier process may have written a seed, and nothing else.
         for vm in (*rows.candidates, *standbys, *(() if self._has_observed else rows.copies)):
             self._states.setdefault(vm, _LocalState(context.clock.monotonic_ms()))
@@ -77,7 +78,7 @@ class WarmStandbyReconciler:
         for vm in sorted(self._states):
             candidate = rows.candidates.get(vm)
             is_starting = _START + vm in active and not queue.is_backing_off(_START + vm)
-            if is_starting or _END + vm in active or (vm in rows.starting and vm in context.warm_standbys.usable):
+            if is_starting or _END + vm in active or (vm in rows.starting and vm in warm_standbys(context).usable):
                 continue
             if reason := self._reason_to_end(candidate, standbys.get(vm), leases.get(vm)):
                 queue.submit(_END + vm, partial(self._end, vm, reason if vm in standbys else ""))
@@ -128,7 +129,7 @@ class WarmStandbyReconciler:
     async def _start(self, vm: str) -> None:
         """Write the seed, and start QEMU unless it runs with this seed. The VM may have come here meanwhile."""
         context = self._context
-        async with self._starts, context.warm_standbys.lock(vm):
+        async with self._starts, warm_standbys(context).lock(vm):
             candidate, state = (await self._load(vm)).candidates.get(vm), self._states.get(vm)
             if candidate is None or state is None or not candidate.is_protected or context.host_shutdown.has_begun():
                 return
@@ -138,20 +139,20 @@ class WarmStandbyReconciler:
             await context.host.seeds.ensure(seed)
             await context.host.warm_standbys.ensure(self._spec(candidate))
             state.seed, state.next_start_ms = seed, context.clock.monotonic_ms() + _START_INTERVAL_MS
-            context.warm_standbys.usable |= {vm}
+            warm_standbys(context).usable |= {vm}
             context.log.info("warm-standby.ready", vm=candidate.vm.name)
 
     async def _end(self, vm: str, reason: str) -> None:
         """End a warm standby, if ``reason`` says that there is one. Delete its files when this node needs none."""
         context = self._context
-        async with context.warm_standbys.lock(vm):
+        async with warm_standbys(context).lock(vm):
             rows = await self._load(vm)
             is_unused = vm not in rows.candidates and vm not in rows.in_use
             if is_unused and (reason or not await context.host.domains.observe((vm,))):
                 await self._step_executor.remove_host_files(vm)  # first: its domain shows that they are left
             if reason:
                 await context.host.warm_standbys.remove(vm)
-                context.warm_standbys.usable -= {vm}
+                warm_standbys(context).usable -= {vm}
                 context.log.info("warm-standby.ended", vm=vm, reason=reason)
             if vm not in rows.candidates:
                 del self._states[vm]

@@ -22,7 +22,7 @@ from girginosvm.features.network.network.dhcp.guests import services_of
 from girginosvm.features.network.network.leases.withdrawal import withdrawn_leases
 from girginosvm.features.network.network.load_desired import expected_interfaces
 from girginosvm.features.network.network.records import Interface
-from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.large_inputs import compute
 from girginosvm.features.shared.watches import own_vm_columns, own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -59,6 +59,12 @@ class _Desired(msgspec.Struct, frozen=True):
 
 def _halves(vms: list[str]) -> list[list[str]]:
     return [vms[: len(vms) // 2], vms[len(vms) // 2 :]] if len(vms) > 1 else []
+
+
+@once_per_agent
+def selftest_filters(context: NodeContext) -> list[InterfaceFilter]:
+    """Return the filters that the self-test wants for its VM. They are applied together with those of the other VMs."""
+    return []
 
 
 class FirewallReconciler:
@@ -202,7 +208,7 @@ class FirewallReconciler:
         )
         self._adopts_until_ms = {vm: until_ms for vm, until_ms in self._adopts_until_ms.items() if until_ms > now_ms}
         self._adopts_until_ms |= dict.fromkeys(arriving, now_ms + ADOPTION_MS)
-        filters = dict.fromkeys(self._context.selftest_filters, SELFTEST_VM)
+        filters = dict.fromkeys(selftest_filters(self._context), SELFTEST_VM)
         for nic in nics:
             firewall, network, spec = firewalls.get(nic.vm, NO_FIREWALL), nic.network, None
             policy, enforced = firewall.policy_at(now_ms), effective.enforced_groups(nic.vm)

@@ -14,7 +14,7 @@ from typing import Final
 from girginosvm.core.host.probes import Probes
 from girginosvm.features.replication.liveness.silences import Silence, Silences
 from girginosvm.features.replication.liveness.watched_nodes import WatchedNodes
-from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.work_queue import WorkQueue
 
 _LEADER_SILENCE_MS: Final = 400  # four heartbeats of Raft
@@ -24,8 +24,14 @@ _SHORT_PAUSE_S: Final = 0.05
 _LONG_PAUSE_S: Final = 0.5
 
 
+@once_per_agent
+def silent_nodes(context: NodeContext) -> dict[str, int]:
+    """Return the nodes that have failed by the fast rule, with the ms of their silence."""
+    return {}
+
+
 class NodeMonitor:
-    """Keeps ``context.silent_nodes`` current for the nodes in ``watched``.
+    """Keeps ``silent_nodes`` current for the nodes in ``watched``.
 
     ``gaps_ms`` has the longest gap of each node until somebody takes it out; ``on_gap`` is called for a new one.
     """
@@ -48,7 +54,7 @@ class NodeMonitor:
                         if self._suspicious_silence(node):
                             queue.keep_running(f"silence of {node}", partial(self._check_silent_node, node, probes))
                         else:
-                            self._context.silent_nodes.pop(node, None)
+                            silent_nodes(self._context).pop(node, None)
                     await asyncio.sleep(self._silences.pause_ms() / 1000)
         finally:
             self._silences.watch(set())
@@ -93,15 +99,15 @@ class NodeMonitor:
                 )
                 self._read_answers(probes)  # this process may have been paused meanwhile
                 if not (is_confirmed and self._suspicious_silence(node)):
-                    context.silent_nodes.pop(node, None)
-                elif node not in context.silent_nodes:
-                    context.silent_nodes[node] = silence.length_ms
+                    silent_nodes(context).pop(node, None)
+                elif node not in silent_nodes(context):
+                    silent_nodes(context)[node] = silence.length_ms
                     context.log.warning("liveness.node-silent", node=node, silent_ms=silence.length_ms)
                     context.hurry("ha")
                 is_recent = silence.length_ms < self.watched.dead_after_ms + _FIRST_CHECKS_MS
                 await asyncio.sleep(_SHORT_PAUSE_S if is_recent and not is_confirmed else _LONG_PAUSE_S)
         finally:
-            context.silent_nodes.pop(node, None)
+            silent_nodes(context).pop(node, None)
 
     async def _lacks_lease_requests(self, node: str, silence: Silence) -> bool:
         leases, watched = await self._context.host.leases.observe(), self.watched

@@ -26,6 +26,7 @@ from girginosvm.features.replication.replica.plan import DesiredReplica, LocalSt
 from girginosvm.features.replication.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplicaRemoved
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.own_takeovers import own_takeovers
 from girginosvm.hypervisor.storage import pool_users
 
 # The wait for a power-off is limited: QEMU stops the guest at once, but cannot end while it waits for a suspended disk.
@@ -81,7 +82,7 @@ async def _run_protection_step(context: NodeContext, desired: DesiredReplica, st
         case plans.CloseInterfaces(lease):
             await _set_lease(context, desired, msgspec.structs.replace(lease, closed=True))
         case plans.ConfirmTakeover():
-            if not await context.own_takeovers.confirms(vm, desired.epoch):
+            if not await own_takeovers(context).confirms(vm, desired.epoch):
                 await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=False))
         case plans.Disconnect():
             await host.replicas.disconnect(vm)

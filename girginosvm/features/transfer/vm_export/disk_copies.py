@@ -17,6 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.scratch import scratch_pool, watch_scratch
 from girginosvm.features.cluster.operation.service import part_of
 from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.vm.vm.on_host.shared_state import disk_readers
 from girginosvm.features.vm.vm.on_host.step_executor import disk_spec
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext
 
@@ -40,7 +41,7 @@ async def copy_disks(
         disks={f"disk{disk.number}": disk_spec(work.vm, disk) for disk in work.vm.disks},
         scratch_directory=node.host_path(pool.path),
     )
-    node.exporting_vms.add(vm)
+    disk_readers(node).exporting_vms.add(vm)
     try:
         export = await exports.begin(spec)
         async with work.beside_guest(message("step.copying-disks")):
@@ -52,7 +53,7 @@ async def copy_disks(
                 raise
             await _require_intact(work)
     finally:
-        node.exporting_vms.discard(vm)
+        disk_readers(node).exporting_vms.discard(vm)
         with contextlib.suppress(HostError):  # then the reconciler of backups ends it
             await exports.finish(vm, succeeded=False)
     return files, export.consistency

@@ -18,6 +18,7 @@ from girginosvm.features.cluster.membership.service import membership_of
 from girginosvm.features.cluster.node.service import node_name
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.transfer.vm_import import local_files
+from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.requests import RelayImportCredentials, RelayImportFile
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 
@@ -26,11 +27,11 @@ _IDLE_S: Final = 60
 
 async def fetch_credentials(context: NodeContext, vm: str, origin: ImportOrigin) -> RemoteSource:
     """Return the source with its credentials. Raises Conflict ``import-credentials-needed``."""
-    if origin.ticket not in context.import_credentials and await _is_peer(context, origin.holder):
+    if origin.ticket not in import_credentials(context) and await _is_peer(context, origin.holder):
         path = f"{RelayImportCredentials.action.path.format(name=vm)}?ticket={origin.ticket}"
         data = b"".join([chunk async for chunk in _download(context, origin.holder, path)])
-        context.import_credentials.keep(origin.ticket, msgspec.json.decode(data, type=RemoteSource))
-    return context.import_credentials.get(origin.ticket)
+        import_credentials(context).keep(origin.ticket, msgspec.json.decode(data, type=RemoteSource))
+    return import_credentials(context).get(origin.ticket)
 
 
 async def fetch_files(context: NodeContext, vm: str, origin: ImportOrigin) -> None:

@@ -20,6 +20,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.transfer.vm_import import commands, local_files, requests
 from girginosvm.features.transfer.vm_import.fields import ImportFields, SignInFields
+from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.preview import preview_import
 from girginosvm.features.transfer.vm_import.reports import ContinueImport, CreateImport
 from girginosvm.features.transfer.vm_import.responses import ImportPreview
@@ -38,7 +39,7 @@ async def _preview(context: NodeContext, request: requests.PreviewImport, actor:
 async def _start(context: NodeContext, command: commands.StartImport, actor: Actor) -> CreateImport:
     source, origin, remote = await _describe(context, command, actor)
     if remote is not None:
-        context.import_credentials.keep(origin.ticket, remote)
+        import_credentials(context).keep(origin.ticket, remote)
     return CreateImport(
         choices=command.choices(), origin=origin, source=source, bandwidth_mib_s=command.bandwidth_mib_s
     )
@@ -86,7 +87,7 @@ async def _continue(context: NodeContext, command: commands.NextPass, actor: Act
         access.authorize(actor, _CONNECT)
         if command.password or command.private_key or command.host_key not in ("", known.host_key):
             origin, remote = _sign_in(context, command, known.url, command.host_key or known.host_key)
-            context.import_credentials.keep(origin.ticket, remote)
+            import_credentials(context).keep(origin.ticket, remote)
     is_last = isinstance(command, commands.FinishImport)
     return ContinueImport(vm=command.name, is_last=is_last, origin=origin, bandwidth_mib_s=command.bandwidth_mib_s)
 
@@ -118,7 +119,7 @@ async def _relay_credentials(
     origin = await _origin_for(context, request.name, actor)
     if origin.ticket != request.ticket:
         raise Unavailable("vm-busy", phrase("the request has not reached node {node} yet", node=context.node_name))
-    data = msgspec.json.encode(context.import_credentials.get(origin.ticket))
+    data = msgspec.json.encode(import_credentials(context).get(origin.ticket))
 
     async def send() -> AsyncIterator[bytes]:
         yield data

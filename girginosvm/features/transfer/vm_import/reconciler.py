@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.transfer.vm_import import local_files
+from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.task import tickets_in_use
 from girginosvm.state.reader import Reader
 
@@ -26,7 +27,7 @@ class ImportReconciler:
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round."""
         needed, ended = await self._context.read(_load)
-        self._context.import_credentials.forget_all_but(needed)
+        import_credentials(self._context).forget_all_but(needed)
         expired_ms = self._context.clock.wall_ms() - _UNUSED_MS
         for name, changed_ms in local_files.last_changes_ms(self._context).items():
             if name not in needed and (name in ended or changed_ms < expired_ms):

@@ -62,6 +62,7 @@ from girginosvm.features.vm.migration.waits import (
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
 from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
+from girginosvm.features.vm.vm.on_host.shared_state import disk_readers
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
 from girginosvm.hypervisor.migration.channel import DETACHED_SOCKET, LOG_SOCKET, SNAPSHOTS_SOCKET
 from girginosvm.state.reader import Reader
@@ -107,7 +108,7 @@ class MigrationSource:
         nothing writes to the new disks before the log has completed the migration.
         """
         await wait_for_old_guest(self._context, row.vm)
-        await self._context.release_disks(row.vm)
+        await disk_readers(self._context).release(row.vm)
         steps, failing = StepReporter(self._context, row), Stopwatch(self._context)
         while True:
             try:

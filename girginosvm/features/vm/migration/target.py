@@ -51,6 +51,7 @@ from girginosvm.features.vm.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
 from girginosvm.features.vm.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.vm.on_host.load_desired import desired_generation, desired_vm, moving_vms
+from girginosvm.features.vm.vm.on_host.shared_state import warm_standbys
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import disks_of
@@ -236,7 +237,7 @@ class Arrival:
     async def _prepare(self, vm: DesiredVm, listeners: contextlib.AsyncExitStack) -> None:
         """Create disks and seed, listen, and let the source begin."""
         context, row = self._context, self.row
-        async with context.warm_standbys.lock(vm.id):  # a warm standby that is starting has to end, too
+        async with warm_standbys(context).lock(vm.id):  # a warm standby that is starting has to end, too
             await context.host.migrations.prepare_target(self._step_executor.domain_spec(vm))
         if any(disk.is_replicated for disk in vm.disks):
             await wait_until_ready(context, vm.id)

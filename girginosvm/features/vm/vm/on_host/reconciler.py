@@ -35,6 +35,7 @@ from girginosvm.features.vm.vm.on_host.load_desired import desired_generation, m
 from girginosvm.features.vm.vm.on_host.report_diff import build_report, has_changed
 from girginosvm.features.vm.vm.on_host.seed_checks import SeedChecks, seed_inputs
 from girginosvm.features.vm.vm.on_host.serial_log import remove_orphaned_logs, rotate, rotation_candidates
+from girginosvm.features.vm.vm.on_host.shared_state import warm_standbys
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.vm.on_host.task_executor import TaskExecutor
 from girginosvm.features.vm.vm.reports import ExpireRequest, ReportDiskSizes, ReportVm
@@ -357,7 +358,7 @@ class VmReconciler:
             host_shuts_down=self._context.host_shutdown.has_begun(),
             request_confirmed=state.confirmed_generation == vm.generation,
             unreadable=host.unreadable,
-            has_warm_standby=domain is None and vm.id in self._context.warm_standbys.usable,
+            has_warm_standby=domain is None and vm.id in warm_standbys(self._context).usable,
             acceleration=self._step_executor.acceleration,
         )
 

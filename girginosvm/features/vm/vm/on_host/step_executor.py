@@ -27,6 +27,7 @@ from girginosvm.features.vm.vm.on_host import serial_log
 from girginosvm.features.vm.vm.on_host.address_waits import wait_until_unanswered
 from girginosvm.features.vm.vm.on_host.cloud_init import fragile_routes, network_config, windows_network_config
 from girginosvm.features.vm.vm.on_host.examine_adopted import examine
+from girginosvm.features.vm.vm.on_host.shared_state import disk_readers, warm_standbys
 from girginosvm.features.vm.vm.tasks import decode_task
 
 # So many full copies of images run at once. They share the host's disk, so more of them would not be done sooner.
@@ -122,7 +123,7 @@ class StepExecutor:
         domains, generation = self._context.host.domains, vm.generation
         match step:
             case plans.EnsureSeed():
-                async with self._context.warm_standbys.lock(vm.id):
+                async with warm_standbys(self._context).lock(vm.id):
                     await self._context.host.seeds.ensure(self.seed_spec(vm))
             case plans.Define():
                 await self._define(vm)
@@ -144,7 +145,7 @@ class StepExecutor:
             case plans.Reboot(force):
                 await domains.reboot(vm.id, generation=generation, force=force, count=vm.reboot_requests)
             case plans.Undefine():
-                await self._context.release_disks(vm.id)
+                await disk_readers(self._context).release(vm.id)
                 # Disks that are kept may be encrypted with a key in the TPM.
                 await domains.undefine(vm.id, generation=generation, keep_tpm=vm.deletion == "keep")
             case plans.RemoveFiles(paths):
@@ -174,7 +175,7 @@ class StepExecutor:
             variables = await context.read(lambda reader: uefi.logged_variables(reader, context, vm.id, vm.firmware))
         spec, reason = WarmStandbySpec(self.domain_spec(vm), variables), "it is missing or outdated"
         try:
-            async with context.warm_standbys.lock(vm.id):
+            async with warm_standbys(context).lock(vm.id):
                 if await context.host.warm_standbys.activate(spec, reboots=vm.reboot_requests):
                     context.log.info("warm-standby.activated", vm=vm.name)
                     return True
@@ -188,7 +189,7 @@ class StepExecutor:
             await uefi.set_outdated_variables_aside(self._context, vm.id)
         if vm.options.tpm:
             await tpm.set_outdated_tpm_aside(self._context, vm.id)
-        async with self._context.warm_standbys.lock(vm.id):
+        async with warm_standbys(self._context).lock(vm.id):
             domains, spec = self._context.host.domains, self.domain_spec(vm)
             try:
                 async with self._explaining_kvm():

@@ -18,6 +18,7 @@ from girginosvm.features.storage.image import service as images
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.vm.on_host.report_diff import TRANSIENT_ERRORS
+from girginosvm.features.vm.vm.on_host.shared_state import disk_readers
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.vm.tasks import ReportTask, Task, TaskResult, decode_task, task_ended
 
@@ -198,7 +199,7 @@ class TaskExecutor:
         try:
             async with asyncio.timeout(None) as state.scope:
                 if not task.runs_beside_backup:
-                    await self._context.release_disks(work.vm.id)
+                    await disk_readers(self._context).release(work.vm.id)
                 if handler.check:
                     await handler.check(work, task)
                 state.has_begun = True

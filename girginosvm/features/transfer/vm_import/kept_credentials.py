@@ -9,6 +9,7 @@ from girginosvm.core.clock import Clock
 from girginosvm.core.converter.remote_jobs import RemoteSource
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.shared.context import NodeContext, once_per_agent
 
 # Credentials arrive before their import is in the log.
 _UNUSED_MS: Final = 60_000
@@ -41,3 +42,9 @@ class ImportCredentials:
         """Drop the credentials that no import uses, unless they are new."""
         oldest_ms = self._clock.monotonic_ms() - _UNUSED_MS
         self._kept = {ticket: kept for ticket, kept in self._kept.items() if ticket in tickets or kept[1] > oldest_ms}
+
+
+@once_per_agent
+def import_credentials(context: NodeContext) -> ImportCredentials:
+    """Return the credentials that this agent has."""
+    return ImportCredentials(context.clock)

@@ -42,9 +42,3 @@ class _FailpointProxy:
 def with_failpoints(driver: DriverT, name: str) -> DriverT:
     """Return ``driver`` with failpoints ``<name>.<method>:before`` and ``:after`` around each async method."""
     return cast("DriverT", _FailpointProxy(driver, name))
-
-
-def failpoint_names(interface: type, name: str) -> tuple[str, ...]:
-    """Return the sorted names of the failpoints around ``interface``: what crash tests have to cover."""
-    methods = sorted(key for key, value in vars(interface).items() if inspect.iscoroutinefunction(value))
-    return tuple(f"{name}.{method}:{side}" for method in methods for side in ("before", "after"))

@@ -20,7 +20,6 @@ from typing import get_type_hints
 import pytest
 
 from girginosvm.hypervisor import drivers
-from girginosvm.hypervisor.failpoints import failpoint_names
 from tests.drivers.test_frozen_exports import FREEZE_FAILPOINTS
 from tests.integration.test_acme import ACME_FAILPOINTS
 from tests.integration.test_alert_channels import CHANNEL_FAILPOINTS
@@ -59,6 +58,7 @@ from tests.support.crash_cases import (
     create_running_vm,
     restart_agent,
 )
+from tests.support.driver_failpoints import failpoint_names
 from tests.support.node_processes import REPO, Node, create_qcow2
 from tests.unit.features.storage.image.test_iso_files import ISO_FAILPOINTS
 

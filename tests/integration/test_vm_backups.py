@@ -19,7 +19,7 @@ from girginosvm.core.backup.destinations import MARKER_NAME, DestinationSpec
 from girginosvm.core.parsing.units import MIB
 from tests.integration.test_replicas import failpoints
 from tests.support.node_processes import Node, create_qcow2
-from tests.support.repositories import change_byte, files_of
+from tests.support.repositories import change_byte, files_of, restore_disk
 from tests.support.vm_pair import host_of, power_of, wait_for_end
 
 BACKUP_FAILPOINTS = failpoints(
@@ -79,7 +79,7 @@ class BackupNode(Node):
 
         with open_destination(DestinationSpec(id="", name="nas", kind="local", path=str(self.share))) as destination:
             repository = Repository.open(destination.repository(backup["repository"]), self.key())
-            repository.restore_disk(backup["snapshot"], "disk0.raw", write)
+            restore_disk(repository, backup["snapshot"], "disk0.raw", write)
         assert hashlib.sha256(restored).digest() == hashlib.sha256(content.encode().ljust(8 * MIB, b"\0")).digest()
 
     def snapshots(self, backup: Any) -> list[Path]:

@@ -23,11 +23,11 @@ from girginosvm.features.vm.vm.adoption import AdoptVm
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.vm.power import RebootVm, StartVm, StopVm
 from girginosvm.hypervisor.drivers import Domains, Volumes
-from girginosvm.hypervisor.failpoints import failpoint_names
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.network_drivers import Bridges, PacketFilter
 from tests.simulation.simulated_node import Node, VirtualTimeLoop
 from tests.support import node_audit
+from tests.support.driver_failpoints import failpoint_names
 
 DRIVERS = {"domains": Domains, "volumes": Volumes, "bridges": Bridges, "filter": PacketFilter}
 DRIVER_METHODS = sorted(

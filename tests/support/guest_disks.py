@@ -10,12 +10,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from girginosvm.backup.file_source import FileSource
 from girginosvm.backup.restic.repository import Repository
 from girginosvm.backup.stores import open_destination
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.parsing.units import MIB
 from tests.integration.test_vm_backups import BackupNode
+from tests.support.file_source import FileSource
 from tests.support.node_processes import REPO, Node
 
 

@@ -31,7 +31,7 @@ from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.on_host.cloud_init import network_config
-from girginosvm.features.vm.vm.on_host.load_desired import desired_vms
+from girginosvm.features.vm.vm.on_host.load_desired import readable_vms
 from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.net.bridges import NetlinkBridges
@@ -177,7 +177,7 @@ class Guest(Namespace):
     def __init__(self, lab, node, vm):
         super().__init__(lab.stack)
         self.id, self.node, self.generation = vm, node, 1
-        (self.nic,) = next(each for each in desired_vms(lab.engine.reader, node.context) if each.id == vm).nics
+        (self.nic,) = next(each for each in readable_vms(lab.engine.reader, node.context)[0] if each.id == vm).nics
         self.address, self.address6 = self.nic.address, self.nic.address6.partition("/")[0]
         nics = (ObservedNic(self.nic.mac, self.nic.bridge, self.nic.tap),)
         node.domains[vm] = ObservedDomain(id=vm, name=vm, managed=True, power=PowerState.RUNNING, nics=nics)

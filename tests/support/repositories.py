@@ -82,7 +82,7 @@ def restored_checksum(repository: Repository, snapshot: str, name: str = DISK) -
     def write(offset: int, data: bytes) -> None:
         content[offset : offset + len(data)] = data
 
-    repository.restore_disk(snapshot, name, write)
+    restore_disk(repository, snapshot, name, write)
     return hashlib.sha256(content).hexdigest()
 
 
@@ -106,3 +106,9 @@ def restic(store: Store, *arguments: str) -> bytes:
     result = subprocess.run(["restic", "--no-cache", *arguments], env=environment, capture_output=True, check=False)
     assert result.returncode == 0, result.stderr.decode()
     return result.stdout
+
+
+def restore_disk(repository, snapshot, name, write):
+    """Call ``write(offset, data)`` from several threads, for all of a disk but its zeros."""
+    with repository.open_disk(snapshot, name) as disk:
+        disk.copy(write, None)

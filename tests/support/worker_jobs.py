@@ -6,12 +6,14 @@ import os
 import signal
 import subprocess
 import tempfile
+import threading
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NoReturn
 
 import msgspec
 
-from girginosvm.core.backup.jobs import Job, ReportProgress, wait_until_cancelled
+from girginosvm.core.backup.jobs import Job, ReportProgress
 from girginosvm.core.errors import Conflict, HostError
 from girginosvm.core.texts.phrases import phrase
 
@@ -99,3 +101,9 @@ class RunScript(Job[str], frozen=True):
             if result.returncode:
                 raise HostError("worker-failed", output.read())
             return output.read()
+
+
+def wait_until_cancelled() -> NoReturn:
+    """Block the main thread of a job that serves something. Raises JobCancelled."""
+    while True:
+        threading.Event().wait(1)

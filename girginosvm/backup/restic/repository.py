@@ -15,7 +15,7 @@ from girginosvm.backup.restic.disk_writer import DiskWriter, has_all, write_file
 from girginosvm.backup.restic.files import Documents, is_broken
 from girginosvm.backup.restic.index import Index, load_index
 from girginosvm.backup.restic.keys import open_repository, prepare_repository
-from girginosvm.backup.restic.reader import BlobReader, StoredDisk, Write
+from girginosvm.backup.restic.reader import BlobReader, StoredDisk
 from girginosvm.backup.restic.threads import OnProgress, Progress, for_each, reuse_freed_memory
 from girginosvm.backup.restic.trees import ChunkList, SnapshotFile, SnapshotTotals, encode_tree
 from girginosvm.core.backup.destinations import FileKind, FileMissing, Store
@@ -113,11 +113,6 @@ class Repository:
     def read_file(self, snapshot: str, name: str) -> bytes:
         with self.open_disk(snapshot, name) as file:
             return file.read(0, file.size_bytes)
-
-    def restore_disk(self, snapshot: str, name: str, write: Write, on_progress: OnProgress | None = None) -> None:
-        """Call ``write(offset, data)`` from several threads. Zeros are left out: the target must read as zeros."""
-        with self.open_disk(snapshot, name) as disk:
-            disk.copy(write, on_progress)
 
     @contextmanager
     def open_disk(self, snapshot: str, name: str) -> Iterator[StoredDisk]:

@@ -16,9 +16,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from typing import Any, ClassVar, Final, Generic, NamedTuple, NoReturn, TypeVar, get_args, get_origin
+from typing import Any, ClassVar, Final, Generic, NamedTuple, TypeVar, get_args, get_origin
 
 import msgspec
 
@@ -61,12 +60,6 @@ class TryWorker(Job[None], frozen=True):
 
 class JobCancelled(BaseException):
     """Raised in the main thread of a cancelled job, and by its ``ReportProgress`` in any thread."""
-
-
-def wait_until_cancelled() -> NoReturn:
-    """Block the main thread of a job that serves something. Raises JobCancelled."""
-    while True:
-        threading.Event().wait(1)
 
 
 class Served(NamedTuple, Generic[R]):

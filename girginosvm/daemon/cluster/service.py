@@ -157,11 +157,6 @@ class MembershipService:
         """Another member reports that this node was removed."""
         return self._removed
 
-    @property
-    def declared_lost(self) -> bool:
-        """Another member reports that the cluster was recovered without this node."""
-        return self._declared_lost
-
     def set_port(self, port: int) -> None:
         """Record the port that was opened; the settings may leave the choice to the system."""
         self._port = port

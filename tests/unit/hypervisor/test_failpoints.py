@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from girginosvm.hypervisor.drivers import Facts, Volumes
-from girginosvm.hypervisor.failpoints import failpoint_names
+from tests.support.driver_failpoints import failpoint_names
 
 _PROGRAM = """
 import asyncio

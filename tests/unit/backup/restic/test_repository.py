@@ -9,9 +9,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from girginosvm.backup.file_source import FileSource
 from girginosvm.backup.restic import blob_writer, packs, trees
 from girginosvm.core.errors import HostError
+from tests.support.file_source import FileSource
 from tests.support.repositories import (
     DISK,
     MIB,
@@ -19,6 +19,7 @@ from tests.support.repositories import (
     WatchedStore,
     directory_store,
     open_repository,
+    restore_disk,
     restored_checksum,
 )
 
@@ -113,7 +114,7 @@ def test_holes_and_discarded_ranges_of_a_large_disk_are_not_read(repository, tmp
 
     written = []
     for summary in (first, second):
-        repository.restore_disk(summary.snapshot_id, DISK, lambda at, data: written.append((at, hashlib.sha256(data))))
+        restore_disk(repository, summary.snapshot_id, DISK, lambda at, data: written.append((at, hashlib.sha256(data))))
     assert (first.read_bytes, second.read_bytes, second.is_incremental) == (4 * MIB, 0, True)
     assert [(at, checksum.digest()) for at, checksum in written] == [(100 << 30, hashlib.sha256(data).digest())]
 

@@ -13,7 +13,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.daemon.cluster import service as module
 from girginosvm.daemon.cluster.identity import NodeIdentity
-from girginosvm.daemon.cluster.service import MembershipService
+from girginosvm.daemon.cluster.service import DECLARED_LOST_NOTICE, MembershipService
 from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.http.certificates.tls import CertificateStore
 
@@ -81,7 +81,7 @@ async def test_removal_report_of_one_member_outweighs_others(
     """A member that does not know of the removal yet has not applied that entry."""
     answers.update({N2: MEMBER, N3: REMOVED | {"recovered": "yes"}})
     await membership.check_if_removed()
-    assert (membership.removed, membership.declared_lost) == (True, True)
+    assert (membership.removed, membership.notices) == (True, ("", DECLARED_LOST_NOTICE))
 
 
 async def test_contact_with_leader_disproves_removal_report(

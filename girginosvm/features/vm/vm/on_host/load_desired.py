@@ -34,7 +34,6 @@ _ROW_ERRORS: Final = (NotFound, LookupError, ValueError, msgspec.MsgspecError)
 _ON_THIS_NODE: Final = "vm.node = ?"
 _ONE_VM: Final = "vm.id = ?"
 _SOME_VMS: Final = "vm.id IN (SELECT value FROM json_each(?))"
-_ARRIVING: Final = "vm.id IN (SELECT vm FROM vm_migration WHERE target = ?)"
 _STANDBY: Final = "vm.id IN (SELECT r.vm FROM replica r JOIN vm v ON v.id = r.vm WHERE r.node = ? AND r.node <> v.node)"
 _LATER_STOP: Final = """SELECT 1 FROM operation
   WHERE subject_id = ? AND kind = 'vm.stop' AND (state = 'running' OR created_index > ?) LIMIT 1"""
@@ -65,16 +64,11 @@ class _DiskWithImage(Disk, frozen=True, kw_only=True):
     holder: str
 
 
-def desired_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
-    """All VMs of the context's node, in order of id."""
-    return _load(reader, context, _ON_THIS_NODE)
-
-
 def readable_vms(
     reader: Reader, context: NodeContext, only: Collection[str] | None = None
 ) -> tuple[tuple[DesiredVm, ...], dict[str, str]]:
-    """Return the ``desired_vms`` whose rows can be read, and by ID what is wrong with each of the others. With
-    ``only``, VMs with other IDs are left out."""
+    """Return the VMs of the context's node whose rows can be read, in order of ID, and by ID what is wrong with each
+    of the others. With ``only``, VMs with other IDs are left out."""
     condition, value = _ON_THIS_NODE, context.node
     if only is not None:
         nodes = reader.mapping(f"SELECT id, node FROM vm WHERE {_SOME_VMS} ORDER BY id", (_as_json(only),))
@@ -92,14 +86,6 @@ def readable_vms(
 
 def _as_json(ids: Collection[str]) -> str:
     return msgspec.json.encode(sorted(ids)).decode()
-
-
-def arriving_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:
-    """Return the VMs that move to the context's node, in order of ID.
-
-    Their disks still have the paths on the source.
-    """
-    return _load(reader, context, _ARRIVING)
 
 
 def standby_vms(reader: Reader, context: NodeContext) -> tuple[DesiredVm, ...]:

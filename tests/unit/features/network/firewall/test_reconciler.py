@@ -11,7 +11,7 @@ from girginosvm.features.network.firewall.reconciler import FirewallReconciler
 from girginosvm.features.network.firewall.rules import FirewallRule
 from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.vm.vm.on_host.host_state import current_taps
-from girginosvm.features.vm.vm.on_host.load_desired import desired_vms
+from girginosvm.features.vm.vm.on_host.load_desired import readable_vms
 from tests.support.feature_engine import ADMIN
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import create_vm
@@ -72,7 +72,7 @@ async def test_refused_rules_leave_the_old_ones_and_keep_only_their_vm_from_star
     assert node.row("SELECT problem FROM operation WHERE id = ?", operation) == {"problem": "out of memory"}
     shown = await show_firewall(node.context, ShowFirewall(vm=node.vm), ADMIN)
     assert (shown.state, shown.rules[0].ports, shown.observed_rules[0].ports) == ("failed", "80,443", "22")
-    taps = current_taps(desired_vms(node.engine.reader, node.context), await node.host.filter.observe())
+    taps = current_taps(readable_vms(node.engine.reader, node.context)[0], await node.host.filter.observe())
     assert taps == {node.row("SELECT tap FROM vm_nic WHERE vm = ?", other)["tap"]}
 
 

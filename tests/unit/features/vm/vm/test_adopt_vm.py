@@ -13,7 +13,7 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.queries import ListDisks
 from girginosvm.features.vm.vm.adoption import AdoptVm
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
-from girginosvm.features.vm.vm.on_host.load_desired import desired_vms
+from girginosvm.features.vm.vm.on_host.load_desired import readable_vms
 from girginosvm.features.vm.vm.queries import ListVms, ShowVm
 from girginosvm.features.vm.vm.reports import ReportUnmanagedVms, ReportVm
 from tests.support.feature_engine import NODE, Engine
@@ -73,7 +73,7 @@ def test_adopted_vm_is_not_built_filtered_or_deleted(engine: Engine) -> None:
         log=None,
         progress={},
     )
-    (desired,) = desired_vms(engine.reader, context)
+    (desired,) = readable_vms(engine.reader, context)[0]
     assert (desired.disks, desired.nics) == ((), ())
     with pytest.raises(SafetyCheckFailed, match=DISK.path):
         engine.run(DestroyVm(vm=VM, purge=True, force=True))

@@ -20,7 +20,7 @@ from girginosvm.features.vm.repair.rebuild import RebuildVm
 from girginosvm.features.vm.snapshot.clone import CloneVm
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.vm.commands import DestroyVm
-from girginosvm.features.vm.vm.on_host.load_desired import desired_vms
+from girginosvm.features.vm.vm.on_host.load_desired import readable_vms
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.vm.on_host.task_executor import TaskExecutor
 from girginosvm.features.vm.vm.power import RebootVm, StopVm
@@ -120,7 +120,7 @@ async def test_node_with_old_database_does_not_revert_again(harness):
     vm = await running(harness, "web")
     await do(harness, CreateSnapshot(vm=vm, name="one"))
     response = harness.run(RevertSnapshot(vm=vm, snapshot="one"))
-    (old,) = desired_vms(harness.engine.reader, harness.context)
+    (old,) = readable_vms(harness.engine.reader, harness.context)[0]
     await harness.wait_for(lambda: finished_state(harness, response), "the revert")
     before = events_of(harness, vm)
     with pytest.raises(Problem, match="has ended already"):

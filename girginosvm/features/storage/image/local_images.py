@@ -59,22 +59,13 @@ def add_image(
 ) -> str:
     """Record an image that a node has, and return its name, which has a number if ``name`` is taken."""
     name = free_name(tx, name)
-    tx.insert(
-        "image",
-        **msgspec.structs.asdict(file),
-        created_index=tx.index,
+    _insert(
+        tx,
+        file,
+        node,
         name=name,
-        version="",
-        format="qcow2",
-        min_disk_gb=0,
         firmware=firmware,
-        signed=0,
         source=UPLOADED,
-        node=node,
-        state="ready",
-        problem_code="",
-        problem="",
-        created_at_ms=tx.log_time_ms,
         is_iso=int(is_iso),
         origin=origin,
         customer=customer,
@@ -87,24 +78,26 @@ def add_guest_of_selftest(tx: Tx, name: str, node: str, *, sha256: str, size_byt
     """Record the image of the acceptance test, and return its ID. No node has a file of it before it needs one."""
     require_free_name(tx, name)
     image = tx.new_id()
+    _insert(tx, ImageFile(image, sha256, size_bytes, MIB), node, name=name, firmware="", source=BUILT_IN)
+    return image
+
+
+def _insert(tx: Tx, file: ImageFile, node: str, **columns: str | int) -> None:
     tx.insert(
         "image",
-        **msgspec.structs.asdict(ImageFile(image, sha256, size_bytes, MIB)),
+        **msgspec.structs.asdict(file),
         created_index=tx.index,
-        name=name,
         version="",
         format="qcow2",
         min_disk_gb=0,
-        firmware="",
         signed=0,
-        source=BUILT_IN,
         node=node,
         state="ready",
         problem_code="",
         problem="",
         created_at_ms=tx.log_time_ms,
+        **columns,
     )
-    return image
 
 
 def discard_file(tx: Tx, image: str, node: str) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import cast
 
 from girginosvm.core.host.replica_types import ReplicaNode, ReplicaSpec
-from girginosvm.hypervisor.drivers import Replicas
+from girginosvm.hypervisor.storage_drivers import Replicas
 from tests.drivers.replica_hosts import ReplicaHost, ReplicaHosts
 from tests.support.lab.kernel_host import KernelHost, KernelHosts
 from tests.support.lab.remote_replicas import RemoteReplicas, start_service

@@ -12,12 +12,12 @@ from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.parsing.units import MIB
-from girginosvm.hypervisor.drivers import Replicas
 from girginosvm.hypervisor.fake.devices import FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.replica_link import ReplicaLink
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.storage_drivers import Replicas
 
 DISK_BYTES = 32 * MIB
 

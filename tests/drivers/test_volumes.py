@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.hypervisor.drivers import Volumes
 from girginosvm.hypervisor.fake.devices import FakeVolumes
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.storage.volumes import HostVolumes
+from girginosvm.hypervisor.storage_drivers import Volumes
 from tests.support.volume_scenarios import SCENARIOS
 
 Scenario = Callable[[Volumes, str], Awaitable[None]]

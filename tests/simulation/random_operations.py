@@ -22,9 +22,10 @@ from girginosvm.features.storage.pool.commands import AddPool, RemovePool
 from girginosvm.features.vm.vm.adoption import AdoptVm
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.vm.power import RebootVm, StartVm, StopVm
-from girginosvm.hypervisor.drivers import Domains, Volumes
+from girginosvm.hypervisor.drivers import Domains
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.network_drivers import Bridges, PacketFilter
+from girginosvm.hypervisor.storage_drivers import Volumes
 from tests.simulation.simulated_node import Node, VirtualTimeLoop
 from tests.support import node_audit
 from tests.support.driver_failpoints import failpoint_names

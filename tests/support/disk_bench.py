@@ -21,9 +21,9 @@ from girginosvm.features.storage.health.reconciler import StorageHealthReconcile
 from girginosvm.features.storage.health.requests import ShowStorageHealth
 from girginosvm.features.storage.health.responses import PartHealth, StorageHealth
 from girginosvm.features.storage.pool.commands import AddPool
-from girginosvm.hypervisor.drivers import Disks
 from girginosvm.hypervisor.fake.disks import FakeDisks
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.storage_drivers import Disks
 from tests.support.feature_engine import ADMIN, NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import add_pool, create_cluster, create_vm, find_pool

@@ -8,7 +8,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.host.pool_paths import default_format, disk_path, lvm_names, lvm_pool
 from girginosvm.core.parsing.units import MIB
-from girginosvm.hypervisor.drivers import Volumes
+from girginosvm.hypervisor.storage_drivers import Volumes
 
 VM = "0a1b2c3d-0000-4000-8000-000000000001"
 EXTENT_BYTES = 4 * MIB

@@ -234,7 +234,7 @@ class PoolFacts(msgspec.Struct, frozen=True):
 class VolumeSpec(msgspec.Struct, frozen=True, kw_only=True):
     """A volume to create. ``base`` is the path of an image on this node, or empty for a volume that reads as zeros.
 
-    ``pool`` is the path of its pool (``core/pool_paths``). Only files do without: theirs is their directory. A logical
+    ``pool`` is the path of its pool (``pool_paths.py``). Only files do without: theirs is their directory. A logical
     volume is raw, has all of the image, and can be larger than ``size_bytes``, which is rounded up.
 
     With ``origin`` it is an instant copy of that raw volume of the same pool, and has its size: a thin snapshot, or a

@@ -49,8 +49,9 @@ from girginosvm.http.backend import Result
 from girginosvm.http.certificates.tls import CertificateStore
 from girginosvm.http.peer_client import PeerClient
 from girginosvm.hypervisor.disks.driver import HostDisks
-from girginosvm.hypervisor.drivers import Disks, Host
+from girginosvm.hypervisor.drivers import Host
 from girginosvm.hypervisor.fake.probes import FakeProbes
+from girginosvm.hypervisor.storage_drivers import Disks
 from girginosvm.hypervisor.tcp_probes import TcpProbes
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.state.reader import ReaderPool

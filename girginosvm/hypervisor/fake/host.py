@@ -6,18 +6,7 @@ from pathlib import Path
 
 from girginosvm.core.clock import SystemClock
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
-from girginosvm.hypervisor.drivers import (
-    CloudInitSeeds,
-    Disks,
-    Domains,
-    Facts,
-    Images,
-    Leases,
-    Migrations,
-    Replicas,
-    Volumes,
-    WarmStandbys,
-)
+from girginosvm.hypervisor.drivers import Domains, Facts, Leases, Migrations, WarmStandbys
 from girginosvm.hypervisor.failpoints import with_failpoints
 from girginosvm.hypervisor.fake.consoles import FakeConsoles
 from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
@@ -38,6 +27,7 @@ from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
 from girginosvm.hypervisor.storage.image_store import ImageStore
+from girginosvm.hypervisor.storage_drivers import CloudInitSeeds, Disks, Images, Replicas, Volumes
 from girginosvm.hypervisor.trial.fake import FakeTrials, MigrationsWithMarkers
 from girginosvm.hypervisor.trial.interface import Trials
 from girginosvm.hypervisor.vm_drivers import (

@@ -13,18 +13,7 @@ from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
 from girginosvm.hypervisor.conntrack.driver import KernelConnections
 from girginosvm.hypervisor.disks.driver import HostDisks
 from girginosvm.hypervisor.drbd.replicas import DrbdReplicas
-from girginosvm.hypervisor.drivers import (
-    CloudInitSeeds,
-    Disks,
-    Domains,
-    Facts,
-    Images,
-    Leases,
-    Migrations,
-    Replicas,
-    Volumes,
-    WarmStandbys,
-)
+from girginosvm.hypervisor.drivers import Domains, Facts, Leases, Migrations, WarmStandbys
 from girginosvm.hypervisor.failpoints import with_failpoints
 from girginosvm.hypervisor.guest_probe.driver import LibvirtGuestProbes
 from girginosvm.hypervisor.lease.driver import HostLeases
@@ -48,6 +37,7 @@ from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbou
 from girginosvm.hypervisor.storage import qemu_img
 from girginosvm.hypervisor.storage.image_store import ImageStore
 from girginosvm.hypervisor.storage.volumes import HostVolumes
+from girginosvm.hypervisor.storage_drivers import CloudInitSeeds, Disks, Images, Replicas, Volumes
 from girginosvm.hypervisor.trial.driver import HostTrials
 from girginosvm.hypervisor.trial.interface import Trials
 from girginosvm.hypervisor.vm_drivers import (

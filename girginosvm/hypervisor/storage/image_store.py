@@ -23,10 +23,10 @@ from girginosvm.core.parsing.units import format_size
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.backup import file_copy
-from girginosvm.hypervisor.drivers import FetchInto
 from girginosvm.hypervisor.storage.image_files import iso_directory
 from girginosvm.hypervisor.storage.mirror_client import http_response, is_url, open_regular_file
 from girginosvm.hypervisor.storage.qcow2 import read_header, unsafe_image_error
+from girginosvm.hypervisor.storage_drivers import FetchInto
 
 _CHUNK_BYTES: Final = 1024 * 1024
 _SUFFIXES: Final = ("qcow2", "raw", "qcow2.part", "raw.part")

@@ -5,7 +5,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from girginosvm.hypervisor.drivers import Facts, Volumes
+from girginosvm.hypervisor.drivers import Facts
+from girginosvm.hypervisor.storage_drivers import Volumes
 from tests.support.driver_failpoints import failpoint_names
 
 _PROGRAM = """

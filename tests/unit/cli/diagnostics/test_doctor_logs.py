@@ -15,7 +15,8 @@ from girginosvm.features.vm.vm.reports import ReportVm
 from tests.support.feature_engine import NODE, START_MS, Engine
 from tests.support.log_recorder import LogRecorder
 from tests.support.node_records import create_vm
-from tests.support.recorded_log import record_cluster, record_images, record_networks, record_storage
+from tests.support.recorded_log import record_cluster
+from tests.support.recorded_resources import record_images, record_networks, record_storage
 from tests.unit.cli.diagnostics.test_log_causes import AVC, IO_ERROR
 
 SPLIT_BRAIN = "Split-Brain detected but unresolved, dropping connection!"

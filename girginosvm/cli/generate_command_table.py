@@ -45,13 +45,24 @@ def command_table(registry: Registry) -> tuple[list[dict[str, Any]], dict[str, s
 
 
 def module_source(registry: Registry) -> str:
-    """Return the source of ``command_table.py``, with a line for each command to avoid merge conflicts."""
+    """Return the source of ``command_table.py``, with one field on each line, so that a difference can be read."""
     commands, list_paths = command_table(registry)
-    lines = "".join(f"    {command!r},\n" for command in commands)
+    lines = "".join(map(_command_source, commands))
+    paths = "".join(f"    {resource!r}: {path!r},\n" for resource, path in list_paths.items())
     return (
         f"{_HEAD}COMMANDS: Final[tuple[CliCommand, ...]] = (\n{lines})\n"
-        + f"LIST_PATHS: Final[dict[str, str]] = {list_paths!r}\n"
+        + f"LIST_PATHS: Final[dict[str, str]] = {{\n{paths}}}\n"
     )
+
+
+def _command_source(command: dict[str, Any]) -> str:
+    lines = []
+    for key, value in command.items():
+        if key in ("fields", "examples") and value:
+            lines += [f"{key!r}: [", *(f"    {item!r}," for item in value), "],"]
+        else:
+            lines.append(f"{key!r}: {value!r},")
+    return "    {\n" + "".join(f"        {line}\n" for line in lines) + "    },\n"
 
 
 def _describe_action(request_type: type[Request]) -> dict[str, Any]:

@@ -17,6 +17,7 @@ from tests.support import syntax_trees
 FEATURES = Path(__file__).parents[2] / "girginosvm/features"
 # These run on one node only, because they use the host or its clock.
 SINGLE_NODE_FILES = (
+    "acme_client.py",
     "address_waits.py",
     "attempt.py",
     "bookings.py",
@@ -42,6 +43,7 @@ SINGLE_NODE_FILES = (
     "handlers.py",
     "host_state.py",
     "json_client.py",
+    "kept_credentials.py",
     "kvm.py",
     "services.py",
     "ldap.py",
@@ -81,6 +83,7 @@ SINGLE_NODE_FILES = (
     "history_files.py",
     "sampler.py",
     "shared_serial.py",
+    "shared_state.py",
     "task_executor.py",
     "totp.py",
     "trial_boot.py",

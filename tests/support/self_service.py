@@ -9,9 +9,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from girginosvm.core.access import Actor
+from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
 from girginosvm.core.backup.destinations import DestinationSettings
+from girginosvm.core.errors import Problem
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.access.customer.commands import ChangeCustomer
@@ -38,6 +39,7 @@ from tests.support.tenant_api import ORIGIN, Portal, TenantClient, serve_tenants
 NODE_NAME = "secret-host"
 DESTINATION_NAME = "secret-store"
 OPERATOR = replace(ADMIN, name="secret-operator")
+BILLING = Actor("token", "t", "shop", Role.BILLING)
 SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada@desk"
 
 
@@ -133,6 +135,14 @@ class Hosting(CustomerCluster):
     def run(self, command: Command, **options: Any) -> Any:
         return super().run(command, **{"actor": OPERATOR, **options})
 
+    def refusal(self, command: Command, **options: Any) -> str:
+        """Apply a command, and return the code of its error, or an empty string."""
+        try:
+            self.run(command, **options)
+        except Problem as problem:
+            return problem.code
+        return ""
+
     def actor_of(self, client: TenantClient, customer: str) -> Actor:
         """Return the actor with which the commands of a tenant are applied."""
         return Tenant(customer=customer, user=client.user, name="tenant@example.org", role=TenantRole.OWNER).actor
@@ -145,9 +155,9 @@ class Hosting(CustomerCluster):
 
 
 @asynccontextmanager
-async def serve_hosting(root: Path) -> AsyncIterator[Hosting]:
+async def serve_hosting(root: Path, level: int = 3) -> AsyncIterator[Hosting]:
     """Serve the tenant routes for the two customers during the block."""
-    hosting = Hosting()
+    hosting = Hosting(level=level)
     try:
         async with serve_tenants(hosting.engine, root) as portal:
             hosting.furnish(portal)

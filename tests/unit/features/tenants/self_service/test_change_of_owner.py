@@ -23,7 +23,7 @@ from girginosvm.features.vm.snapshot.commands import CreateSnapshot, DeleteSnaps
 from girginosvm.features.vm.vm.commands import CreateVm
 from tests.support.feature_engine import NODE, Engine
 from tests.support.node_records import create_cluster
-from tests.support.self_service import SSH_KEY, Hosting
+from tests.support.self_service import BILLING, SSH_KEY, Hosting
 
 USER_DATA = "sealed user-data"
 LOGIN, NO_LOGIN = ([SSH_KEY], USER_DATA), ([], "")
@@ -207,3 +207,28 @@ async def test_billing_system_cannot_choose_a_mac_address(hosting: Hosting) -> N
     command = CreateVm(name="new", image=hosting.own["image-id"], project="acme", mac="02:00:00:00:00:01")
     with pytest.raises(Forbidden, match="MAC"):
         hosting.engine.run(command, actor=Actor("token", "t", "shop", Role.BILLING))
+
+
+@pytest.mark.xfail(reason="a restore in place does not ask whose data the backup has", raises=AssertionError)
+async def test_backup_of_the_former_customer_does_not_replace_the_disks_of_the_new_one(new_hosting: Hosting) -> None:
+    new_hosting.run(ChangeVm(vm=new_hosting.foreign["vm-id"], project="acme"), actor=BILLING)
+    assert new_hosting.refusal(RestoreBackup(backup=new_hosting.foreign["backup"], replace=True, purge=True))
+
+
+@pytest.mark.xfail(
+    reason="a VM takes its reverse DNS name and its firewall to the next customer", raises=AssertionError
+)
+@pytest.mark.parametrize(
+    ("part", "body"),
+    [
+        ("reverse-dns", {"name": "mail.former.example"}),
+        ("firewall", {"rules": [{"source": "198.51.100.7", "comment": "office of the former customer"}]}),
+    ],
+    ids=["reverse-dns", "firewall"],
+)
+async def test_new_customer_reads_no_texts_of_the_former_one(new_hosting: Hosting, part: str, body: object) -> None:
+    vm = new_hosting.foreign["vm-id"]
+    answer = await new_hosting.bob.send("POST", f"/v1/vms/{vm}/{part}", body)
+    assert answer.code == "", answer.text
+    new_hosting.run(ChangeVm(vm=vm, project="acme"), actor=BILLING)
+    assert "former" not in json.dumps(await new_hosting.get(f"/v1/vms/{vm}/{part}"))

@@ -28,7 +28,7 @@ from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.support.feature_engine import NODE, Engine
-from tests.support.feature_reconciler import ReconcilerHarness
+from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.node_records import add_node, create_cluster, create_vm
 from tests.support.replica_records import report_vm, run_vm
 
@@ -179,3 +179,23 @@ async def test_guest_is_slowed_down_beyond_the_volume_of_its_plan(engine: Engine
         else:
             harness.run(RemoveTrafficVolume(plan="small"))
         await wait_for_speed(200, 0)
+
+
+@pytest.mark.xfail(reason="nothing counts what leaves a VPC through its gateway", raises=AssertionError)
+async def test_traffic_through_the_gateway_of_a_vpc_is_counted(engine: Engine, tmp_path: Path) -> None:
+    """Every guest of the fake host sends all the time. If the gateway gets counters, that host has to fill them."""
+    create_cluster(engine)
+    vpc = engine.run(CreateVpc(name="inner", cidr="10.9.0.0/24", isolated=False))["network"]
+    outside, inside = create_vm(engine, "outside")["vm"], create_vm(engine, "inside", network=vpc)["vm"]
+    harness = ReconcilerHarness(engine, tmp_path)
+    features = [feature for feature in REGISTRY.features if feature.name in ("network", "firewall", "vm")]
+    harness.on_report = harness.trigger
+    async with harness.run_reconcilers(*(one for feature in features for one in feature.reconcilers(harness.context))):
+        await harness.wait_for(lambda: len(engine.rows("SELECT 1 FROM vm_found WHERE state = 'running'")) == 2, "VMs")
+    reconciler = TrafficReconciler(harness.context)
+    for _ in range(100):  # the counters grow once in a millisecond
+        pass_time(engine, REPORT_INTERVAL_MS)
+        await run_round(reconciler)
+        if traffic(engine, outside).sent_bytes:
+            break
+    assert [traffic(engine, vm).sent_bytes > 0 for vm in (outside, inside)] == [True, True]

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -48,3 +51,29 @@ def test_a_policy_replaces_the_backups_of_a_vm_and_the_center_also_across_a_kill
     assert node.call("POST", POLICIES, {"name": "nightly", "center": False})["vms"] == ["default/web"]
     node.call("DELETE", f"{POLICIES}/nightly")
     assert (node.call("GET", POLICIES)["items"], node.listed(web)) == ([], [backup["id"]])
+
+
+def back_up_by_policy(node: BackupNode) -> Any:
+    """Create the VM "web" and a policy for it and the center, run that once, and return the backup of the VM."""
+    web = node.create_vm("web")
+    node.call("POST", POLICIES, {"name": "nightly", "destination": "nas", "all_vms": True, "center": True})
+    node.call("POST", f"{POLICIES}/nightly/run", {})
+    wait_until_done(node)
+    return node.call("GET", f"/v1/vm-backups/{node.listed(web)[0]}")
+
+
+@pytest.mark.xfail(reason="a backup creates a lost repository again, and marks no earlier one", raises=AssertionError)
+def test_next_backup_marks_those_of_a_lost_repository_as_damaged(node: BackupNode) -> None:
+    lost = back_up_by_policy(node)
+    node.call("POST", f"/v1/vm-backups/{lost['id']}/protect", {})
+    shutil.rmtree(node.share / lost["repository"])
+    node.back_up(lost["vm"])
+    node.wait_for("/v1/operations", lambda reply: all(each["state"] != "running" for each in reply["items"]))
+    assert node.call("GET", f"/v1/vm-backups/{lost['id']}")["state"] == "damaged"
+
+
+@pytest.mark.xfail(reason="doctor does not ask whether a backup would outlast its host", raises=AssertionError)
+def test_doctor_warns_if_the_only_backup_of_a_vm_is_on_its_own_host(node: BackupNode) -> None:
+    back_up_by_policy(node)
+    warnings = [check["says"] for check in node.call("GET", "/v1/doctor")["checks"] if check["state"] != "ok"]
+    assert any(re.search(r"\b(nas|web)\b", text) for text in warnings), warnings

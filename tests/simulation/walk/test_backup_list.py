@@ -4,6 +4,7 @@ import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.features.backup.vm_backup import service
+from girginosvm.features.tenants.usage.intervals import OPEN_MS
 from tests.simulation.walk import join
 from tests.simulation.walk import restore as center
 from tests.simulation.walk.backups import Archive
@@ -86,3 +87,59 @@ async def test_backup_keeps_its_policy_while_the_destination_is_empty(run):
     run.world.archive.repositories.update(repositories)
     await step(run, "ScanDestination", destination="nas", node="h2")
     assert [(each.state, each.policy) for each in backups(run)] == [("complete", "nightly")]
+
+
+async def back_up_by_policy(run):
+    """Let the policy "nightly" back the VM up to the new destination "nas".
+
+    No sequence settles after this: the invariant of events expects a user behind each backup.
+    """
+    await step(run, "add_destination", name="nas")
+    await run.do("SetBackupPolicy", name="nightly", destination="nas", all_vms=True, restore_test="off")
+    await run.do("RunBackupPolicy", policy="nightly")
+    await until(lambda: [(each.state, each.policy) for each in backups(run)] == [("complete", "nightly")])
+    await run.do("wait", seconds=5)
+
+
+async def scan(run, destination):
+    assert await run.do("ScanDestination", destination=destination, node="h2") == ""
+    await until(lambda: outcome(run, "backup.scan") == "done")
+
+
+@pytest.mark.xfail(reason="a scan skips a backup that is listed at another destination", raises=AssertionError)
+def test_copy_of_an_emptied_destination_can_be_scanned_and_restored():
+    async def sequence(run):
+        await back_up_by_policy(run)
+        archive = run.world.archive
+        for place in list(archive.repositories):
+            archive.repositories["offline", place[1]] = archive.repositories.pop(place)
+            archive.passwords["offline", place[1]] = archive.passwords[place]
+        await run.do("add_destination", name="offline")
+        for destination in ("nas", "offline"):
+            await scan(run, destination)
+        intact = [each.id for each in backups(run) if each.state == "complete"]
+        assert intact, [(each.destination, each.state) for each in backups(run)]
+        assert await run.do("RestoreBackup", backup=intact[0], name="copy") == ""
+        await until(lambda: outcome(run, "vm.restore") != "running")
+        assert outcome(run, "vm.restore") == "done"
+
+    run_sequence(sequence, settles=False)
+
+
+@pytest.mark.xfail(reason="a scan lists the backups of a policy as backups on request", raises=AssertionError)
+def test_backup_of_a_policy_is_not_billed_after_a_scan():
+    """The removal of the destination empties the list, as a restore of the center does for the newest backups."""
+
+    async def sequence(run):
+        await run.do("CreateCustomer", name="acme", email="ops@acme.example")
+        await step(run, "ChangeVm", vm="web", project="acme")
+        await back_up_by_policy(run)
+        await run.do("RemoveBackupPolicy", policy="nightly")
+        await run.do("RemoveDestination", destination="nas")
+        await until(lambda: not backups(run))
+        await run.do("add_destination", name="nas")
+        await scan(run, "nas")
+        billed = run.cluster.engine.rows("SELECT kind FROM usage_interval WHERE until_ms = ?", OPEN_MS)
+        assert (len(backups(run)), [row["kind"] for row in billed]) == (1, ["vm"])
+
+    run_sequence(sequence, settles=False)

@@ -72,6 +72,21 @@ def test_rollback_does_not_wait_long_for_a_protection() -> None:
     assert next_step(rollback, replace(facts, now_ms=plan.PROTECTION_PATIENCE_MS)).kind == "turn"
 
 
+@pytest.mark.xfail(reason="an update confirms itself after its time, whatever its nodes do", raises=AssertionError)
+@pytest.mark.parametrize(
+    "node",
+    [
+        pytest.param({"state": "failed"}, id="a late node has returned to the old release"),
+        pytest.param({"state": "done", "turn_at_ms": 1, "is_reachable": False}, id="an updated node is down"),
+    ],
+)
+def test_update_keeps_its_rollback_while_a_node_does_not_work_with_the_release(node: dict[str, Any]) -> None:
+    done = {"state": "done"}
+    facts = cluster(3, 1, v0=done, v1=done, v2=done, o00=node)
+    installed = replace(INSTALLING, state="installed", held_until_ms=facts.now_ms)
+    assert next_step(installed, facts).kind != "confirm"
+
+
 def test_time_without_a_leader_counts_for_no_limit() -> None:
     facts = replace(cluster(3, v1={"state": "turn"}), now_ms=2 * plan.TURN_LIMIT_MS)
     assert next_step(INSTALLING, facts).kind == "give-up"

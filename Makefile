@@ -111,10 +111,10 @@ bench: tools ## the figures, beside what they are compared with; ONLY=move,failo
 rpm: exe ## the package for AlmaLinux 10, in dist
 	@PY=$(PY) nice -n 10 packaging/rpm/build.sh
 
-bundle: rpm ## one signed file that installs girginosvm on AlmaLinux 10; KEY=FILE DEPS=DIR, see docs/install.md
+bundle: rpm ## one signed file that installs girginosvm on AlmaLinux 10; KEY=FILE DEPS=DIR, see docs/start/install.md
 	@KEY=$(KEY) DEPS=$(DEPS) packaging/bundle.sh
 
-releases: ## write and sign the list of a mirror for updates; MIRROR=DIR KEY=FILE DAYS=30, see docs/update-mirror.md
+releases: ## write and sign the list of a mirror for updates; MIRROR=DIR KEY=FILE DAYS=30, see docs/operate/update-mirror.md
 	@KEY=$(KEY) DAYS=$(DAYS) packaging/release_list.sh "$(MIRROR)"
 
 sim: tools ## random walks of a node, storms over a cluster and over its whole write path, in virtual time; SEEDS=100 FIRST=1

@@ -3,7 +3,7 @@
 #
 #   bundle.sh [RPM [OUTPUT]]     from the newest RPM in dist to dist
 #   KEY=FILE   SSH key that signs; a public key if the private one is in an agent. Default: a key for trials.
-#   DEPS=DIR   RPMs that girginosvm requires, for hosts without internet; see docs/install.md
+#   DEPS=DIR   RPMs that girginosvm requires, for hosts without internet; see docs/start/install.md
 set -euo pipefail
 cd "$(dirname "$0")/.."
 fail() { echo "bundle: $*" >&2; exit 1; }

@@ -25,7 +25,7 @@ _END_TIMEOUT_S: Final = 20
 _POLL_S: Final = 0.1
 # Below the ports that the kernel gives to outgoing connections.
 _PORTS: Final = range(20_000, 32_000)
-_HELP_PAGES: Final = ("/problems", "/problems/no-leader", "/docs/", "/docs/install")
+_HELP_PAGES: Final = ("/problems", "/problems/no-leader", "/docs/", "/docs/start/install")
 # The fake host reads only the header: version 2, no backing file, clusters of 64 KiB, a disk of 1 MiB.
 _IMAGE: Final = struct.pack(">4sIQIIQIIQQIIQ", b"QFI\xfb", 2, 0, 0, 16, 1 << 20, 0, 0, 0, 0, 0, 0, 0)
 

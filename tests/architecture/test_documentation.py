@@ -62,9 +62,9 @@ def test_links_and_commands_are_valid(page: Path) -> None:
 
 
 def test_index_lists_every_page() -> None:
-    listed = set(re.findall(r"\]\(((?:development/)?[a-z-]+\.md)\)", (DOCS / "README.md").read_text("utf-8")))
-    pages = [*DOCS.glob("*.md"), *DOCS.glob("development/*.md")]
-    assert listed == {page.relative_to(DOCS).as_posix() for page in pages} - {"README.md"}
+    listed = set(re.findall(r"\]\(([a-z/-]+\.md)\)", (DOCS / "README.md").read_text("utf-8")))
+    pages = {page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md") if page.parent.name != "adr"}
+    assert listed == pages - {"README.md"}
 
 
 def test_each_picture_is_used_described_and_small() -> None:
@@ -81,15 +81,17 @@ def test_each_picture_is_used_described_and_small() -> None:
 
 
 def test_panel_links_to_existing_pages() -> None:
-    scripts = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "assets/web/pages").rglob("*.js"))
-    names = re.findall(r'withDocumentation\(.*, "([a-z-]+)"\)', scripts)
+    scripts = "".join(file.read_text(encoding="utf-8") for file in (ROOT / "assets/web").rglob("*.js"))
+    names = re.findall(r'withDocumentation\(.*, "([^"]+)"\)', scripts)
     assert names
     assert [name for name in names if not (DOCS / f"{name}.md").exists()] == []
 
 
 def test_configuration_page_lists_every_setting_with_its_default() -> None:
     rows = re.findall(
-        r"^\| `([a-z_]+)` \| ([^|]+?) \|", (DOCS / "configuration.md").read_text(encoding="utf-8"), re.MULTILINE
+        r"^\| `([a-z_]+)` \| ([^|]+?) \|",
+        (DOCS / "reference/configuration.md").read_text(encoding="utf-8"),
+        re.MULTILINE,
     )
     documented = {name: default.strip("`") for name, default in rows}
     settings = {setting.name: setting.default for setting in msgspec.structs.fields(Settings) if setting.name != "root"}
@@ -119,7 +121,7 @@ def test_example_that_destroys_something_stands_alone_and_asks(page: Path) -> No
 def test_figures_of_the_readme_are_measured_ones() -> None:
     section = (ROOT / "README.md").read_text(encoding="utf-8").partition("## Figures")[2].partition("\n## ")[0]
     figures = re.findall(r"[0-9][0-9.,]* (?:ms|s|/s)\b", section)
-    measured = (DOCS / "performance.md").read_text(encoding="utf-8")
+    measured = (DOCS / "reference/performance.md").read_text(encoding="utf-8")
     assert figures
     assert [text for text in figures if not re.search(rf"(?<![0-9.,]){re.escape(text)}\b", measured)] == []
 

@@ -44,7 +44,7 @@ def test_installer_names_all_ports() -> None:
 
 
 def test_installation_page_lists_all_ports() -> None:
-    rows = port_table("install.md")
+    rows = port_table("start/install.md")
     assert {name: numbers(*(ports for ports, kinds in rows if name.upper() in kinds)) for name in PORTS} == PORTS
 
 

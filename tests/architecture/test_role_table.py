@@ -1,4 +1,4 @@
-"""The table of roles in docs/security.md is made from the registry. `make golden` writes it."""
+"""The table of roles in docs/security/security.md is made from the registry. `make golden` writes it."""
 
 import os
 import re
@@ -9,7 +9,7 @@ from girginosvm.cli.parsing.aliases import uniform_name
 from girginosvm.core.access import Role, is_allowed
 from girginosvm.features.registry import REGISTRY
 
-PAGE = Path(__file__).parents[2] / "docs/security.md"
+PAGE = Path(__file__).parents[2] / "docs/security/security.md"
 HEAD = "| commands | viewer | operator, also | administrator, also |\n| --- | --- | --- | --- |\n"
 ROLES = (Role.VIEWER, Role.OPERATOR, Role.ADMIN)
 

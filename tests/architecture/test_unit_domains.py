@@ -1,4 +1,4 @@
-"""Each service of the package runs as ``unconfined_service_t``, as docs/selinux.md says.
+"""Each service of the package runs as ``unconfined_service_t``, as docs/security/selinux.md says.
 
 AlmaLinux's policy gives that type to a service whose program has the type ``bin_t``, as all below ``/usr/bin``,
 ``/usr/local/bin`` and ``/usr/libexec`` have that the policy does not name. A shell gets ``initrc_t``, from which

@@ -1,4 +1,4 @@
-"""Texts that users read have one word for each concept (docs/glossary.md)."""
+"""Texts that users read have one word for each concept (docs/reference/glossary.md)."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ ALLOWED = re.compile(r"sanal makine|node-has-machines|`?machines`?(?= \|)", re.I
 def texts() -> Iterator[tuple[str, str]]:
     for path in (
         *ROOT.glob("assets/problems/*.md"),
-        *ROOT.glob("docs/*.md"),
+        *(page for page in ROOT.glob("docs/**/*.md") if page.parent.name not in ("adr", "development")),
         ROOT / "README.md",
         ROOT / "CHANGELOG.md",
     ):

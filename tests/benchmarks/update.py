@@ -44,7 +44,7 @@ def _cost(cluster: UpdateCluster, guest: str, action: Callable[[], object], rele
 
 
 def _upgrade_by_hand(cluster: UpdateCluster) -> None:
-    """As docs/upgrade.md says: no backup, no trial, and no time in which a node has to stay healthy."""
+    """As docs/operate/upgrade.md says: no backup, no trial, and no time in which a node has to stay healthy."""
     for host in cluster.hosts:
         options = ("--bundle", bundle_path(NEW), "--skip-host-test")
         host.run("bash", f"{DATA}/installer/install.sh", *options, timeout=600)

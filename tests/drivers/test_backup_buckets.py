@@ -29,7 +29,7 @@ from tests.support.repositories import DISK, MIB, PASSWORD, MemoryDisk, open_rep
 
 pytestmark = pytest.mark.host
 POLICY, LIFECYCLE = map(
-    json.loads, re.findall(r"```json\n(.*?)```", (REPO / "docs/backup-destinations.md").read_text(), re.S)
+    json.loads, re.findall(r"```json\n(.*?)```", (REPO / "docs/backups/backup-destinations.md").read_text(), re.S)
 )
 DOCUMENTED_ACTIONS = {action for statement in POLICY["Statement"] for action in statement["Action"]}
 SERVICE = "s3.test"

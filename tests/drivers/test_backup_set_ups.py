@@ -20,7 +20,7 @@ from tests.support.repositories import DISK, MIB, PASSWORD, MemoryDisk, open_rep
 
 pytestmark = pytest.mark.host
 REPOSITORY = "CLUSTER/vm/VM"
-PAGE = (REPO / "docs/restore-with-restic.md").read_text()
+PAGE = (REPO / "docs/backups/restore-with-restic.md").read_text()
 
 
 def back_up(spec: DestinationSpec) -> tuple[str, str]:
@@ -99,7 +99,7 @@ def test_restic_alone_restores_through_rclone_and_from_a_pulled_copy_after_the_o
         repository = documented_repository("FTP", REMOTE="old", PATH="site")
         assert checksum_by_restic(repository, **variables) == checksum
 
-        (pull,) = re.findall(r"`(rclone copy [^`]+)`", (REPO / "docs/backup-destinations.md").read_text())
+        (pull,) = re.findall(r"`(rclone copy [^`]+)`", (REPO / "docs/backups/backup-destinations.md").read_text())
         command = pull.replace("REMOTE:PATH", "old:site").replace("DIRECTORY", str(tmp_path / "copy")).split()
         run(*command, **variables)
         with open_destination(spec, retry_s=0) as destination:

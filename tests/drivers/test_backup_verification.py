@@ -15,7 +15,7 @@ from tests.support.repositories import change_byte, files_of
 
 pytestmark = pytest.mark.host
 
-PAGE = Path(__file__).parents[2] / "docs/restore-with-restic.md"
+PAGE = Path(__file__).parents[2] / "docs/backups/restore-with-restic.md"
 
 
 @pytest.fixture(scope="module")

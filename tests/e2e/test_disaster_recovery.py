@@ -1,4 +1,4 @@
-"""All hosts are lost with their disks. The commands of docs/disaster-recovery.md bring the cluster and a guest back."""
+"""All hosts and disks are lost. The commands of docs/backups/disaster-recovery.md bring cluster and guest back."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.support.node_processes import REPO, LocalApi
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
-_PAGE = REPO / "docs/disaster-recovery.md"
+_PAGE = REPO / "docs/backups/disaster-recovery.md"
 _S3_ADDRESS = ("10.77.0.1", 9000)  # on the switch
 _PASSWORD = "correct horse battery"
 _PROGRAM = f'#!/bin/sh\nPYTHONPATH={REPO} PYTHONDONTWRITEBYTECODE=1 exec {sys.executable} -m girginosvm "$@"\n'

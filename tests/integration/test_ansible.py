@@ -156,7 +156,7 @@ def test_ansible_doc_has_each_option_and_its_examples_run(ansible: Controller) -
 
 @pytest.mark.soak
 def test_examples_of_the_manual_run(ansible: Controller, node: AutomationNode) -> None:
-    blocks = re.findall(r"```yaml\n(.*?)```", (REPO / "docs/ansible.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```yaml\n(.*?)```", (REPO / "docs/automate/ansible.md").read_text(), re.DOTALL)
     playbook, inventory = map(yaml.safe_load, blocks)
     command = ("ansible-playbook", "-c", "local", "-i", "localhost,", ansible.write("manual.yml", playbook))
     assert "changed=3" in ansible.run(*command)

@@ -39,7 +39,7 @@ def reader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Reader]:
 @pytest.fixture
 async def ad(reader: Reader, active_directory: Directory) -> Reader:
     Path("ca.pem").write_text(active_directory.ca_cert)
-    recipe = section("identity-providers", "Active Directory")
+    recipe = section("security/identity-providers", "Active Directory")
     assert (await reader.follow(recipe, {"ldaps://dc1.example.com": active_directory.url})).role == "admin"
     return reader
 
@@ -48,7 +48,7 @@ async def ad(reader: Reader, active_directory: Directory) -> Reader:
 async def ipa(reader: Reader, tmp_path_factory: pytest.TempPathFactory):
     with run_freeipa(tmp_path_factory.mktemp("ipa")) as directory:
         Path("ca.crt").write_text(directory.ca_cert)
-        recipe = section("identity-providers", "FreeIPA")
+        recipe = section("security/identity-providers", "FreeIPA")
         assert (await reader.follow(recipe, {"ldaps://ipa.example.com": directory.url})).role == "admin"
         yield reader
 

@@ -38,8 +38,10 @@ CLEAN_UP = {
 
 def list_pages() -> list[Path]:
     """The pages in the order in which a reader meets them."""
-    names = re.findall(r"\]\(([a-z-]+\.md)\)", (DOCS / "README.md").read_text(encoding="utf-8"))
-    return [DOCS / name for name in names]
+    names = re.findall(r"\]\(((?!development/)[a-z/-]+\.md)\)", (DOCS / "README.md").read_text(encoding="utf-8"))
+    pages = [DOCS / name for name in names]
+    assert CLEAN_UP.keys() <= {page.name for page in pages}
+    return pages
 
 
 def create_script(page: Path) -> str:

@@ -132,7 +132,8 @@ def assert_starts(root: Path, variables: dict[str, str], values: Values) -> None
 
 
 def test_each_setting_is_documented_and_has_a_sample(tmp_path: Path) -> None:
-    documented = set(re.findall(r"^\| `([a-z_]+)` \|", (REPO / "docs/configuration.md").read_text(), re.MULTILINE))
+    page = (REPO / "docs/reference/configuration.md").read_text()
+    documented = set(re.findall(r"^\| `([a-z_]+)` \|", page, re.MULTILINE))
     defaults = msgspec.structs.asdict(settings.Settings())
     assert documented == defaults.keys() - {"root"}
     assert documented == {name for name, value in samples(tmp_path).items() if value != defaults[name]}

@@ -74,7 +74,7 @@ def test_installed_package_runs_without_its_source(tmp_path: Path) -> None:
         status, panel = node.get_bytes("/")
         assert status == 200
         scripts = re.findall(rb'src="([^"]+\.js)"', panel)
-        pages = [f"/{script.decode()}" for script in scripts] + ["/problems/no-leader", "/docs/", "/docs/install"]
+        pages = [f"/{script.decode()}" for script in scripts] + ["/problems/no-leader", "/docs/", "/docs/start/install"]
         pages.append("/docs/images/overview.png")
         assert scripts
         assert {page: node.get_bytes(page)[0] for page in pages} == dict.fromkeys(pages, 200)

@@ -46,7 +46,7 @@ def test_vm_whose_disk_is_missing_does_not_start_after_a_join(nodes: tuple[Node,
 def test_image_cannot_be_removed_while_an_adopted_linked_clone_needs_it(
     nodes: tuple[Node, Node], start_node: StartNode
 ) -> None:
-    """The steps of "Join as a new node" in docs/recovery.md."""
+    """The steps of "Join as a new node" in docs/repair/recovery.md."""
     center, node = nodes
     center.upload_image("tiny", node.root / "tiny.qcow2")
     join(node, center, "n2", confirm=True)

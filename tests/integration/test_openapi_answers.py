@@ -110,7 +110,7 @@ def test_generated_client_has_all_routes_and_reads_the_answers(node, tmp_path: P
     ]
     assert node.call("GET", "/v1/vms/one")["state"] == "running"
 
-    example = (REPO / "docs/integrations.md").read_text().partition("```python")[2].partition("```")[0]
+    example = (REPO / "docs/automate/integrations.md").read_text().partition("```python")[2].partition("```")[0]
     example = example.replace("debian-12", "tiny").replace("ca.crt", f"{node.root}/var/lib/girginosvm/pki/ca.crt")
     token = node.call("POST", "/v1/tokens", {"name": "client"})["token"]
     variables = {"GVM": f"https://127.0.0.1:{node.port}", "TOKEN": token, "PYTHONPATH": str(tmp_path)}

@@ -1,4 +1,4 @@
-"""Three nodes of a real earlier release are upgraded as ``docs/upgrade.md`` says, with writes and a protected VM."""
+"""Three nodes of an earlier release are upgraded as docs/operate/upgrade.md says, with writes and a protected VM."""
 
 from __future__ import annotations
 

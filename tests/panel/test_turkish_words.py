@@ -1,4 +1,7 @@
-"""The Turkish catalogues have one word for each concept (docs/glossary.md), and whole phrases. Needs no browser."""
+"""The Turkish catalogues have one word for each concept (docs/reference/glossary.md), and whole phrases.
+
+These tests need no browser.
+"""
 
 from __future__ import annotations
 

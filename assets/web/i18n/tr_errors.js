@@ -643,7 +643,7 @@ export default {
   "the update service of this host is still busy with an earlier request": "bu sunucunun güncelleme servisi hâlâ önceki bir istekle meşgul",
   "wait until it has ended; to see it: journalctl -u girginosvm-update": "bitmesini bekleyin; izlemek için: journalctl -u girginosvm-update",
   "this host was not installed from a bundle, so it has no key with which to verify a release": "bu sunucu bir kurulum paketinden kurulmadığı için sürümü doğrulayacak anahtarı yok",
-  "upgrade this host by hand, as docs/upgrade.md describes": "bu sunucuyu docs/upgrade.md belgesinde anlatıldığı gibi elle yükseltin",
+  "upgrade this host by hand, as docs/operate/upgrade.md describes": "bu sunucuyu docs/operate/upgrade.md belgesinde anlatıldığı gibi elle yükseltin",
   "girginosvm is installed on {address}, but the host has not joined the cluster": "girginosvm {address} üzerine kuruldu, ancak sunucu kümeye katılmadı",
   "on the host, run: girginosvm doctor; then start the installation again": "sunucuda şunu çalıştırın: girginosvm doctor; sonra kurulumu yeniden başlatın",
   "{address} is already node {node} of this cluster": "{address} zaten bu kümenin {node} düğümü",

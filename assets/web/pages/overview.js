@@ -69,13 +69,13 @@ function firstSteps() {
   return rowsOf("images").size
     ? emptyState(
         t("empty.vms"),
-        withDocumentation(t("empty.vms.say"), "getting-started"),
+        withDocumentation(t("empty.vms.say"), "start/getting-started"),
         t("vm.create"),
         to("machines", "new"),
       )
     : emptyState(
         t("empty.images"),
-        withDocumentation(t("empty.images.say"), "getting-started"),
+        withDocumentation(t("empty.images.say"), "start/getting-started"),
         t("image.pull"),
         to("images", "new"),
       );

@@ -1,4 +1,4 @@
-"""Generates ``docs/commands.md`` from the same parsers that print the help. ``make golden`` writes it."""
+"""Generates ``docs/automate/commands.md`` from the same parsers that print the help. ``make golden`` writes it."""
 
 from __future__ import annotations
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from aiohttp import web
 
 from girginosvm.http.pages.html_pages import html_response
+from girginosvm.http.pages.moved_pages import MOVED_PAGES
 from girginosvm.http.routes import route_not_found
 
 if TYPE_CHECKING:
@@ -43,6 +44,9 @@ def routes(directory: Path) -> list[web.RouteDef]:
     async def show_page(request: web.Request) -> web.Response:
         name = request.match_info.get("page", "").rstrip("/")
         if name not in pages:
+            if name in MOVED_PAGES:
+                # A browser would keep a permanent redirect after a rollback to a release that has the old address.
+                return web.Response(status=302, headers={"Location": f"/docs/{MOVED_PAGES[name]}"})
             raise route_not_found(request)
         page = load_page(name)
         header = '<header><a href="/docs/">Documentation</a></header>' if name else ""

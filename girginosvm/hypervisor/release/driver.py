@@ -159,7 +159,7 @@ class HostReleases:
         raise Conflict(
             "release-no-bundle",
             phrase("this host was not installed from a bundle, so it has no key with which to verify a release"),
-            hint=phrase("upgrade this host by hand, as docs/upgrade.md describes"),
+            hint=phrase("upgrade this host by hand, as docs/operate/upgrade.md describes"),
         )
 
 

@@ -1,4 +1,4 @@
-"""Each change on each kind of VM is carried out, or refused for a reason that stands in ``docs/limits.md``.
+"""Each change on each kind of VM is carried out, or refused for a reason that stands in ``docs/reference/limits.md``.
 
 After each cell the invariants of the walk hold, so every disk has its marker. ``tests/e2e/test_combinations.py`` has
 changes on real LVM and DRBD.
@@ -138,7 +138,7 @@ async def revert_to_first_snapshot(run, vm, change):
 
 
 def test_each_refusal_has_its_reason_in_the_docs():
-    limits = (Path(__file__).parents[3] / "docs/limits.md").read_text()
+    limits = (Path(__file__).parents[3] / "docs/reference/limits.md").read_text()
     section = limits.partition("## Combinations")[2].partition("\n## ")[0]
     codes = {"snapshot-elsewhere", *(code for refusals in REFUSALS.values() for code in refusals.values())}
     assert {code for code in codes if f"`{code}`" not in section} == set()

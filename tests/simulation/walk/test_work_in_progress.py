@@ -100,7 +100,7 @@ def recover_on(name):
 
 
 async def rejoin(run, node, exported):
-    """As docs/recovery.md says, the administrator removes the domains of VMs that the cluster has on another node."""
+    """As docs/repair/recovery.md says, the administrator removes the domains of VMs that are on another node."""
     elsewhere, section = {vm.id for vm in run.cluster.vms() if vm.node != node.name}, node.host.state.section
     for vm in elsewhere:
         section("domains").pop(vm, None)

@@ -96,7 +96,7 @@ class AlmaLinuxHost(SystemdHost):
         super().__init__(name, switch=switch, prepare=PREPARE + network)
 
     def start_services(self, images: dict[str, Path]) -> None:
-        """Do what docs/install.md says after the RPM, with a mirror of these images in a directory of the host."""
+        """Do what docs/start/install.md says after the RPM, with a mirror of these images in a directory on it."""
         key = image_mirror.create_mirror(self.files / "srv/images", images)
         (self.files / "etc/girginosvm/girginosvm.toml").write_text(
             f'address = "{self.address}"\nimage_mirror = "/srv/images"\nimage_trust_key = "/srv/images/{key.name}"\n'

@@ -13,7 +13,7 @@ from girginosvm.cli.help import reference, topics
 from girginosvm.cli.parsing import aliases, completion
 
 ALL = (*COMMANDS, *commands.LOCAL_COMMANDS)
-PAGE = Path(__file__).parents[3] / "docs/commands.md"
+PAGE = Path(__file__).parents[3] / "docs/automate/commands.md"
 
 
 def offered(line: str) -> list[str]:

@@ -167,7 +167,7 @@ def other_value(name: str) -> str | int | bool:
 
 
 def test_every_documented_setting_is_read_from_the_file_and_from_its_variable(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[3] / "docs/configuration.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/reference/configuration.md").read_text()
     documented = dict(re.findall(r"^\| `([a-z_]+)` \| (?:`(.*?)`)?", page, re.MULTILINE))
     assert set(documented) == set(Settings.__struct_fields__) - {"root"}
     for name, default in documented.items():

@@ -55,7 +55,10 @@ def test_files_without_a_pass_come_first_then_changed_areas_then_the_oldest_pass
         "restores": ("bb", True, "2030-01-03"),
     }
     results = {file(name).path: Result(commit, passed, 1, day) for name, (commit, passed, day) in passes.items()}
-    changes = {"aa": ["girginosvm/backup/locks.py", file("exports").path, "docs/dhcp.md", file("load").path], "bb": []}
+    changes = {
+        "aa": ["girginosvm/backup/locks.py", file("exports").path, "docs/README.md", file("load").path],
+        "bb": [],
+    }
     expected = [file(name) for name in ("failed", "new", *list(passes)[1:])]
     assert order_files(reversed(expected), results, changes.get) == expected
 

@@ -28,7 +28,7 @@ export function clusterFormPage({ path, title, text, crumb, buttons, obstacle = 
       { class: "head" },
       h("h1", { class: "same" }, title),
       buttons && h("div", { class: "btns end" }, buttons),
-      h("p", { class: "description" }, withDocumentation(text, "clustering")),
+      h("p", { class: "description" }, withDocumentation(text, "operate/clustering")),
     ),
     body,
   );

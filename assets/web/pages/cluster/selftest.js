@@ -156,7 +156,7 @@ export function selftestPage() {
     "div",
     { class: "head" },
     h("h1", { class: "same" }, t("selftest.title")),
-    h("p", { class: "secondary" }, withDocumentation(t("selftest.say"), "acceptance-test")),
+    h("p", { class: "secondary" }, withDocumentation(t("selftest.say"), "start/acceptance-test")),
   );
   return {
     element: h("div", { class: "page selftest" }, heading, error.box, state, actions, body),

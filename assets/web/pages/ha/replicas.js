@@ -70,7 +70,7 @@ const vmsTab = (rest) =>
         { id: "attention", label: t("view.copies"), matches: replicaNeedsAttention, isUnknown: isProtectionStale },
       ],
       chips: [{ id: "node", label: t("col.node"), value: nodeOf, valueText: (value) => value }],
-      empty: () => emptyState(t("empty.replicas"), withDocumentation(t("empty.replicas.say"), "high-availability")),
+      empty: () => emptyState(t("empty.replicas"), withDocumentation(t("empty.replicas.say"), "ha/high-availability")),
       columns: [
         {
           key: "state",

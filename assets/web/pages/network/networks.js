@@ -86,7 +86,7 @@ export const networksPage = (rest) =>
       empty: () =>
         emptyState(
           t("empty.networks"),
-          withDocumentation(t("empty.networks.say"), "networking"),
+          withDocumentation(t("empty.networks.say"), "network/networking"),
           t("network.create"),
           to("network", "new"),
         ),

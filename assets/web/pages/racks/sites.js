@@ -103,7 +103,7 @@ function allSites() {
   const sites = all("sites").sort((a, b) => compare(a.name, b.name));
   if (!sites.length) {
     const buttons = h("div", { class: "btns" }, addButton("rack-add", () => addRack()), addButton("site-add", addSite));
-    const text = h("p", {}, withDocumentation(t("dcim.none.say"), "dcim"));
+    const text = h("p", {}, withDocumentation(t("dcim.none.say"), "operate/dcim"));
     return [moduleNote(), h("div", { class: "empty" }, h("h2", {}, t("dcim.none")), text, buttons)];
   }
   const devicesByRack = Map.groupBy(all("devices"), (device) => device.rack_id);

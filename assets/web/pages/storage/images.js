@@ -95,7 +95,7 @@ export const imagesPage = (rest) =>
       empty: () =>
         emptyState(
           t("empty.images"),
-          withDocumentation(t("empty.images.say"), "images"),
+          withDocumentation(t("empty.images.say"), "vms/images"),
           t("image.pull"),
           to("images", "new"),
           t("image.upload"),

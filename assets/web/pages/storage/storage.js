@@ -150,7 +150,7 @@ function poolsPage(rest) {
       empty: () =>
         emptyState(
           t("empty.pools"),
-          withDocumentation(t("empty.pools.say"), "storage"),
+          withDocumentation(t("empty.pools.say"), "storage/storage"),
           t("pool.create"),
           to("storage", "new"),
         ),

@@ -104,7 +104,7 @@ export function vmsPage() {
     empty: () =>
       emptyState(
         t("empty.vms"),
-        withDocumentation(t("empty.vms.say"), "virtual-machines"),
+        withDocumentation(t("empty.vms.say"), "vms/virtual-machines"),
         t("vm.create"),
         to("machines", "new"),
       ),

@@ -1,9 +1,13 @@
 """The documentation as pages of a node. ``tests/architecture/test_documentation.py`` checks its contents."""
 
 import re
+import subprocess
 from pathlib import Path
 
+from girginosvm.core.system.package_data import DOCS
 from girginosvm.http.pages.documentation import render_page
+from tests.support.node_processes import REPO
+from tests.support.old_release import RELEASES
 from tests.support.sample_server import SampleServer
 
 
@@ -55,6 +59,30 @@ async def test_pictures_of_pages_are_served_and_no_other_files(server: SampleSer
     for other in ("missing.png", "notes.txt", "..%2fother.png"):
         status, body, _ = await server.request("GET", f"/docs/images/{other}", token="")
         assert (status, body["code"]) == (404, "route-missing")
+
+
+def released_addresses() -> list[str]:
+    """The addresses of the pages and pictures of all earlier releases."""
+    commands = (["git", "ls-tree", "-r", "--name-only", release.commit, "docs"] for release in RELEASES.values())
+    files = {file for command in commands for file in subprocess.check_output(command, cwd=REPO, text=True).split()}
+    return sorted("/" + file.removesuffix(".md").removesuffix("README") for file in files)
+
+
+async def test_each_address_of_an_earlier_release_leads_to_its_page_or_section(server: SampleServer):
+    (server.directory / "docs").symlink_to(DOCS)
+    await server.stop()
+    await server.start()
+    addresses = released_addresses()
+    assert "/docs/dhcp" in addresses
+
+    broken = []
+    for address in addresses:
+        async with server.client.get(server.url + address) as response:
+            content, anchor = await response.read(), response.real_url.fragment
+            assert [step.status for step in response.history] in ([], [302]), address
+            if response.status != 200 or (anchor and f'id="{anchor}"'.encode() not in content):
+                broken.append(address)
+    assert broken == []
 
 
 def test_picture_is_found_from_a_page_in_a_folder():

@@ -67,7 +67,7 @@ def follow(engine: Engine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> I
         kind, heading, values = RECIPES[name]
         provider = stack.enter_context(kind(tmp_path, f"{ORIGIN}/sign-in-{name}"))
         reader.imitate(provider.host, provider)
-        checked = await reader.follow(section("identity-providers", heading), values)
+        checked = await reader.follow(section("security/identity-providers", heading), values)
         assert checked.redirect_uris == [provider.redirect_uri]
         return Site(reader, name, provider)
 

@@ -42,7 +42,7 @@ def reader(engine: Engine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> R
 @pytest.fixture
 def follow(reader: Reader, tmp_path: Path) -> Iterator[Any]:
     async def follow(heading: str) -> Chat:
-        (kind, values), recipe = CHATS[heading], section("alert-channels", heading)
+        (kind, values), recipe = CHATS[heading], section("operate/alert-channels", heading)
         url = re.findall(r"`(https://[^`]*)`", recipe)[-1]
         Path("url.txt").write_text(re.sub("|".join(values), lambda match: values[match[0]], url) + "\n")
         Path("token.txt").write_text("tk_planted\n")
@@ -126,7 +126,7 @@ async def test_microsoft_365_takes_mail_through_a_connector(reader: Reader, tmp_
     host = "example-com.mail.protection.outlook.com"
     with ExchangeOnline(tmp_path, host=host, excluded=("PLAIN", "LOGIN")) as server:
         reader.imitate(host, server, 25)
-        await reader.follow(section("alert-channels", "Microsoft 365"))
+        await reader.follow(section("operate/alert-channels", "Microsoft 365"))
         server.has_connector = False
         assert "550 5.7.68" in await reader.failure_of("alert channel test m365")
     assert [mail.recipients for mail in server.mails] == [["ops@example.com"]]

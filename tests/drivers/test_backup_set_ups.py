@@ -20,7 +20,7 @@ from tests.support.repositories import DISK, MIB, PASSWORD, MemoryDisk, open_rep
 
 pytestmark = pytest.mark.host
 REPOSITORY = "CLUSTER/vm/VM"
-PAGE = (REPO / "docs/backups/restore-with-restic.md").read_text()
+PAGE = (REPO / "docs/backups/vm-restore.md").read_text().partition("## Without girginosvm")[2]
 
 
 def back_up(spec: DestinationSpec) -> tuple[str, str]:

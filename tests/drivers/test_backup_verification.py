@@ -15,7 +15,7 @@ from tests.support.repositories import change_byte, files_of
 
 pytestmark = pytest.mark.host
 
-PAGE = Path(__file__).parents[2] / "docs/backups/restore-with-restic.md"
+PAGE = Path(__file__).parents[2] / "docs/backups/vm-restore.md"
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +60,7 @@ def test_the_documented_commands_restore_a_disk_with_restic_alone(node, tmp_path
     node.write(vm, content := text(2))
     backup = node.back_up(vm)
     (tmp_path / "recovery-key.txt").write_text(f"# made today\r\n{node.key()}\r\n")
-    (commands,) = re.findall(r"```sh\n(.*?)```", PAGE.read_text(), re.S)
+    (commands,) = re.findall(r"```sh\n(.*?)```", PAGE.read_text().partition("## Without girginosvm")[2], re.S)
     commands = commands.replace("/mnt/backup/CLUSTER/vm/VM", str(node.share / backup["repository"]))
 
     environment = {"PATH": "/usr/bin", "HOME": str(tmp_path)}

@@ -114,7 +114,7 @@ rpm: exe ## the package for AlmaLinux 10, in dist
 bundle: rpm ## one signed file that installs girginosvm on AlmaLinux 10; KEY=FILE DEPS=DIR, see docs/start/install.md
 	@KEY=$(KEY) DEPS=$(DEPS) packaging/bundle.sh
 
-releases: ## write and sign the list of a mirror for updates; MIRROR=DIR KEY=FILE DAYS=30, see docs/operate/update-mirror.md
+releases: ## write and sign the list of a mirror for updates; MIRROR=DIR KEY=FILE DAYS=30, see docs/operate/updates.md
 	@KEY=$(KEY) DAYS=$(DAYS) packaging/release_list.sh "$(MIRROR)"
 
 sim: tools ## random walks of a node, storms over a cluster and over its whole write path, in virtual time; SEEDS=100 FIRST=1

@@ -1,6 +1,6 @@
 #!/bin/bash
 # girginosvm-update.service: carries out one request of the agent. It installs a release, watches it, and installs the
-# old one again if the new one does not work. VMs keep running. docs/operate/update-service.md describes the steps.
+# old one again if the new one does not work. VMs keep running. docs/operate/updates.md describes the steps.
 #
 # It is a part of each bundle, and the one of the installed release runs. Each step is recorded before it begins, and
 # can be repeated, so the next start continues after a kill or a power failure.

@@ -30,9 +30,9 @@ CLEAN_UP = {
     "images.md": ["image delete rocky-10"],
     "networking.md": ["net delete lab", "vpc delete acme-net", "project delete acme"],
     "plans.md": ["vm delete shop01 --purge"],
-    "processors.md": ["cpu-model reset"],
     "snapshots.md": ["vm snapshot delete web01 --name pre-upgrade", "vm delete test01 --force --purge"],
     "storage.md": ["storage pool delete fast"],
+    "virtual-hardware.md": ["cpu-model reset"],
 }
 
 

@@ -67,6 +67,12 @@ def test_index_lists_every_page() -> None:
     assert listed == pages - {"README.md"}
 
 
+def test_each_part_of_the_changelog_is_short() -> None:
+    parts = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8").split("\n## ")[1:]
+    assert parts
+    assert {part.split()[0]: len(part) for part in parts if len(part) > 8000} == {}
+
+
 def test_each_picture_is_used_described_and_small() -> None:
     """``make pictures`` renews them. Each version stays in the history of the repository, and is part of a release."""
     uses = [

@@ -47,6 +47,7 @@ def samples(root: Path) -> Values:
         "port": free_port(),
         "raft_port": free_port(),
         "members_only": False,
+        "allow_emulation": True,
         "acme_port": free_port(),
         "portal_bind": "127.0.0.1",
         "portal_port": free_port(),

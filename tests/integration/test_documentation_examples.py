@@ -30,16 +30,18 @@ CLEAN_UP = {
     "images.md": ["image delete rocky-10"],
     "networking.md": ["net delete lab", "vpc delete acme-net", "project delete acme"],
     "plans.md": ["vm delete shop01 --purge"],
-    "processors.md": ["cpu-model reset"],
     "snapshots.md": ["vm snapshot delete web01 --name pre-upgrade", "vm delete test01 --force --purge"],
     "storage.md": ["storage pool delete fast"],
+    "virtual-hardware.md": ["cpu-model reset"],
 }
 
 
 def list_pages() -> list[Path]:
     """The pages in the order in which a reader meets them."""
-    names = re.findall(r"\]\(([a-z-]+\.md)\)", (DOCS / "README.md").read_text(encoding="utf-8"))
-    return [DOCS / name for name in names]
+    names = re.findall(r"\]\(((?!development/)[a-z/-]+\.md)\)", (DOCS / "README.md").read_text(encoding="utf-8"))
+    pages = [DOCS / name for name in names]
+    assert CLEAN_UP.keys() <= {page.name for page in pages}
+    return pages
 
 
 def create_script(page: Path) -> str:

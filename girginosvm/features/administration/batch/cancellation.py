@@ -12,6 +12,7 @@ from girginosvm.features.backup.vm_backup import runs as backup_runs
 from girginosvm.features.cluster.operation.records import Operation, find_operation
 from girginosvm.features.ha.drill.proof_service import cancel_drill
 from girginosvm.features.replication.replica.replacement import give_up_new_copy
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.commands import CancelMigration
 from girginosvm.features.vm.vm import tasks
 from girginosvm.state.tx import Tx
@@ -76,7 +77,7 @@ def _cancel(tx: Tx, row: Operation) -> bool:
     """Let a node stop the work of an operation. Returns whether it will."""
     is_migration = row.kind in _MIGRATIONS and row.state == "running"
     vm = row.subject_id.removesuffix("/clone")
-    if is_migration and tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (vm,)):
+    if is_migration and activity.is_busy(tx, vm, activity.MIGRATION):
         CancelMigration(vm=vm).apply(tx)
         return True
     if is_migration and row.subject_id.endswith(" copy"):

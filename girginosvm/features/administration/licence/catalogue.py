@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from girginosvm.core.licences import MODULE_NAMES, ModuleName
 from girginosvm.core.parsing.text import fold_case
+from girginosvm.features.shared import activity
 from girginosvm.state.records import Database
 
 
@@ -36,7 +37,7 @@ MODULES: Final[dict[ModuleName, Definition]] = {
     ),
     "converter": Definition(
         "Importing VMs from other platforms",
-        "SELECT name FROM vm WHERE id IN (SELECT vm FROM vm_task WHERE kind = 'vm.import')",
+        f"SELECT name FROM vm WHERE id IN ({activity.vms_with(activity.IMPORT)})",
         "girginosvm vm import list",
     ),
 }

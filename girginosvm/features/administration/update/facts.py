@@ -13,6 +13,7 @@ from girginosvm.features.cluster.membership.service import members
 from girginosvm.features.cluster.node.service import unreachable_nodes
 from girginosvm.features.replication.replica.disks import changes_volumes
 from girginosvm.features.replication.replica.failover_policy import has_enough_nodes, load_policy
+from girginosvm.features.shared import activity
 from girginosvm.state.reader import Reader
 
 _FAILOVER_MS: Final = 5 * 60_000  # a VM that does not run by then has a problem that waiting does not solve
@@ -32,11 +33,11 @@ _BACKED_UP: Final = (
     "GROUP BY run.node ORDER BY run.node"
 )
 # A VM whose copies have a fault, or are still being made, gets no protection by waiting a moment.
-_UNPROTECTED: Final = """
+_UNPROTECTED: Final = f"""
 SELECT vm.id, vm.name FROM replica_set s CROSS JOIN vm ON vm.id = s.vm
 WHERE NOT s.protected AND vm.power = 'on' AND vm.doomed = ''
 AND NOT EXISTS (SELECT 1 FROM ha_vm WHERE ha_vm.vm = s.vm AND paused)
-AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = s.vm)
+AND NOT {activity.has_work("s.vm", activity.MIGRATION)}
 AND NOT EXISTS (SELECT 1 FROM replica_incomplete i WHERE i.vm = s.vm)
 AND 2 = (SELECT count(*) FROM replica r JOIN replica_found f ON f.vm = r.vm AND f.node = r.node
   JOIN member ON member.id = r.node WHERE r.vm = s.vm AND NOT r.removing AND NOT r.detached AND f.problem_code = ''

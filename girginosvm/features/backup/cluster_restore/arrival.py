@@ -15,6 +15,7 @@ from girginosvm.features.backup.cluster_restore.contest import Claim, newcomer_w
 from girginosvm.features.backup.cluster_restore.notes import member_name
 from girginosvm.features.replication.replica import returning_copies
 from girginosvm.features.replication.replica.service import is_device
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.vm.expected_vm import service as expected
@@ -46,7 +47,7 @@ def replaces(tx: Tx, present: Vm, node: str, found: Return) -> bool:
     Raises Conflict ``vm-brought`` if the two cannot be compared. The host's VM then stays an unmanaged one.
     """
     row = find_expected(tx, present.id)
-    is_moving = tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (present.id,))
+    is_moving = activity.is_busy(tx, present.id, activity.MIGRATION)
     if row is None or present.node == node or is_moving:
         raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=present.name))
     is_used = row.is_used or (present.power == "on" if row.state == "restored" else present.node != row.brought_to)

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from typing import Final, Literal
 
+from girginosvm.features.shared import activity
 from girginosvm.state.records import Database
 
 Doubt = Literal["runs-elsewhere", "older-than-backup", "copy-absent", "moving"]
 
-_DOUBTS: Final = """SELECT * FROM (SELECT e.vm, CASE
+_DOUBTS: Final = f"""SELECT * FROM (SELECT e.vm, CASE
   WHEN e.vm IN (SELECT id FROM vm_foreign WHERE state IN ('running', 'paused')) THEN 'runs-elsewhere'
   WHEN e.brought_generation < e.generation AND e.node_name <> ifnull(node.name, '') THEN 'older-than-backup'
   WHEN (SELECT count(*) FROM replica WHERE vm = e.vm AND NOT removing) = 1 THEN 'copy-absent'
-  WHEN e.vm IN (SELECT vm FROM vm_migration) THEN 'moving'
+  WHEN e.vm IN ({activity.vms_with(activity.MIGRATION)}) THEN 'moving'
   END AS doubt
   FROM expected_vm e JOIN vm ON vm.id = e.vm LEFT JOIN node ON node.id = vm.node WHERE e.is_held
 ) WHERE doubt IS NOT NULL ORDER BY vm"""

@@ -12,6 +12,7 @@ from girginosvm.features.backup.policy.selection import selected
 from girginosvm.features.backup.policy.steps import Answer, NodeId, PolicyName, get_active_policy
 from girginosvm.features.backup.restore_test.records import RETRY_MS, is_any_running
 from girginosvm.features.backup.restore_test.service import attempt_test
+from girginosvm.features.shared import activity
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -70,7 +71,7 @@ def _most_overdue(db: Database, policy: Policy, node: str, now_ms: int, only: st
         .also("vm.node = ?", node)
         .also("ifnull(s.attempted_ms, vm.created_at_ms) <= ?", now_ms - min(interval_ms, RETRY_MS))
         .also("(ifnull(s.result, '') IN ('', 'failed') OR s.tested_ms <= ?)", now_ms - interval_ms)
-        .also(f"NOT EXISTS (SELECT 1 FROM backup_run r WHERE r.vm = vm.id) AND NOT EXISTS ({_IS_LOCKED})")
+        .also(f"NOT {activity.has_work('vm.id', activity.BACKUP)} AND NOT EXISTS ({_IS_LOCKED})")
     )
     if only:
         condition = condition.also("vm.id = ?", only)

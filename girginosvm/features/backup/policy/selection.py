@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.features.backup.policy.records import CENTER, Policy, Selection
 from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
+from girginosvm.features.shared import activity
 from girginosvm.state.records import Database
 
 FIRST_PAUSE_MS: Final = 5 * 60_000
@@ -39,7 +40,7 @@ class DueVm(NamedTuple):
 
 def selected(selection: Selection) -> Condition:
     """Return the condition for the selected VMs. Adopted ones cannot be backed up, and temporary ones need not."""
-    left_out = f"{TEMPORARY_VMS} UNION ALL SELECT vm FROM vm_task WHERE kind = 'vm.import'"
+    left_out = f"{TEMPORARY_VMS} UNION ALL {activity.vms_with(activity.IMPORT)}"
     usable = Condition(f"vm.doomed = '' AND NOT vm.adopted AND vm.id NOT IN ({left_out})")
     if selection.all:
         return usable
@@ -87,7 +88,7 @@ def due_vms(db: Database, policy: Policy, node: str, now_ms: int, *, only: str =
     condition = (
         remaining(policy)
         .also("vm.node = ?", node)
-        .also("NOT EXISTS (SELECT 1 FROM backup_run r WHERE r.vm = vm.id)")
+        .also(f"NOT {activity.has_work('vm.id', activity.BACKUP)}")
         .also(
             "NOT EXISTS (SELECT 1 FROM backup_attempt a LEFT JOIN operation o ON o.id = a.operation "
             f"WHERE a.policy = ? AND a.vm = vm.id AND a.at_ms >= ? AND NOT {_PAUSE_IS_OVER})",

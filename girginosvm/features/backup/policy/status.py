@@ -11,6 +11,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import Policy, all_policies
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -20,13 +21,14 @@ _COLUMNS: Final = {
     **{name: name for name in ("id", "name", "project", "node", "state", "policies")},
     "last_backup_at": "last_backup_ms",
 }
-_SQL: Final = """SELECT *, CASE WHEN adopted THEN 'unsupported' WHEN policies = '' THEN 'no-policy'
+_SQL: Final = f"""SELECT *, CASE WHEN adopted THEN 'unsupported' WHEN policies = '' THEN 'no-policy'
   WHEN is_overdue THEN 'overdue' WHEN last_backup_ms = 0 THEN 'waiting' ELSE 'ok' END AS state
 FROM (SELECT vm.id, vm.created_index, vm.name, vm.project, vm.adopted,
-  (SELECT name FROM node WHERE node.id = vm.node) AS node, trim({policies}) AS policies, {is_overdue} AS is_overdue,
+  (SELECT name FROM node WHERE node.id = vm.node) AS node, trim({{policies}}) AS policies,
+  {{is_overdue}} AS is_overdue,
   ifnull((SELECT max(taken_at_ms) FROM vm_backup b WHERE b.vm = vm.id AND b.damage = ''), 0) AS last_backup_ms
   FROM vm WHERE vm.doomed = ''
-    AND vm.id NOT IN (SELECT vm FROM vm_task WHERE kind IN ('vm.restore-test', 'vm.import'))
+    AND vm.id NOT IN ({activity.vms_with(activity.RESTORE_TEST, activity.IMPORT)})
     AND vm.id NOT IN (SELECT id FROM selftest_object))"""
 
 

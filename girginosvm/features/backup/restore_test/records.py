@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, Literal
 
 from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.features.shared import activity
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
@@ -13,7 +14,7 @@ KIND: Final = "vm.restore-test"  # of the task and of its operation
 # A scheduled test that has failed, was cancelled or could not begin is tried again after this time.
 RETRY_MS: Final = 24 * 3_600_000
 # The IDs of the VMs of restore tests, except those that are being deleted.
-_TESTING_VMS: Final = f"SELECT vm FROM vm_task WHERE kind = '{KIND}'"
+_TESTING_VMS: Final = activity.vms_with(activity.RESTORE_TEST)
 # The same with the VMs of the acceptance test. They raise no alert, and no policy backs them up.
 TEMPORARY_VMS: Final = f"{_TESTING_VMS} UNION ALL SELECT id FROM selftest_object"
 

@@ -9,6 +9,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.vm_backup.records import BackupRun, find_run
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.features.vm.vm.tasks import has_guest
 from girginosvm.state.records import Database
@@ -77,7 +78,7 @@ def can_begin(db: Database, run: BackupRun) -> bool:
     """Whether nothing changes the VM now, and no deletion, repair or prune works in its repository."""
     # The plus sign keeps SQLite from searching all backups at the destination instead of those of the VM.
     return not db.value(
-        "SELECT EXISTS (SELECT 1 FROM vm_task WHERE vm = ?1) OR EXISTS (SELECT 1 FROM vm_migration WHERE vm = ?1) "
+        f"SELECT {activity.has_work('?1', *activity.CHANGES)} "
         "OR EXISTS (SELECT 1 FROM operation WHERE subject_id = ?1 AND state = 'running') "
         "OR EXISTS (SELECT 1 FROM vm_backup WHERE vm = ?1 AND +destination = ?2 AND deleter <> '' "
         "AND deleter NOT IN (SELECT node FROM node_away)) "

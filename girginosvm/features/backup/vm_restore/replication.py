@@ -12,16 +12,15 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-_DUE: Final = """SELECT vm.id FROM restore_replication r JOIN vm ON vm.id = r.vm JOIN vm_found f ON f.vm = vm.id
+_DUE: Final = f"""SELECT vm.id FROM restore_replication r JOIN vm ON vm.id = r.vm JOIN vm_found f ON f.vm = vm.id
   WHERE vm.node = ? AND vm.doomed = '' AND f.generation >= vm.generation
   AND NOT EXISTS (SELECT 1 FROM replica WHERE replica.vm = vm.id AND removing)
-  AND NOT EXISTS (SELECT 1 FROM vm_task WHERE vm_task.vm = vm.id)
-  AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = vm.id)
-  AND NOT EXISTS (SELECT 1 FROM backup_run b WHERE b.vm = vm.id AND attempts) ORDER BY vm.id"""
+  AND NOT {activity.has_work("vm.id", *activity.CHANGES, activity.RUNNING_BACKUP)} ORDER BY vm.id"""
 
 
 def due_vms(db: Database, node: str) -> list[str]:

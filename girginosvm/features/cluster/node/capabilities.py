@@ -11,12 +11,13 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.host.tuning_types import HUGE_PAGE_BYTES, HostCapabilities, IoOptions
+from girginosvm.features.shared import activity
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 # A condition for a row ``p`` of vm_pinning: its VM is on that node, or moves there. Otherwise it waits for a failover.
-PINNING_IS_USED: Final = """(EXISTS (SELECT 1 FROM vm WHERE vm.id = p.vm AND vm.node = p.node)
-  OR EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = p.vm AND m.target = p.node))"""
+PINNING_IS_USED: Final = f"""(EXISTS (SELECT 1 FROM vm WHERE vm.id = p.vm AND vm.node = p.node)
+  OR {activity.has_work("p.vm", activity.arrival("p.node"))})"""
 # Memory that ``node_load`` does not count, and that ordinary VMs cannot get either.
 IDLE_HUGE_PAGES: Final = f"""SELECT c.node, max(0, c.huge_bytes - (SELECT ifnull(sum(p.huge_bytes), 0) FROM vm_pinning p
   WHERE p.node = c.node AND {PINNING_IS_USED})) AS bytes FROM node_capability c WHERE c.huge_bytes > 0"""

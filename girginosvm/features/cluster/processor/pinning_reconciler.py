@@ -7,14 +7,16 @@ from typing import Final
 
 from girginosvm.features.cluster.node.capabilities import PINNING_IS_USED
 from girginosvm.features.cluster.processor.pinning_service import decode_pinning
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
 # VMs that migrate are left out, because libvirt accepts no change of them meanwhile.
-_OTHER_VMS: Final = """SELECT vm.id, f.at_ms FROM vm JOIN vm_found f ON f.vm = vm.id
-WHERE vm.node = ? AND NOT adopted AND f.state IN ('running', 'paused') AND vm.id NOT IN (SELECT vm FROM vm_migration)
+_OTHER_VMS: Final = f"""SELECT vm.id, f.at_ms FROM vm JOIN vm_found f ON f.vm = vm.id
+WHERE vm.node = ? AND NOT adopted AND f.state IN ('running', 'paused')
+AND vm.id NOT IN ({activity.vms_with(activity.MIGRATION)})
 AND vm.id NOT IN (SELECT vm FROM vm_pinning) ORDER BY vm.id"""
 # A restriction has the dedicated processors and the time of the last report about a VM. After a new report the VM may
 # have a new process, which has to be restricted again.

@@ -13,6 +13,7 @@ from girginosvm.features.cluster.operation.records import Operation
 from girginosvm.features.ha.drill.proof_records import DrillRun, Result, find_run
 from girginosvm.features.ha.failover.queries import protection_of
 from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.evacuation import MAX_PARALLEL
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
@@ -24,11 +25,11 @@ _COMPARISON_INTERVAL_MS: Final = 30 * _DAY_MS
 _CHECK_PATIENCE_MS: Final = 30_000  # a VM that has just moved is protected again within seconds
 _MOVE_PATIENCE_MS: Final = 30 * 60_000
 # A node compares one VM at a time. A comparison without a result is repeated after a day.
-_DUE: Final = """SELECT vm.id FROM vm JOIN replica_set s ON s.vm = vm.id
+_DUE: Final = f"""SELECT vm.id FROM vm JOIN replica_set s ON s.vm = vm.id
 LEFT JOIN drill_result r ON r.vm = vm.id AND r.depth = 'compare'
 WHERE vm.node = ?1 AND s.verifiable AND vm.doomed = '' AND ifnull(r.ended_at_ms, 0) <= ?2
   AND max(vm.created_at_ms, ifnull(max(r.passed_at_ms, r.failed_at_ms), 0)) <= ?3
-  AND vm.id NOT IN (SELECT vm FROM vm_task UNION ALL SELECT vm FROM vm_migration)
+  AND vm.id NOT IN ({activity.vms_with(*activity.CHANGES)})
   AND NOT EXISTS (SELECT 1 FROM schedule WHERE vm = vm.id AND what = 'drill compare')
   AND NOT EXISTS (SELECT 1 FROM drill_run d JOIN replica c ON c.node IN (d.home, d.standby)
     WHERE d.depth = 'compare' AND c.vm = vm.id)
@@ -105,8 +106,7 @@ def judge_check(reader: Reader, run: DrillRun, now_ms: int) -> Verdict | None:
 
 def is_busy(db: Reader | Tx, vm: str) -> bool:
     """Return whether a VM is being changed or moved, which goes before a drill."""
-    sql = "SELECT 1 WHERE ? IN (SELECT vm FROM vm_task UNION ALL SELECT vm FROM vm_migration)"
-    return db.one(sql, (vm,)) is not None
+    return activity.is_busy(db, vm, *activity.CHANGES)
 
 
 def may_move(db: Reader | Tx, run: DrillRun) -> bool:
@@ -115,7 +115,7 @@ def may_move(db: Reader | Tx, run: DrillRun) -> bool:
         return False
     sql = "SELECT count(*) FROM vm_migration WHERE source IN (?1, ?2) OR target IN (?1, ?2)"
     has_room = int(db.value(sql, (run.home, run.standby))) < MAX_PARALLEL
-    return has_room and not _stays_away(db, run) and not db.one("SELECT 1 FROM backup_run WHERE vm = ?", (run.vm,))
+    return has_room and not _stays_away(db, run) and not activity.is_busy(db, run.vm, activity.BACKUP)
 
 
 def _stays_away(db: Reader | Tx, run: DrillRun) -> bool:

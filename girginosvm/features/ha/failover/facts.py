@@ -21,6 +21,7 @@ from girginosvm.features.ha.failover.standby import unmet_needs
 from girginosvm.features.replication.firmware import tpm_service as tpm
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.failover_policy import has_enough_nodes
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
 from girginosvm.features.vm.migration.start import address_conflict
 from girginosvm.features.vm.vm.service import get_vm
@@ -40,7 +41,7 @@ SELECT vm.id, vm.created_index, vm.name, vm.node, ifnull(node.name, vm.node) AS 
   ifnull(h.counted_from_ms, 0) AS counted_from_ms, ifnull(c.disk, 'missing') AS standby_disk,
   ifnull(c.connection = 'connected', 0) AS connected, away.since_ms AS unreachable_at_ms,
   EXISTS (SELECT 1 FROM node_away WHERE node = r.node) AS standby_away,
-  EXISTS (SELECT 1 FROM vm_migration WHERE vm = vm.id) AS migrating,
+  {activity.has_work("vm.id", activity.MIGRATION)} AS migrating,
   vm.power = 'on' AND vm.doomed = '' AND NOT EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id
     AND f.generation = vm.generation AND f.state = 'stopped' AND f.reason = 'shutdown') AS running,
   ifnull(other.memory_bytes - other.reserve_bytes, 0) + {overcommit_sql("other")} - ifnull(load.memory_bytes, 0)

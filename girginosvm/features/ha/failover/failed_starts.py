@@ -16,6 +16,7 @@ from girginosvm.features.ha.failover.policy import change_vm
 from girginosvm.features.ha.planned_move import failback_service as failback
 from girginosvm.features.replication.replica.failover_policy import load_policy
 from girginosvm.features.replication.replica.failures import BOOT_WAIT
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -34,7 +35,7 @@ _FAILED_STARTS: Final = f"""SELECT * FROM (
   ) AS problem
   FROM replica_set s JOIN vm ON vm.id = s.vm JOIN vm_found f ON f.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id
   WHERE vm.node = ?1 AND ?2 IN ('', vm.id) AND f.state IN ('stopped', 'crashed')
-    AND vm.id NOT IN (SELECT vm FROM vm_task UNION SELECT vm FROM vm_leftover)
+    AND vm.id NOT IN ({activity.vms_with(activity.TASK)} UNION SELECT vm FROM vm_leftover)
 ) WHERE problem IS NOT NULL AND moves < {MAX_MOVES} ORDER BY id"""
 
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.features.shared import activity
 from girginosvm.state.records import Database, Record
 
-_PROBED: Final = """SELECT p.*, vm.name, vm.node, vm.generation,
+_PROBED: Final = f"""SELECT p.*, vm.name, vm.node, vm.generation,
   EXISTS (SELECT 1 FROM replica_set WHERE vm = vm.id) AS replicated,
   vm.power = 'on' AND vm.doomed = ''
     AND EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id AND f.state = 'running' AND f.generation = vm.generation)
-    AND NOT EXISTS (SELECT 1 FROM vm_migration WHERE vm = vm.id)
-    AND NOT EXISTS (SELECT 1 FROM vm_task WHERE vm = vm.id) AS undisturbed
+    AND NOT {activity.has_work("vm.id", *activity.CHANGES)} AS undisturbed
 FROM guest_probe p JOIN vm ON vm.id = p.vm"""
 
 

@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.features.ha.planned_move import host_shutdown_legacy
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.handover import can_hand_over
 from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of
 from girginosvm.features.vm.vm.records import Vm, find_observed
@@ -18,9 +19,9 @@ from girginosvm.state.versions import since
 
 CORDON_HOLDER: Final = "shutdown"
 # A guest that has shut itself down stays off, so it need not move.
-_LEAVING: Final = """SELECT vm.* FROM replica_set s JOIN vm ON vm.id = s.vm LEFT JOIN ha_vm h ON h.vm = vm.id
+_LEAVING: Final = f"""SELECT vm.* FROM replica_set s JOIN vm ON vm.id = s.vm LEFT JOIN ha_vm h ON h.vm = vm.id
   WHERE vm.node = ?1 AND ?2 IN ('', vm.id) AND vm.power = 'on' AND vm.doomed = '' AND NOT ifnull(h.paused, 0)
-  AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = vm.id)
+  AND NOT {activity.has_work("vm.id", activity.MIGRATION)}
   AND NOT EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id AND f.generation = vm.generation
     AND f.state = 'stopped' AND f.reason = 'shutdown')
   ORDER BY ifnull(h.priority, 0) DESC, vm.memory_bytes, vm.id"""

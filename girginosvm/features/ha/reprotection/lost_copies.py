@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.replication.replica.failover_policy import load_policy, replace_after_s
+from girginosvm.features.shared import activity
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
@@ -14,14 +15,15 @@ from girginosvm.state.versions import since
 MAX_NEW_COPIES: Final = 2
 # A node that was drained, or is in maintenance, is expected back. If a standby node was removed from the cluster, the
 # time counts from the report with which the VM's node has given it up.
-_LOST_COPIES: Final = """SELECT * FROM (
+_LOST_COPIES: Final = f"""SELECT * FROM (
   SELECT vm.id AS vm, vm.name, ifnull(h.priority, 0) AS priority,
     iif(r.node IS NULL, (SELECT at_ms FROM replica_found WHERE vm = vm.id AND node = vm.node),
       away.since_ms) AS since_ms
   FROM replica_set s JOIN vm ON vm.id = s.vm LEFT JOIN ha_vm h ON h.vm = vm.id
   LEFT JOIN replica r ON r.vm = vm.id AND r.node <> vm.node AND r.removing = 0
   LEFT JOIN node_away away ON away.node = r.node
-  WHERE vm.node = ?1 AND ?2 IN ('', vm.id) AND vm.doomed = '' AND vm.id NOT IN (SELECT vm FROM vm_migration)
+  WHERE vm.node = ?1 AND ?2 IN ('', vm.id) AND vm.doomed = ''
+    AND vm.id NOT IN ({activity.vms_with(activity.MIGRATION)})
     AND EXISTS (SELECT 1 FROM vm_disk WHERE vm = vm.id AND path GLOB '/dev/drbd*')
     AND NOT EXISTS (SELECT 1 FROM node_cordon WHERE node = r.node AND holder <> 'person')
 ) WHERE since_ms IS NOT NULL ORDER BY priority DESC, vm"""

@@ -22,6 +22,7 @@ from girginosvm.features.network.network.dhcp.guests import services_of
 from girginosvm.features.network.network.leases.withdrawal import withdrawn_leases
 from girginosvm.features.network.network.load_desired import expected_interfaces
 from girginosvm.features.network.network.records import Interface
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.large_inputs import compute
 from girginosvm.features.shared.watches import own_vm_columns, own_vms
@@ -197,9 +198,7 @@ class FirewallReconciler:
         nics, effective = expected_interfaces(reader, node), EffectiveRules(reader, self._expansions)
         vms = msgspec.json.encode([nic.vm for nic in nics]).decode()
         firewalls = {firewall.vm: firewall for firewall in reader.load(_Firewall, _FIREWALLS, (vms, node))}
-        arriving = reader.column(
-            "SELECT vm FROM vm_migration WHERE target = ? AND source <> target ORDER BY vm", (node,)
-        )
+        arriving = activity.arriving_at(reader, node, activity.CHANGE_OF_NODE)
         self._adopts_until_ms = {vm: until_ms for vm, until_ms in self._adopts_until_ms.items() if until_ms > now_ms}
         self._adopts_until_ms |= dict.fromkeys(arriving, now_ms + ADOPTION_MS)
         filters = dict.fromkeys(self._context.selftest_filters, SELFTEST_VM)

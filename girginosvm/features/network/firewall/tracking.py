@@ -9,6 +9,7 @@ from girginosvm.core.host.connection_types import ReleasedAddress, TrackedInterf
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.network.network.load_desired import empty_routing
 from girginosvm.features.network.network.records import Interface
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -32,7 +33,7 @@ def load_tracking(
 ) -> TrackingSpec:
     """Return the tracking for these interfaces. ``with_firewall`` are taps. Earlier releases are left out."""
     node, settings, routing = context.node, context.settings, empty_routing(reader, context)
-    arriving = set(reader.column("SELECT vm FROM vm_migration WHERE target = ? ORDER BY vm", (node,)))
+    arriving = set(activity.arriving_at(reader, node))
     resets = reader.mapping("SELECT vm, revision FROM connection_reset ORDER BY vm")
     interfaces = tuple(
         TrackedInterface(

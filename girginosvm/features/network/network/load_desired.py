@@ -23,6 +23,7 @@ from girginosvm.features.network.network.ipv6 import guest_address
 from girginosvm.features.network.network.leases.withdrawal import withdrawn_leases
 from girginosvm.features.network.network.node_addresses import all_node_addresses, member_endpoints
 from girginosvm.features.network.network.records import IS_BEHIND_NAT, Interface, Network, all_networks, interfaces
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 
@@ -58,7 +59,7 @@ class DesiredNetworks(msgspec.Struct, frozen=True):
 def expected_interfaces(reader: Reader, node: str) -> list[Interface]:
     """Return the interfaces of the VMs on a node, of those that move there, and of those that it would take over."""
     condition = (
-        "vm.id IN (SELECT id FROM vm WHERE node = ?1 UNION SELECT vm FROM vm_migration WHERE target = ?1 "
+        f"vm.id IN (SELECT id FROM vm WHERE node = ?1 UNION {activity.vms_with(activity.arrival('?1'))} "
         "UNION SELECT vm FROM replica WHERE node = ?1)"
     )
     return interfaces(reader, condition, node)

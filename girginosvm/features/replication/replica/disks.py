@@ -6,15 +6,16 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.features.shared import activity
 from girginosvm.features.storage.image import service as images
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
 _SPARE_DISKS: Final = """SELECT c.*, -1 AS n, pool.path AS pool_path FROM disk_change c JOIN pool ON pool.id = c.pool
   WHERE vm = ? AND node = ? AND step IN ('attach', 'attached', 'release', 'released') ORDER BY minor"""
-_CHANGES_VOLUMES: Final = """SELECT 1 FROM disk_change JOIN replica USING (vm, node) WHERE vm = ?1 AND removing = 0
+_CHANGES_VOLUMES: Final = f"""SELECT 1 FROM disk_change JOIN replica USING (vm, node) WHERE vm = ?1 AND removing = 0
   AND step IN ('attach', 'attached', 'release', 'released', 'drop')
-  UNION ALL SELECT 1 FROM vm_task WHERE vm = ?1 AND kind = 'vm.revert' LIMIT 1"""
+  UNION ALL SELECT 1 WHERE {activity.has_work("?1", activity.REVERT)} LIMIT 1"""
 
 
 class ReplicatedDisk(Record, frozen=True, kw_only=True):

@@ -13,14 +13,15 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.addresses import replication_addresses
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.needed_copies import needed_node
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
 # The copies on a node that use another address than it has. A migration needs the connection that it has begun with.
-_OUTDATED: Final = """SELECT vm, ifnull(a.address, '') FROM replica r LEFT JOIN replica_address a USING (vm, node)
-  WHERE r.node = ?1 AND removing = 0 AND ifnull(a.address, '') <> ?2 AND vm NOT IN (SELECT vm FROM vm_migration)
-  ORDER BY vm"""
+_OUTDATED: Final = f"""SELECT vm, ifnull(a.address, '') FROM replica r LEFT JOIN replica_address a USING (vm, node)
+  WHERE r.node = ?1 AND removing = 0 AND ifnull(a.address, '') <> ?2
+  AND vm NOT IN ({activity.vms_with(activity.MIGRATION)}) ORDER BY vm"""
 
 
 def address_of(db: Reader | Tx, node: str) -> str:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Final
 
 from girginosvm.core.errors import Conflict, NoQuorum, Unavailable
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.large_inputs import compute
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -20,8 +21,8 @@ REPORT_INTERVAL_MS: Final = 15 * 60_000
 _VPC_TAPS: Final = """SELECT tap FROM vm CROSS JOIN vm_nic ON vm_nic.vm = vm.id
   JOIN network ON network.id = vm_nic.network WHERE vm.node = ? AND network.kind = 'vpc'"""
 # The idle VMs of a node whose plan has a volume, or that are slowed down.
-_METERED_VMS: Final = """SELECT id, options FROM vm CROSS JOIN vm_option ON vm_option.vm = vm.id
-  WHERE node = ? AND doomed = '' AND id NOT IN (SELECT vm FROM vm_task)
+_METERED_VMS: Final = f"""SELECT id, options FROM vm CROSS JOIN vm_option ON vm_option.vm = vm.id
+  WHERE node = ? AND doomed = '' AND id NOT IN ({activity.vms_with(activity.TASK)})
   AND (options ->> 'throttled_mbit_s' OR options ->> 'plan' IN (SELECT plan FROM traffic_volume))"""
 
 

@@ -15,6 +15,7 @@ from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.replication.replica.disks import ReplicatedDisk
 from girginosvm.features.replication.replica.service import device_path
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.storage.image import service as images
@@ -33,8 +34,8 @@ _PARTS: Final = """SELECT c.*, pool.path AS pool_path,
     AND o.step = 'release' AND r.removing = 0 AND o.node NOT IN (SELECT node FROM node_away)) AS other_uses_disk
 FROM disk_change c JOIN pool ON pool.id = c.pool WHERE c.node = ? ORDER BY c.vm, c.minor"""
 # While a VM has a task or moves, its node does nothing else to its disks.
-_IDLE_DISKS: Final = """SELECT d.* FROM replica r JOIN replica_disk d USING (vm) WHERE node = ? AND removing = 0
-  AND vm NOT IN (SELECT vm FROM vm_task UNION ALL SELECT vm FROM vm_migration) ORDER BY vm, n"""
+_IDLE_DISKS: Final = f"""SELECT d.* FROM replica r JOIN replica_disk d USING (vm) WHERE node = ? AND removing = 0
+  AND vm NOT IN ({activity.vms_with(*activity.CHANGES)}) ORDER BY vm, n"""
 
 
 class _Part(DiskChange, frozen=True, kw_only=True):

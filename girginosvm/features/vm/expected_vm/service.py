@@ -5,6 +5,7 @@ from __future__ import annotations
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.network import expected_leases
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.restore_pause import is_paused, restored_at_ms
 from girginosvm.features.vm.expected_vm.records import ExpectedVm, find_expected
 from girginosvm.state.records import Database
@@ -20,7 +21,7 @@ def expect_all(tx: Tx) -> None:
         "generation, vcpu, vm.memory_bytes, doomed <> '', tags, notes, external_id, "
         "ifnull(iif(f.expires_at_ms, f.previous, f.policy), '') "
         "FROM vm LEFT JOIN node ON node.id = vm.node LEFT JOIN firewall f ON f.vm = vm.id "
-        "WHERE vm.id NOT IN (SELECT vm FROM vm_task WHERE kind = 'vm.restore-test') "
+        f"WHERE vm.id NOT IN ({activity.vms_with(activity.RESTORE_TEST)}) "
         "AND vm.id NOT IN (SELECT id FROM selftest_object) ORDER BY vm.id"
     )
 

@@ -14,6 +14,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.records import cordons_of
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of, start_migration
 from girginosvm.features.vm.vm.records import Vm
@@ -31,7 +32,7 @@ VmId = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 _MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
   WHERE {{condition}} AND {{state}} AND vm.doomed = '' AND vm.adopted = 0
-  AND NOT EXISTS (SELECT 1 FROM vm_migration m WHERE m.vm = vm.id)
+  AND NOT {activity.has_work("vm.id", activity.MIGRATION)}
   AND NOT ifnull((SELECT o.state = 'failed' AND o.finished_at_ms > (SELECT at_ms FROM machine_state) - {RETRY_MS}
     FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
     ORDER BY o.created_index DESC, o.id LIMIT 1), 0)

@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase, reason_of
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.records import find_operation
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.features.vm.snapshot.clone_targets import CloneTarget, delete_target, find_target, store_target
 from girginosvm.features.vm.vm import rows
@@ -21,10 +22,10 @@ from girginosvm.features.vm.vm.suspensions import is_suspended
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-_DUE: Final = """SELECT c.vm FROM clone_target c CROSS JOIN vm ON vm.id = c.vm JOIN vm_found f ON f.vm = c.vm
+_DUE: Final = f"""SELECT c.vm FROM clone_target c CROSS JOIN vm ON vm.id = c.vm JOIN vm_found f ON f.vm = c.vm
   WHERE vm.node = ? AND vm.doomed = '' AND (f.generation >= vm.generation OR f.problem_code <> '')
-  AND vm.node NOT IN (SELECT node FROM node_away) AND c.vm NOT IN (SELECT vm FROM vm_task)
-  AND c.vm NOT IN (SELECT vm FROM vm_migration) ORDER BY c.vm"""
+  AND vm.node NOT IN (SELECT node FROM node_away)
+  AND c.vm NOT IN ({activity.vms_with(*activity.CHANGES)}) ORDER BY c.vm"""
 
 
 def due_clones(db: Database, node: str) -> list[str]:

@@ -13,6 +13,7 @@ from girginosvm.features.cluster.node.placement import summarize
 from girginosvm.features.cluster.node.placement_types import CandidateResult, GroupMembers
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.responses import OperationStarted
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.vm_view import require_vm
 from girginosvm.features.vm.vm import legacy
 from girginosvm.features.vm.vm.orphans import MovingVms, VmLocation
@@ -51,7 +52,7 @@ def _deletion_waits(tx: Tx, row: Vm) -> bool:
 
 def require_not_migrating(tx: Tx, row: Vm) -> None:
     """Raise Conflict ``vm-migrating`` while a VM, or its disks, move."""
-    if tx.one("SELECT 1 FROM vm_migration WHERE vm = ?", (row.id,)):
+    if activity.is_busy(tx, row.id, activity.MIGRATION):
         raise Conflict(
             "vm-migrating",
             phrase("VM {name} or its disks are being moved", name=row.name),
@@ -170,7 +171,7 @@ def vm_locations(reader: Reader, vms: Iterable[str]) -> dict[str, VmLocation]:
 def vms_in_transit(reader: Reader, node: str) -> MovingVms:
     """Return the VMs that are arriving on a node, and those whose remains it has yet to delete."""
     return MovingVms(
-        arriving=frozenset(reader.column("SELECT vm FROM vm_migration WHERE target = ? ORDER BY vm", (node,))),
+        arriving=frozenset(activity.arriving_at(reader, node)),
         left=frozenset(reader.column("SELECT vm FROM vm_leftover WHERE node = ? ORDER BY vm", (node,))),
     )
 

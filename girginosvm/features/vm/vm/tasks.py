@@ -19,6 +19,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.responses import OperationStarted
+from girginosvm.features.shared import activity
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.records import Disk, StoredTask, Vm
 from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
@@ -158,7 +159,7 @@ def has_guest(tx: Tx, vm: str) -> bool:
 
 def start_task(tx: Tx, row: Vm, task: Task) -> OperationStarted:
     """Store a task for an idle VM, and start its operation. Raises Unavailable ``vm-busy`` if a backup prevents it."""
-    if not task.runs_beside_backup and tx.one("SELECT 1 FROM backup_run WHERE vm = ? AND attempts > 0", (row.id,)):
+    if not task.runs_beside_backup and activity.is_busy(tx, row.id, activity.RUNNING_BACKUP):
         raise being_backed_up(row)
     operation = operations.start(
         tx,

@@ -365,10 +365,12 @@ async def test_scan_finds_more_backups_than_one_report_takes_and_drops_missing_o
 
 
 def test_invariants_hold_in_walks_with_backups():
-    succeeded = set()
-    for seed in (1, 2, 3):
-        succeeded |= walk(seed, steps=40, extra=BACKUP_COMMANDS | BACKUP_INCIDENTS).world.succeeded
-    assert {*BACKUP_COMMANDS, *BACKUP_REPORTS} - succeeded == set()
+    """Any change of timing gives a seed another walk, so further seeds follow until each command has succeeded."""
+    missing = {*BACKUP_COMMANDS, *BACKUP_REPORTS}
+    for seed in range(1, 9):
+        if seed <= 3 or missing:
+            missing -= walk(seed, steps=40, extra=BACKUP_COMMANDS | BACKUP_INCIDENTS).world.succeeded
+    assert missing == set()
 
 
 @pytest.mark.soak

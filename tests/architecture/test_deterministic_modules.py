@@ -51,6 +51,7 @@ SINGLE_NODE_FILES = (
     "mail.py",
     "mirror.py",
     "monitor.py",
+    "mover.py",
     "oidc.py",
     "oidc_check.py",
     "open_backups.py",

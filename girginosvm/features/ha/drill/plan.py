@@ -14,7 +14,7 @@ from girginosvm.features.ha.drill.proof_records import DrillRun, Result, find_ru
 from girginosvm.features.ha.failover.queries import protection_of
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared import activity
-from girginosvm.features.vm.migration.evacuation import MAX_PARALLEL
+from girginosvm.features.vm.migration.automatic.plan import have_free_slot
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -49,6 +49,7 @@ class Verdict(NamedTuple):
 
 PASSED: Final = Verdict("passed")
 OVERTAKEN: Final = Verdict("skipped", phrase("the VM was stopped or moved, or its copies have changed"))
+_BUSY_TOO_LONG: Final = Verdict("skipped", phrase("the VM or its nodes were busy for too long"))
 NOT_IN_SYNC: Final = phrase("the other copy of its disks is not connected, or not up to date")
 
 
@@ -111,11 +112,9 @@ def is_busy(db: Reader | Tx, vm: str) -> bool:
 
 def may_move(db: Reader | Tx, run: DrillRun) -> bool:
     """Return whether a `switch` can begin its migration now. That would cancel a backup."""
-    if run.depth != "switch" or run.moved_index or is_obsolete(db, run) or is_busy(db, run.vm):
+    if run.depth != "switch" or run.moved_index or is_obsolete(db, run) or _stays_away(db, run):
         return False
-    sql = "SELECT count(*) FROM vm_migration WHERE source IN (?1, ?2) OR target IN (?1, ?2)"
-    has_room = int(db.value(sql, (run.home, run.standby))) < MAX_PARALLEL
-    return has_room and not _stays_away(db, run) and not activity.is_busy(db, run.vm, activity.BACKUP)
+    return have_free_slot(db, run.home, run.standby) and not activity.is_busy(db, run.vm, *activity.ALL_WORK)
 
 
 def _stays_away(db: Reader | Tx, run: DrillRun) -> bool:
@@ -130,7 +129,7 @@ def judge_switch(reader: Reader, run: DrillRun, now_ms: int) -> Verdict | None:
         return Verdict("skipped", phrase("a node of the VM is cordoned or in maintenance"))
     if not run.moved_index:
         is_late = now_ms - run.at_ms >= _MOVE_PATIENCE_MS
-        return Verdict("skipped", phrase("the VM or its nodes were busy for too long")) if is_late else None
+        return _BUSY_TOO_LONG if is_late else None
     moves = reader.load(Operation, _MOVES, (run.vm, run.moved_index))
     if any(move.state == "running" for move in moves):
         return None
@@ -147,5 +146,7 @@ def _judge_return(reader: Reader, run: DrillRun, moves: list[Operation], now_ms:
         return OVERTAKEN
     if now_ms - (moves[0].finished_at_ms or 0) < _MOVE_PATIENCE_MS:
         return None
+    if activity.is_busy(reader, run.vm, activity.BACKUP):  # the VM returns after it
+        return _BUSY_TOO_LONG
     node = nodes.node_name(reader, run.home)
     return Verdict("failed", phrase("the VM has not returned; girginosvm node evacuation {node} says why", node=node))

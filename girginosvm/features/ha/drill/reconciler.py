@@ -24,6 +24,8 @@ from girginosvm.features.ha.drill.trial_boot import TrialBoot
 from girginosvm.features.replication.replica import disks as replica_disks
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
+from girginosvm.features.vm.migration.automatic.mover import Mover
+from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
 from girginosvm.features.vm.vm.on_host.task_executor import wait_until
 from girginosvm.state.reader import Reader
 
@@ -41,6 +43,7 @@ class DrillReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
+        self._mover = Mover(context)
         self._trial = TrialBoot(context)
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
@@ -80,9 +83,10 @@ class DrillReconciler:
     async def _switch(self, run: DrillRun) -> Verdict | None:
         context = self._context
         verdict = await context.read(lambda reader: plan.judge_switch(reader, run, self._now_ms(reader)))
-        if verdict is None and await context.read(lambda reader: plan.may_move(reader, run)):
+        if verdict is None:
+            command = MoveForDrill(vm=run.vm, node=context.node, drill=run.created_index)
             try:
-                await context.propose(MoveForDrill(vm=run.vm, node=context.node, drill=run.created_index))
+                await self._mover.try_move(Move(run.vm, command, Urgency.ROUTINE, partial(plan.may_move, run=run)))
             except (NoQuorum, OutcomeUnknown):
                 raise
             except Problem as refusal:

@@ -9,9 +9,9 @@ from girginosvm.features.ha.failover.failed_starts import RETRY_FOR_MS, MoveAfte
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
-from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of
-from girginosvm.features.vm.vm.service import get_vm
-from girginosvm.state.reader import Reader
+from girginosvm.features.vm.migration.automatic.mover import Mover
+from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
+from girginosvm.features.vm.migration.evacuation import can_move_to_standby
 
 _CHECK_INTERVAL_S: Final = 5.0
 
@@ -25,6 +25,7 @@ class FailedStartReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
+        self._mover = Mover(context)
         self._failing_since_ms: dict[tuple[str, int], int] = {}  # by VM and generation
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
@@ -33,16 +34,16 @@ class FailedStartReconciler:
         starts = await self._context.read(lambda reader: failed_starts(reader, node))
         keys = [(start.id, start.generation) for start in starts]
         self._failing_since_ms = {key: self._failing_since_ms.get(key, now_ms) for key in keys}
-        for (vm, generation), since_ms in self._failing_since_ms.items():
-            is_due = now_ms - since_ms >= RETRY_FOR_MS and vm not in queue.active()
-            if is_due and await self._context.read(partial(_can_move, vm=vm)):
-                queue.submit(vm, partial(self._propose, MoveAfterFailedStart(vm=vm, node=node, generation=generation)))
+        moves = [
+            Move(
+                vm,
+                MoveAfterFailedStart(vm=vm, node=node, generation=generation),
+                Urgency.URGENT,
+                is_possible=partial(can_move_to_standby, vm=vm),
+                needs_slot=False,
+            )
+            for (vm, generation), since_ms in self._failing_since_ms.items()
+            if now_ms - since_ms >= RETRY_FOR_MS
+        ]
+        await self._mover.start_urgent(queue, moves)
         return _CHECK_INTERVAL_S if starts else None
-
-    async def _propose(self, command: MoveAfterFailedStart) -> None:
-        await self._context.propose(command)
-
-
-def _can_move(reader: Reader, vm: str) -> bool:
-    row = get_vm(reader, vm)
-    return has_target(reader, row) and not address_conflict(reader, vm, standby_of(reader, row))

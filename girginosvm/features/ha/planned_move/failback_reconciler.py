@@ -9,8 +9,9 @@ from girginosvm.features.ha.planned_move.failback_commands import FailBackAutoma
 from girginosvm.features.ha.planned_move.failback_service import automatic_returns
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
-from girginosvm.features.vm.migration.evacuation import MAX_PARALLEL, can_move_to_standby
-from girginosvm.state.reader import Reader
+from girginosvm.features.vm.migration.automatic.mover import Mover
+from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
+from girginosvm.features.vm.migration.evacuation import can_move_to_standby
 
 # A VM returns when it has been protected for this long without a gap, so that it avoids a host that keeps failing.
 PROTECTED_FOR_MS: Final = 600_000
@@ -26,27 +27,24 @@ class FailbackReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
+        self._mover = Mover(context)
         self._protected_since_ms: dict[tuple[str, int], int] = {}  # by VM and epoch
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one while a VM waits for its return."""
-        node, now_ms, requested = self._context.node, self._context.clock.monotonic_ms(), queue.active()
+        node, now_ms = self._context.node, self._context.clock.monotonic_ms()
         epochs = await self._context.read(lambda reader: automatic_returns(reader, node))
         self._protected_since_ms = {key: self._protected_since_ms.get(key, now_ms) for key in epochs.items()}
-        due = [
-            vm
-            for (vm, _), since_ms in self._protected_since_ms.items()
-            if now_ms - since_ms >= PROTECTED_FOR_MS and vm not in requested
+        moves = [
+            Move(
+                vm,
+                FailBackAutomatically(vm=vm, node=node, epoch=epoch),
+                Urgency.ROUTINE,
+                is_possible=partial(can_move_to_standby, vm=vm),
+            )
+            for (vm, epoch), since_ms in self._protected_since_ms.items()
+            if now_ms - since_ms >= PROTECTED_FOR_MS
         ]
-        if due:
-            for vm in await self._context.read(partial(_next_to_move, node=node, vms=due, requested=len(requested))):
-                queue.submit(vm, partial(self._propose, FailBackAutomatically(vm=vm, node=node, epoch=epochs[vm])))
+        if moves:
+            await self._mover.start(queue, lambda _: moves)
         return _CHECK_INTERVAL_S if epochs else None
-
-    async def _propose(self, command: FailBackAutomatically) -> None:
-        await self._context.propose(command)
-
-
-def _next_to_move(reader: Reader, node: str, vms: list[str], requested: int) -> list[str]:
-    running = int(reader.value("SELECT count(*) FROM vm_migration WHERE ? IN (source, target)", (node,)))
-    return [vm for vm in vms if can_move_to_standby(reader, vm)][: max(0, MAX_PARALLEL - running - requested)]

@@ -69,6 +69,11 @@ def leaving_vms(db: Reader | Tx, node: str, vm: str = "") -> list[Vm]:
     return [row for row in rows if replicas.uses_replicas(db, row.id)]
 
 
+def count_moving(reader: Reader, node: str) -> int:
+    """Return the number of migrations that a host waits for. Those of VMs without replicated disks do not count."""
+    return int(reader.value(_MOVING, (node,)))
+
+
 def load_remaining(reader: Reader, node: str) -> Remaining:
     """Return the moves that are in progress or possible. A VM whose standby node cannot take it is left out."""
     live, off, not_off_yet = [], [], []
@@ -83,7 +88,7 @@ def load_remaining(reader: Reader, node: str) -> Remaining:
         if found is not None and found.state == "running" and has_target(reader, row, uses_reserve=True):
             live.append(row.id)
     busy = frozenset(reader.column("SELECT DISTINCT vm FROM vm_leftover ORDER BY vm"))
-    return Remaining(int(reader.value(_MOVING, (node,))), tuple(live), tuple(off), tuple(not_off_yet), busy)
+    return Remaining(count_moving(reader, node), tuple(live), tuple(off), tuple(not_off_yet), busy)
 
 
 def _can_boot_on_standby(reader: Reader, row: Vm) -> bool:

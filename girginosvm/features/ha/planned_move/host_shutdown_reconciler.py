@@ -16,13 +16,15 @@ from girginosvm.features.ha.planned_move.host_shutdown_commands import (
     MoveBeforeShutdown,
 )
 from girginosvm.features.ha.planned_move.host_shutdown_moves import (
+    count_moving,
     is_shutting_down,
     load_remaining,
     takes_part_in_failover,
 )
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
-from girginosvm.features.vm.migration.evacuation import MAX_PARALLEL
+from girginosvm.features.vm.migration.automatic.mover import Mover
+from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
 
 _POLL_S: Final = 0.5
 # A node without a quorum falls silent after this time, and its host stops waiting for it.
@@ -43,6 +45,7 @@ class HostShutdownReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
+        self._mover = Mover(context, count_running=count_moving)
         self._reported_at_ms = context.clock.monotonic_ms() + _WAIT_AFTER_START_MS
         self._next_quorum_check_ms = 0
         self._attempts: Counter[tuple[str, bool]] = Counter()  # by VM, and whether it is a live migration
@@ -82,11 +85,10 @@ class HostShutdownReconciler:
         off = untried(remaining.off, is_live=False)
         live = [] if are_guests_ended else untried(remaining.live, is_live=True)
         later = untried(remaining.not_off_yet, is_live=False) if are_guests_ended else []
-        free = max(0, MAX_PARALLEL - remaining.moving - len(requested))
-        for vm in (*remaining.ready(live)[:free], *remaining.ready(off)):
-            self._attempts[vm, vm in live] += 1
-            queue.submit(vm, partial(self._propose, MoveBeforeShutdown(vm=vm, node=context.node)))
+        moves = [
+            Move(vm, MoveBeforeShutdown(vm=vm, node=context.node), Urgency.URGENT, needs_slot=vm in live)
+            for vm in remaining.ready([*live, *off])
+        ]
+        for move in await self._mover.start_urgent(queue, moves):
+            self._attempts[move.vm, move.vm in live] += 1
         return remaining.moving + len(requested) + len(live) + len(off) + len(later)
-
-    async def _propose(self, command: MoveBeforeShutdown) -> None:
-        await self._context.propose(command)

@@ -16,7 +16,9 @@ from girginosvm.features.network.network.load_desired import empty_routing
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
-from girginosvm.features.vm.migration.evacuation import MAX_PARALLEL, can_move_to_standby
+from girginosvm.features.vm.migration.automatic.mover import Mover
+from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
+from girginosvm.features.vm.migration.evacuation import can_move_to_standby
 from girginosvm.state.reader import Reader
 
 # A link that is negotiated again is back sooner, and the standby node has reported a loss of its own by then.
@@ -50,6 +52,7 @@ class LostDeviceReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
+        self._mover = Mover(context, propose=self._propose)
         self._lost_since_ms: dict[Loss, int] = {}
         self._offers = Offers(context)
         self._last_round: tuple[_State, _Observed] | None = None
@@ -70,13 +73,10 @@ class LostDeviceReconciler:
                     report = ReportLostUplinks(node=node, bridges=observed.lost_bridges)
                     queue.submit(_REPORT, partial(self._propose, report))
                 return _CHECK_INTERVAL_S
-        now_ms, requested = context.clock.monotonic_ms(), active - {_REPORT, _WATCH}
+        now_ms = context.clock.monotonic_ms()
         self._lost_since_ms = {loss: self._lost_since_ms.get(loss, now_ms) for loss in state.losses}
         due = [loss for loss, since_ms in self._lost_since_ms.items() if now_ms - since_ms >= LOST_FOR_MS]
-        if due := [loss for loss in due if loss.id not in requested]:
-            for loss in await context.read(partial(_next_to_move, node=node, due=due, requested=len(requested))):
-                command = MoveAfterLostDevice(vm=loss.id, node=node, generation=loss.generation)
-                queue.submit(loss.id, partial(self._propose, command))
+        await self._mover.start_urgent(queue, [_move(loss, node) for loss in due if loss.id not in active])
         return _CHECK_INTERVAL_S if state.losses or is_cut_off else None
 
     def _load(self, reader: Reader) -> _State:
@@ -107,7 +107,6 @@ class LostDeviceReconciler:
             await asyncio.sleep(_CHECK_INTERVAL_S)
 
 
-def _next_to_move(reader: Reader, node: str, due: list[Loss], requested: int) -> list[Loss]:
-    running = int(reader.value("SELECT count(*) FROM vm_migration WHERE ? IN (source, target)", (node,)))
-    movable = [loss for loss in due if can_move_to_standby(reader, loss.id, uses_reserve=True)]
-    return movable[: max(0, MAX_PARALLEL - running - requested)]
+def _move(loss: Loss, node: str) -> Move:
+    command = MoveAfterLostDevice(vm=loss.id, node=node, generation=loss.generation)
+    return Move(loss.id, command, Urgency.URGENT, partial(can_move_to_standby, vm=loss.id, uses_reserve=True))

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from itertools import islice
+from functools import partial
 from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
@@ -15,6 +14,7 @@ from girginosvm.features.cluster.node.records import cordons_of
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared import activity
+from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of, start_migration
 from girginosvm.features.vm.vm.records import Vm
@@ -22,20 +22,11 @@ from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
-# So many migrations run from and to one node at a time. More would share its network and disks, and each would take
-# longer.
-MAX_PARALLEL: Final = 2
-# If its last migration has failed, a VM is tried again after this time.
-RETRY_MS: Final = 10 * 60 * 1000
-
 VmId = Annotated[str, field("ID of the VM.", max_length=64)]
 Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 _MOVABLE: Final = f"""SELECT vm.* FROM vm JOIN vm_found f ON f.vm = vm.id
   WHERE {{condition}} AND {{state}} AND vm.doomed = '' AND vm.adopted = 0
   AND NOT {activity.has_work("vm.id", activity.MIGRATION)}
-  AND NOT ifnull((SELECT o.state = 'failed' AND o.finished_at_ms > (SELECT at_ms FROM machine_state) - {RETRY_MS}
-    FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
-    ORDER BY o.created_index DESC, o.id LIMIT 1), 0)
   ORDER BY vm.memory_bytes, vm.id"""
 _RUNNING: Final = "vm.power = 'on' AND f.state = 'running' AND f.generation = vm.generation"
 _OFF: Final = "f.state IN ('stopped', 'crashed')"
@@ -125,54 +116,51 @@ class BringVmBack(Command, frozen=True, kw_only=True):
         return start_migration(tx, self.vm, target=self.node)
 
 
-def next_moves(
-    reader: Reader, node: str, *, requested: Collection[str] = (), refused: Collection[str] = ()
-) -> tuple[MoveVmAway | BringVmBack, ...]:
-    """Return the commands for the migrations that a node has to start now: away from it, or back to it.
-
-    The commands for the VMs in ``requested`` are on their way. Those in ``refused`` are passed over for now.
-    """
-    running = reader.value("SELECT count(*) FROM vm_migration WHERE ? IN (source, target)", (node,))
-    free = max(0, MAX_PARALLEL - int(running) - len(requested))
-    rows = [row for row in vms_to_move(reader, node) if row.id not in requested and row.id not in refused]
+def wanted_moves(reader: Reader, node: str) -> list[Move]:
+    """Return the moves away from a node that is being evacuated, or else those back to it: the running VMs, the
+    smallest first, and then the ones that are off."""
     if is_evacuated(reader, node):
-        return tuple(MoveVmAway(vm=row.id, node=node) for row in _first_to_move(reader, rows, free))
-    rows = [row for row in rows if not lacks_uplink(reader, row.id, node)]
-    # After a boot it is usual that a copy has to catch up first, so that is no error to report.
-    rows = [row for row in rows if not replicas.uses_replicas(reader, row.id) or _can_return(reader, row, node)]
-    return tuple(BringVmBack(vm=row.id, node=node) for row in _first_to_move(reader, rows, free, target=node))
+        return [_move_away(reader, row, node) for row in _movable_vms(reader, "vm.node = ?", node)]
+    if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
+        return []
+    rows = _movable_vms(reader, "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?", node, node)
+    return [_move_back(reader, row, node) for row in rows if not lacks_uplink(reader, row.id, node)]
+
+
+def _move_away(reader: Reader, row: Vm, node: str) -> Move:
+    return Move(
+        row.id,
+        MoveVmAway(vm=row.id, node=node),
+        Urgency.REQUESTED,
+        is_possible=partial(has_target, row=row),
+        reports_refusal=not moves_offline(reader, row),  # a VM that is off loses nothing if it stays
+        pauses_after_failure=True,
+    )
+
+
+def _move_back(reader: Reader, row: Vm, node: str) -> Move:
+    return Move(
+        row.id,
+        BringVmBack(vm=row.id, node=node),
+        Urgency.ROUTINE,
+        is_possible=partial(_can_return, row=row, node=node),
+        # After a boot it is usual that a replica has to catch up first, so that is no error to report.
+        reports_refusal=not (replicas.uses_replicas(reader, row.id) or moves_offline(reader, row)),
+        pauses_after_failure=True,
+    )
 
 
 def _can_return(reader: Reader, row: Vm, node: str) -> bool:
-    """Return whether a replicated VM can move to its standby node ``node`` now.
+    """Return whether a VM can move back to ``node`` now.
 
-    The VM's node has to confirm the connection, since the other report may be from before a boot.
+    The node of a replicated VM has to confirm the connection, since the other report may be from before a boot.
     """
     sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND connection = 'connected'"
-    return reader.one(sql, (row.id, row.node)) is not None and has_target(reader, row, target=node)
-
-
-def vms_to_move(reader: Reader, node: str) -> list[Vm]:
-    """Return the VMs that have to leave a node or to return to it: the running ones, the smallest first, and then the
-    ones that are off."""
-    if is_evacuated(reader, node):
-        return _movable_vms(reader, "vm.node = ?", node)
-    if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
-        return []
-    condition = "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?"
-    return _movable_vms(reader, condition, node, node)
+    is_ready = not replicas.uses_replicas(reader, row.id) or reader.one(sql, (row.id, row.node)) is not None
+    return is_ready and has_target(reader, row, target=node)
 
 
 def _movable_vms(reader: Reader, condition: str, *params: str) -> list[Vm]:
     off = reader.load(Vm, _MOVABLE.format(condition=condition, state=_OFF), params)
     running = reader.load(Vm, _MOVABLE.format(condition=condition, state=_RUNNING), params)
     return [*running, *(row for row in off if can_hand_over(reader, row) or moves_offline(reader, row))]
-
-
-def _first_to_move(reader: Reader, rows: list[Vm], count: int, *, target: str = "") -> list[Vm]:
-    """Return the ``count`` VMs to move next. Those that no node can take come last, so as not to hold up the others.
-
-    A VM that is off loses nothing if it stays. So it is left out then, and its node reports no error.
-    """
-    movable = list(islice((row for row in rows if has_target(reader, row, target=target)), count))
-    return [*movable, *(row for row in rows if row not in movable and not moves_offline(reader, row))][:count]

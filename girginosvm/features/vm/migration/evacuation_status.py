@@ -19,7 +19,8 @@ from girginosvm.features.shared import activity
 from girginosvm.features.shared.needed_copies import DependentVm, vms_that_need
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool.space import with_space
-from girginosvm.features.vm.migration.evacuation import MAX_PARALLEL, RETRY_MS, is_evacuated, lacks_uplink
+from girginosvm.features.vm.migration.automatic.plan import duration_ms, recent_failure
+from girginosvm.features.vm.migration.evacuation import is_evacuated, lacks_uplink
 from girginosvm.features.vm.migration.former_files.plan import count_staying, plan_files
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.vm.migration.start import (
@@ -281,15 +282,15 @@ class _Planner:
             return _Reason(code="address-taken", detail=str(reason))
         if target and lacks_uplink(self._reader, row.id, target):
             return _Reason(code="network-unavailable", detail="a network of the VM has no link on this node")
-        if failure := _recent_failure(self._reader, row.id):
-            return failure
+        if failure := recent_failure(self._reader, row.id):
+            return _Reason(code=failure.problem_code, detail=failure.problem, retry_at=rfc3339(failure.retry_at_ms))
         self._moved.append(row.id)
         self._memory[result.node] += request.memory_bytes
         self._disks[result.node] += needs
         if row.anti_affinity:
             self._group_members[row.project, row.anti_affinity, result.node] += (row.name,)
         warning = self._place_snapshots(row, result.node)
-        return self._delay(row, result.node) or warning
+        return self._delay(row, result.node, is_return=bool(target)) or warning
 
     def _place_snapshots(self, row: Vm, target: str) -> _Reason | None:
         """Reserve the space for the former disks of a VM. Returns a warning if snapshots will stay behind."""
@@ -300,7 +301,7 @@ class _Planner:
         text = phrase("it moves without {count} of its snapshots; to revert to one, move it back", count=count)
         return _caused_by("snapshot-elsewhere", text) if count else None
 
-    def _delay(self, row: _ListedVm, target: str) -> _Reason | None:
+    def _delay(self, row: _ListedVm, target: str, *, is_return: bool) -> _Reason | None:
         try:
             require_ready(self._reader, row, target)
         except Problem as wait:
@@ -308,6 +309,8 @@ class _Planner:
                 text = phrase("its last request has failed: {problem}", problem=row.problem)
                 return _Reason(code=wait.code, detail=text.text, message=text)
             return _Reason(detail=wait.detail, cause=ErrorInfo(wait.code, wait.detail, wait.detail_message))
+        if is_return and activity.is_busy(self._reader, row.id, activity.BACKUP):
+            return _caused_by("vm-busy", phrase("VM {name} is being backed up", name=row.name))
         return None
 
     def _members(self, row: Vm) -> dict[str, GroupMembers]:
@@ -330,19 +333,6 @@ def _no_node(candidates: tuple[CandidateResult, ...]) -> _Reason:
     return _Reason(code=main_reason(candidates), detail=explain(candidates).text, nodes=reasons)
 
 
-def _recent_failure(reader: Reader, vm: str) -> _Reason | None:
-    """Return why the last migration of a VM failed, or None if it did not fail or the VM may be tried again."""
-    last = reader.one(
-        "SELECT state, problem_code, problem, finished_at_ms FROM operation WHERE subject_id = ? "
-        "AND kind = 'vm.migrate' ORDER BY created_index DESC, id LIMIT 1",
-        (vm,),
-    )
-    if last is None or last["state"] != "failed" or last["finished_at_ms"] + RETRY_MS < reader.log_time_ms:
-        return None
-    retry_at = rfc3339(last["finished_at_ms"] + RETRY_MS)
-    return _Reason(code=last["problem_code"], detail=last["problem"], retry_at=retry_at)
-
-
 def _minutes_left(reader: Reader, rows: list[_ListedVm]) -> int | None:
     """Estimate the minutes that these VMs need to move, from their memory and the speed of the last migrations."""
     earlier = reader.all(
@@ -352,5 +342,5 @@ def _minutes_left(reader: Reader, rows: list[_ListedVm]) -> int | None:
     )[0]
     if not rows or not earlier["bytes"]:
         return None
-    left_ms = sum(row.memory_bytes for row in rows) * earlier["ms"] // earlier["bytes"] // MAX_PARALLEL
+    left_ms = duration_ms(sum(row.memory_bytes for row in rows) * earlier["ms"] // earlier["bytes"])
     return int(left_ms // 60_000) + 1

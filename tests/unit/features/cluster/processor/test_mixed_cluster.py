@@ -16,13 +16,13 @@ from girginosvm.features.ha.failover.queries import DrillFailover, all_protectio
 from girginosvm.features.replication.replica.reports import ReportReplica
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.migration.commands import MigrateVm
-from girginosvm.features.vm.migration.evacuation import next_moves
 from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.vm.queries import ShowVm
 from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.features.vm.vm.tasks import ReportTask
+from tests.support.automatic_moves import next_moves
 from tests.support.feature_engine import Engine
 from tests.support.node_records import add_node, add_pool, create_cluster, create_vm
 from tests.support.processor_records import (

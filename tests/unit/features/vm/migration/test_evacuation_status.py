@@ -9,10 +9,11 @@ import pytest
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.cluster.node.commands import BeginMaintenance, EndMaintenance
 from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
-from girginosvm.features.vm.migration.evacuation import MoveVmAway, next_moves
+from girginosvm.features.vm.migration.evacuation import MoveVmAway
 from girginosvm.features.vm.migration.evacuation_status import Evacuation, ShowEvacuation
 from girginosvm.features.vm.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.vm.vm.reports import ReportVm
+from tests.support.automatic_moves import next_moves
 from tests.support.feature_engine import NODE, Engine
 from tests.support.node_records import add_node, create_cluster, create_vm
 

@@ -5,11 +5,12 @@ import pytest
 from girginosvm.core.errors import Problem
 from girginosvm.features.cluster.node.commands import BeginMaintenance, EndMaintenance, ReportReachability
 from girginosvm.features.vm.migration.commands import MigrateVm
-from girginosvm.features.vm.migration.evacuation import BringVmBack, MoveVmAway, next_moves
+from girginosvm.features.vm.migration.evacuation import BringVmBack, MoveVmAway
 from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover
 from girginosvm.features.vm.vm.power import StopVm
 from girginosvm.features.vm.vm.service import get_vm
+from tests.support.automatic_moves import next_moves
 from tests.support.feature_engine import Engine
 from tests.support.member_records import FIRST, SECOND
 from tests.support.replica_records import create_members, replicate, report_copy, report_vm, run_vm

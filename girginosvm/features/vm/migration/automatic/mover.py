@@ -1,0 +1,115 @@
+"""Starts all moves that a node wants by itself. Reconcilers only say which ones they want, and how urgently.
+
+Each of them keeps its own loop and queue, so a slow or failing one delays no other. They share the slots of the node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from functools import partial
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from girginosvm.core.action import Command
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.work_queue import WorkQueue
+from girginosvm.features.vm.migration.automatic.plan import Choice, Move, Urgency, choose, count_migrations
+from girginosvm.state.reader import Reader
+
+# An urgent move that lacks a slot keeps routine ones back for this long. Its reconciler asks again before that.
+_PRECEDENCE_MS: Final = 5000
+
+Wanted = Callable[[Reader], Sequence[Move]]
+
+
+class _Slots:
+    """What the movers of one node share."""
+
+    def __init__(self) -> None:
+        self.requested: list[Move] = []  # their commands are on their way, so the database may not show them yet
+        self.urgent_until_ms = 0
+        self.turn = asyncio.Lock()
+
+
+_SLOTS: Final[WeakKeyDictionary[NodeContext, _Slots]] = WeakKeyDictionary()
+
+
+class Mover:
+    """Starts the moves of one reconciler.
+
+    ``count_running`` returns the migrations that take slots of a node, and ``propose`` replaces that of the context.
+    """
+
+    def __init__(
+        self,
+        context: NodeContext,
+        *,
+        count_running: Callable[[Reader, str], int] = count_migrations,
+        propose: Callable[[Command], Awaitable[object]] | None = None,
+    ) -> None:
+        self._context = context
+        self._count_running = count_running
+        self._propose = propose
+        self._slots = _SLOTS.setdefault(context, _Slots())
+
+    @property
+    def is_unsettled(self) -> bool:
+        """Whether a slot may become free without a change in the database, as it does after a refusal."""
+        return bool(self._slots.requested) or self._is_urgent_waiting()
+
+    async def start(self, queue: WorkQueue, wanted: Wanted) -> list[Move]:
+        """Start those routine or requested moves that may begin now, and return them.
+
+        Each is a task of the queue, with its VM as the subject. After a refusal it leaves its slot to the next one, and
+        is tried again after the queue's pause.
+        """
+        async with self._slots.turn:
+            return self._submit(queue, await self._choose_in_turn(wanted, queue.active()))
+
+    async def start_urgent(self, queue: WorkQueue, wanted: Sequence[Move]) -> list[Move]:
+        """Do the same for urgent moves. These wait for no turn, and for no request of another reconciler."""
+        if not wanted:
+            return []
+        active = queue.active()
+        choice = await self._choose(lambda _: wanted, active, sum(move.vm in active for move in self._slots.requested))
+        if choice.is_urgent_waiting:
+            self._slots.urgent_until_ms = self._context.clock.monotonic_ms() + _PRECEDENCE_MS
+        return self._submit(queue, choice.moves)
+
+    async def try_move(self, move: Move) -> None:
+        """Start a routine move if it may begin now, and wait for the answer. Raises the refusal."""
+        async with self._slots.turn:
+            if not await self._choose_in_turn(lambda _: (move,), ()):
+                return
+            self._slots.requested.append(move)
+        await self._send(move)
+
+    async def _choose_in_turn(self, wanted: Wanted, active: Collection[str]) -> list[Move]:
+        before = list(self._slots.requested)
+        choice = await self._choose(wanted, {*active, *(move.vm for move in before)}, len(before))
+        # Only urgent moves can have been requested during the read.
+        gives_way = self._is_urgent_waiting() or any(move not in before for move in self._slots.requested)
+        return [move for move in choice.moves if not (gives_way and move.urgency is Urgency.ROUTINE)]
+
+    async def _choose(self, wanted: Wanted, passed_over: Collection[str], requested: int) -> Choice:
+        def read(reader: Reader) -> Choice:
+            moves = [move for move in wanted(reader) if move.vm not in passed_over]
+            return choose(reader, moves, taken_slots=self._count_running(reader, self._context.node) + requested)
+
+        return await self._context.read(read)
+
+    def _is_urgent_waiting(self) -> bool:
+        return self._context.clock.monotonic_ms() < self._slots.urgent_until_ms
+
+    def _submit(self, queue: WorkQueue, moves: list[Move]) -> list[Move]:
+        for move in moves:
+            queue.submit(move.vm, partial(self._send, move))
+            self._slots.requested.append(move)
+        return moves
+
+    async def _send(self, move: Move) -> None:
+        try:
+            await (self._propose or self._context.propose)(move.command)
+        finally:
+            self._slots.requested.remove(move)

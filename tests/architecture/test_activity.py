@@ -1,0 +1,29 @@
+"""Features ask ``features/shared/activity.py`` what a VM is doing, so that they all get the same answer."""
+
+import re
+from pathlib import Path
+
+FEATURES = Path(__file__).parents[2] / "girginosvm/features"
+OWN_QUESTION = re.compile(r"SELECT (1|vm|count\(\*\)) FROM (vm_task|vm_migration|backup_run)\b")
+# These ask about a detail of the work, or go through it.
+OTHER_QUESTIONS = {
+    "backup/check/service.py": "Does a backup write to this destination?",
+    "backup/policy/commands.py": "Which backups has this policy requested?",
+    "backup/policy/plan.py": "Has this policy requested a backup?",
+    "backup/vm_backup/records.py": "Has a backup this ID?",
+    "replication/replica/readiness.py": "Was this migration cancelled?",
+    "storage/pool/reconciler.py": "Does a migration create files on another node?",
+    "vm/migration/automatic/plan.py": "How many migrations use this node?",
+    "vm/migration/holdings.py": "Which rows does a join copy?",
+    "vm/migration/node_removal.py": "Which migrations does the removal of a node cancel?",
+    "vm/vm/on_host/load_desired.py": "Which migrations from this node are copying?",
+}
+
+
+def test_no_feature_has_its_own_idea_of_a_busy_vm():
+    asking = {
+        str(file.relative_to(FEATURES))
+        for file in FEATURES.rglob("*.py")
+        if not file.name.endswith(("schema.py", "legacy.py")) and OWN_QUESTION.search(file.read_text(encoding="utf-8"))
+    }
+    assert asking == OTHER_QUESTIONS.keys()

@@ -13,7 +13,8 @@ from girginosvm.features.cluster.operation.records import Operation
 from girginosvm.features.ha.drill.proof_records import DrillRun, Result, find_run
 from girginosvm.features.ha.failover.queries import protection_of
 from girginosvm.features.replication.replica import service as replicas
-from girginosvm.features.vm.migration.evacuation import MAX_PARALLEL
+from girginosvm.features.shared import activity
+from girginosvm.features.vm.migration.automatic.plan import have_free_slot
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -24,11 +25,11 @@ _COMPARISON_INTERVAL_MS: Final = 30 * _DAY_MS
 _CHECK_PATIENCE_MS: Final = 30_000  # a VM that has just moved is protected again within seconds
 _MOVE_PATIENCE_MS: Final = 30 * 60_000
 # A node compares one VM at a time. A comparison without a result is repeated after a day.
-_DUE: Final = """SELECT vm.id FROM vm JOIN replica_set s ON s.vm = vm.id
+_DUE: Final = f"""SELECT vm.id FROM vm JOIN replica_set s ON s.vm = vm.id
 LEFT JOIN drill_result r ON r.vm = vm.id AND r.depth = 'compare'
 WHERE vm.node = ?1 AND s.verifiable AND vm.doomed = '' AND ifnull(r.ended_at_ms, 0) <= ?2
   AND max(vm.created_at_ms, ifnull(max(r.passed_at_ms, r.failed_at_ms), 0)) <= ?3
-  AND vm.id NOT IN (SELECT vm FROM vm_task UNION ALL SELECT vm FROM vm_migration)
+  AND vm.id NOT IN ({activity.vms_with(*activity.CHANGES)})
   AND NOT EXISTS (SELECT 1 FROM schedule WHERE vm = vm.id AND what = 'drill compare')
   AND NOT EXISTS (SELECT 1 FROM drill_run d JOIN replica c ON c.node IN (d.home, d.standby)
     WHERE d.depth = 'compare' AND c.vm = vm.id)
@@ -48,6 +49,7 @@ class Verdict(NamedTuple):
 
 PASSED: Final = Verdict("passed")
 OVERTAKEN: Final = Verdict("skipped", phrase("the VM was stopped or moved, or its copies have changed"))
+_BUSY_TOO_LONG: Final = Verdict("skipped", phrase("the VM or its nodes were busy for too long"))
 NOT_IN_SYNC: Final = phrase("the other copy of its disks is not connected, or not up to date")
 
 
@@ -105,17 +107,14 @@ def judge_check(reader: Reader, run: DrillRun, now_ms: int) -> Verdict | None:
 
 def is_busy(db: Reader | Tx, vm: str) -> bool:
     """Return whether a VM is being changed or moved, which goes before a drill."""
-    sql = "SELECT 1 WHERE ? IN (SELECT vm FROM vm_task UNION ALL SELECT vm FROM vm_migration)"
-    return db.one(sql, (vm,)) is not None
+    return activity.is_busy(db, vm, *activity.CHANGES)
 
 
 def may_move(db: Reader | Tx, run: DrillRun) -> bool:
     """Return whether a `switch` can begin its migration now. That would cancel a backup."""
-    if run.depth != "switch" or run.moved_index or is_obsolete(db, run) or is_busy(db, run.vm):
+    if run.depth != "switch" or run.moved_index or is_obsolete(db, run) or _stays_away(db, run):
         return False
-    sql = "SELECT count(*) FROM vm_migration WHERE source IN (?1, ?2) OR target IN (?1, ?2)"
-    has_room = int(db.value(sql, (run.home, run.standby))) < MAX_PARALLEL
-    return has_room and not _stays_away(db, run) and not db.one("SELECT 1 FROM backup_run WHERE vm = ?", (run.vm,))
+    return have_free_slot(db, run.home, run.standby) and not activity.is_busy(db, run.vm, *activity.ALL_WORK)
 
 
 def _stays_away(db: Reader | Tx, run: DrillRun) -> bool:
@@ -130,7 +129,7 @@ def judge_switch(reader: Reader, run: DrillRun, now_ms: int) -> Verdict | None:
         return Verdict("skipped", phrase("a node of the VM is cordoned or in maintenance"))
     if not run.moved_index:
         is_late = now_ms - run.at_ms >= _MOVE_PATIENCE_MS
-        return Verdict("skipped", phrase("the VM or its nodes were busy for too long")) if is_late else None
+        return _BUSY_TOO_LONG if is_late else None
     moves = reader.load(Operation, _MOVES, (run.vm, run.moved_index))
     if any(move.state == "running" for move in moves):
         return None
@@ -147,5 +146,7 @@ def _judge_return(reader: Reader, run: DrillRun, moves: list[Operation], now_ms:
         return OVERTAKEN
     if now_ms - (moves[0].finished_at_ms or 0) < _MOVE_PATIENCE_MS:
         return None
+    if activity.is_busy(reader, run.vm, activity.BACKUP):  # the VM returns after it
+        return _BUSY_TOO_LONG
     node = nodes.node_name(reader, run.home)
     return Verdict("failed", phrase("the VM has not returned; girginosvm node evacuation {node} says why", node=node))

@@ -86,6 +86,8 @@ class Acceptance:
         pool = f"{self._root(last)}{POOL}"
         second.run("nft", _CLOSED_PORTS)
         second.run("nft", _NO_DESTINATION)
+        # Where NetworkManager runs, it would make the card a port of the bridge again.
+        first.run("sh", "-c", "nmcli device set vsw0 managed no", check=False)
         first.run("ip", "link", "set", "vsw0", "nomaster")
         last.run("sh", "-ec", f"mount --bind {pool} {pool}; mount -o remount,bind,ro {pool}")
         last.run("ip", "link", "set", "mgmt0", "mtu", "1400")
@@ -96,6 +98,7 @@ class Acceptance:
             return all(share["heard"] for share in shares) and any(share["problem"] for share in shares)
 
         wait_until(has_noticed, 120, "the restarted node")
+        assert "master" not in first.run("ip", "link", "show", "vsw0").stdout
 
     def require_named_faults(self, result: Any) -> None:
         first, second, before_last, last = (self.hosts[number] for number in (0, 1, -2, -1))
@@ -108,7 +111,7 @@ class Acceptance:
             f"{last.name} create second: the pool cannot take disks: {self._root(last)}{POOL} is not writable",
             f"{second.name} backup dav: cannot use destination dav: ",
         ):
-            assert cause in failed
+            assert cause in failed, cause
         assert "connection refused" in failed
         assert f"{first.name} backup dav" not in failed
         assert f"{second.name} ports" not in failed

@@ -5,6 +5,9 @@ The guests are emulated inside of emulated hosts, so these have no firmware for 
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from unittest.mock import patch
+
 import pytest
 
 from tests.support.lab import kernel_cluster
@@ -30,8 +33,10 @@ class NodeWithoutUefi(PatientNode):
     )
 
 
-def test_replication_and_lvm_pass_and_leave_no_volume(monkeypatch: pytest.MonkeyPatch) -> None:
-    with KernelCluster(NodeWithoutUefi) as cluster:
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[KernelCluster]:
+    """A cluster with three kinds of pools, whose acceptance test has begun. Each test waits for its part of it."""
+    with KernelCluster(NodeWithoutUefi) as cluster, patch.object(kernel_cluster, "_TIMEOUT_S", 1200):
         for node in cluster.nodes.values():
             node.host.run("sh", "-ec", POOLS, timeout=240)
         cluster.api.call("POST", "/v1/pools", {"name": "thick", "volume_group": "vg0"})
@@ -42,18 +47,31 @@ def test_replication_and_lvm_pass_and_leave_no_volume(monkeypatch: pytest.Monkey
                 lambda found: sum(bool(each["capacity_bytes"]) for each in found["nodes"]) == 2,
                 pool,
             )
-        monkeypatch.setattr(kernel_cluster, "_TIMEOUT_S", 3600)
         cluster.api.call("POST", PATH, {})
-        result = cluster.wait_for(PATH, lambda found: found["ended_at"], "the result")
-        print(*lines(result), sep="\n")
-        assert (result["state"], lines(result, "failed", "postponed")) == ("passed", [])
-        passed = {
-            (step["node"], step["subject"], step["step"]) for step in result["steps"] if step["state"] == "passed"
-        }
-        wanted = {
-            (node, pool, step) for node in cluster.nodes for pool in ("default", "thick", "thin") for step in STEPS
-        }
-        assert wanted - passed == {(node, "thick", "snapshot") for node in cluster.nodes}
-        for node in cluster.nodes.values():
-            assert node.host.run("lvs", "--noheadings", "-o", "lv_name", timeout=240).stdout.split() == ["tp0"]
-        assert cluster.api.call("GET", "/v1/replicas")["items"] == []
+        yield cluster
+
+
+def passed_steps(result, pool: str) -> set[tuple[str, str]]:
+    return {
+        (step["node"], step["step"]) for step in result["steps"] if (step["state"], step["subject"]) == ("passed", pool)
+    }
+
+
+@pytest.mark.parametrize("pool", ["default", "thick", "thin"])
+def test_each_step_passes_in_a_pool(cluster: KernelCluster, pool: str) -> None:
+    def is_done(found) -> bool:
+        return found["ended_at"] or {(node, "delete") for node in cluster.nodes} <= passed_steps(found, pool)
+
+    result = cluster.wait_for(PATH, is_done, f"the steps in pool {pool}")
+    print(*lines(result), sep="\n")
+    missing = {(node, step) for node in cluster.nodes for step in STEPS} - passed_steps(result, pool)
+    assert missing == {(node, "snapshot") for node in cluster.nodes if pool == "thick"}
+
+
+def test_whole_test_passes_and_leaves_no_volume(cluster: KernelCluster) -> None:
+    result = cluster.wait_for(PATH, lambda found: found["ended_at"], "the result")
+    print(*lines(result), sep="\n")
+    assert (result["state"], lines(result, "failed", "postponed")) == ("passed", [])
+    for node in cluster.nodes.values():
+        assert node.host.run("lvs", "--noheadings", "-o", "lv_name", timeout=240).stdout.split() == ["tp0"]
+    assert cluster.api.call("GET", "/v1/replicas")["items"] == []

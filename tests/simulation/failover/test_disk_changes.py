@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter
 from functools import cache, partial
 from unittest.mock import patch
@@ -162,6 +163,27 @@ def test_one_fault_after_every_eighth_step_loses_nothing(change):
 def test_new_disk_is_given_up_soon_if_drbd_fails_on_the_standby_node():
     """Fails if the operation still runs after 150 s."""
     Interruption("second-drbd-programs-fail", 1).check(partial(run_change, "add"))
+
+
+def test_disk_that_is_given_up_while_drbd_takes_it_is_not_deleted_below_drbd():
+    async def scenario(cluster):
+        vm, node = await create_vm(cluster, "add"), cluster.second
+        ensure, missing_volumes = node.replicas.ensure, []
+
+        async def ensure_slowly(spec):
+            if any(disk.is_spare for disk in spec.disks):
+                FAULTS["first-disk-error"](cluster)
+                await asyncio.sleep(10)
+                missing_volumes.append({disk.backing for disk in spec.disks} - set(node.state.section("volumes")))
+            await ensure(spec)
+
+        node.replicas.ensure, cluster.on_step = ensure_slowly, partial(watch_guest, cluster, vm)
+        cluster.run(CHANGES["add"](vm))
+        await cluster.run_for(30)
+        assert missing_volumes == [set()]
+        await check_end(cluster, vm)
+
+    run(scenario)
 
 
 @pytest.mark.parametrize(("fault", "code"), [("drbd-link", "replica-not-ready"), ("second-power", "node-unheard")])

@@ -8,6 +8,8 @@ import ipaddress
 import os
 import socket
 import sys
+from collections import defaultdict
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -22,10 +24,11 @@ from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replication.replica import plan as plans
+from girginosvm.features.replication.replica.load_desired import load_replicas
 from girginosvm.features.replication.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replication.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplicaRemoved
-from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.own_takeovers import own_takeovers
 from girginosvm.hypervisor.storage import pool_users
 
@@ -37,12 +40,21 @@ _OTHER_HOLDERS: Final = """SELECT node FROM replica WHERE vm = ?1 AND node <> ?2
 UNION SELECT node FROM disk_kept WHERE node <> ?2 AND substr(?3, -length(path)) = path"""
 
 
+@once_per_agent
+def resource_locks(context: NodeContext) -> defaultdict[str, asyncio.Lock]:
+    """Return a lock for each VM, which is held while DRBD may be getting a further disk of it."""
+    return defaultdict(asyncio.Lock)
+
+
 async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.Step, state: LocalState) -> None:
     """Run one step. Raises the problem with which the host or the cluster refuses it."""
     vm, replicas = desired.spec.vm, context.host.replicas
     match step:
         case plans.Ensure():
-            await _ensure(context, desired)
+            async with resource_locks(context)[vm]:
+                if await _has_dropped_disk(context, desired.spec):
+                    return
+                await _ensure(context, desired)
             state.applied, state.applied_attempt, state.two_primaries = desired.spec, desired.attempt, None
             state.failure = None
         case plans.TakeDown():
@@ -126,6 +138,15 @@ async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool
         )
         raise HostError("replica-refused", phrase("{reason}; {advice}", reason=error.cause, advice=advice)) from error
     context.hurry("vm")
+
+
+async def _has_dropped_disk(context: NodeContext, spec: ReplicaSpec) -> bool:
+    """Return whether a spare disk has been given up since the step was planned. Its volume may be deleted already."""
+    spares = {disk.number for disk in spec.disks if disk.is_spare}
+    if not spares:
+        return False
+    rows = await context.read(partial(load_replicas, context=context, vm=spec.vm))
+    return not spares <= {disk.number for now in rows.desired for disk in now.spec.disks}
 
 
 async def _ensure(context: NodeContext, desired: DesiredReplica) -> None:

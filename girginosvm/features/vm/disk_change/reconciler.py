@@ -15,6 +15,7 @@ from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.replication.replica.disks import ReplicatedDisk
 from girginosvm.features.replication.replica.service import device_path
+from girginosvm.features.replication.replica.step_executor import resource_locks
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -97,7 +98,7 @@ class DiskChangeReconciler:
         try:
             is_done = await self._work(part)
         except HostError as error:
-            if part.step == "delete":  # nobody waits for it, and it is tried again
+            if part.step in ("drop", "delete"):  # nobody waits for it, and it is tried again
                 raise
             await self._context.propose(report(problem_code=error.code, problem=error.detail[:1000]))
             return
@@ -116,6 +117,10 @@ class DiskChangeReconciler:
                 await host.replicas.make_room(part.vm, part.volume, part.size_bytes)
             case "attach" if part.has_vm:
                 return await host.replicas.activate_disk(part.vm, part.volume)
+            case "drop" if part.has_copy:  # the replica reconciler may just be giving the disk to DRBD
+                async with resource_locks(self._context)[part.vm]:
+                    replica = next((each for each in await host.replicas.observe() if each.vm == part.vm), None)
+                return is_due(part, replica, has_copy=True, other_uses_disk=False)
             case "delete" if not part.keeps:
                 await host.volumes.remove(self._context.host_path(part.backing))
         return True

@@ -258,7 +258,9 @@ def test_wrong_password_fails_at_once_and_is_not_shown(server: Server) -> None:
 
 @on("ftp", "webdav")
 def test_certificate_of_unknown_ca_is_refused(server: Server) -> None:
-    assert "certificate" in failure_of(server, ca_cert="").detail
+    failure = failure_of(server, ca_cert="")
+    assert "certificate" in failure.detail
+    assert "--ca-cert" in failure.hint
 
 
 @on("sftp")

@@ -763,6 +763,7 @@ export default {
   "there are {count} recovery keys in the text; give one": "metinde {count} kurtarma anahtarı var; yalnızca birini verin",
   "the recovery key is incomplete: it has {count} of {length} characters after {prefix}": "kurtarma anahtarı eksik: {prefix} sonrasında {length} yerine {count} karakter var",
   "the recovery key has a typing mistake: its checksum is wrong": "kurtarma anahtarında yazım hatası var: sağlama toplamı tutmuyor",
+  "name the certificate of its CA with --ca-cert": "sunucunun CA sertifikasını --ca-cert ile belirtin",
   "this service wants the bucket in the host name: add --bucket-in-host": "bu hizmet bucket adını sunucu adında bekliyor: --bucket-in-host ekleyin",
   "limit the connections of each node: girginosvm backup destination set NAME --connections NUMBER": "düğüm başına bağlantı sayısını sınırlayın: girginosvm backup destination set NAME --connections NUMBER",
   "the endpoint must be a host name, and no IP address": "endpoint IP adresi değil, sunucu adı olmalı",

@@ -52,6 +52,7 @@ _HINTS: Final = (
         re.compile(r"too many (connections|connected|clients|users|sessions)|maximum number of (clients|conn)", re.I),
         phrase("limit the connections of each node: girginosvm backup destination set NAME --connections NUMBER"),
     ),
+    (re.compile(r"x509: certificate signed by unknown"), phrase("name the certificate of its CA with --ca-cert")),
 )
 _VERSION: Final = re.compile(r"rclone v(\d+)\.(\d+)")
 _PASSED_VARIABLES: Final = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")

@@ -25,7 +25,7 @@ _RESULTS: Final = {
     "cleaning": "The acceptance test is deleting its VMs",
     "passed": "The cluster has passed the acceptance test",
     "failed": "The cluster has FAILED the acceptance test",
-    "incomplete": "The acceptance test has no result, because some steps could not be tried",
+    "incomplete": "The acceptance test has no result, because it was cancelled or some steps could not be tried",
 }
 
 

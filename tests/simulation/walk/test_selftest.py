@@ -81,6 +81,8 @@ class Bench:
         cluster, rows = self.cluster, self.cluster.engine.rows
         found = [row["name"] for table in ("vm", "image", "network") for row in rows(f"SELECT name FROM {table}")]
         found = [name for name in found if name not in ("web", "linux", "default", "lan")]
+        unused = "SELECT name FROM project WHERE name NOT IN (SELECT project FROM vm UNION SELECT 'default')"
+        found += [row["name"] for row in rows(unused)]
         found += [table for table in ("selftest_object", "vm_backup", "disk_kept") if rows(f"SELECT 1 FROM {table}")]
         found += [path for _, path in self.world.archive.repositories]
         images = {row["id"] for row in rows("SELECT id FROM image")}
@@ -166,6 +168,7 @@ def test_each_fault_is_named_and_the_report_has_no_name_or_address():
         report = json.dumps(bench.cluster.query("ExportClusterSelftest"), default=vars)
         assert [word for word in ("h1", "h2", "acme", "lan", '"nas', " nas", "192.0.2", "/mnt") if word in report] == []
         assert "qemu-kvm (svirt_t) may not { read } file (var_t)" in report
+        assert '"step": "network", "subject": "network-1/pool-2"' in report  # both are called default
         assert "these ports of ADDRESS are closed: TCP 49152-49214" in report
         FakePlaces(h2.state).mount(h2.path("/mnt/acme"))
         await bench.require_clean()

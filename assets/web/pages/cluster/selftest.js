@@ -104,6 +104,7 @@ function stepLine(step, withNode) {
 function hostSection(host, steps, openHosts) {
   const versions = ["kernel", "qemu", "libvirt", "release"].map((name) => `${t(`selftest.version.${name}`)} ${host[name]}`);
   const passed = steps.filter((step) => step.state === "passed").length;
+  const applying = steps.filter((step) => step.state !== "left-out").length;
   const ontoggle = ({ target }) => openHosts[target.open ? "add" : "delete"](host.name);
   return h(
     "section",
@@ -113,7 +114,7 @@ function hostSection(host, steps, openHosts) {
     h(
       "details",
       { open: openHosts.has(host.name), ontoggle },
-      h("summary", { class: "secondary pad" }, t("selftest.steps", { n: number(passed), all: number(steps.length) })),
+      h("summary", { class: "secondary pad" }, t("selftest.steps", { n: number(passed), all: number(applying) })),
       h(
         "ul",
         { class: "lines" },

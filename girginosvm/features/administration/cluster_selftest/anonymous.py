@@ -28,11 +28,13 @@ _DENIED_FILE: Final = re.compile(r"(\} \S+) .*( \(\S*\))$")
 def private_words(db: Database) -> dict[str, str]:
     """Return what replaces the name of each node, pool, network and destination, and the settings of these."""
     words: dict[str, str] = {}
+    aliases: dict[str, list[str]] = {}  # objects of different kinds can have one name
     for kind, objects in _names(db):
         for number, (name, *settings) in enumerate(objects, 1):
             for word in filter(None, settings):
                 words.setdefault(word, f"{kind}-{number}")
-            words[name] = f"{kind}-{number}"
+            aliases.setdefault(name, []).append(f"{kind}-{number}")
+            words[name] = "/".join(aliases[name])
     return words
 
 

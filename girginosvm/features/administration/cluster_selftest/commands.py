@@ -13,7 +13,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.cluster_selftest import progress, records
 from girginosvm.features.administration.cluster_selftest.anonymous import private_words
-from girginosvm.features.administration.cluster_selftest.records import NAME_PREFIX, OwnObject, Setup
+from girginosvm.features.administration.cluster_selftest.records import OwnObject, Setup
 from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.storage.image.local_images import add_guest_of_selftest
 from girginosvm.state.tx import Tx
@@ -80,7 +80,7 @@ class BeginClusterSelftest(Command, frozen=True, kw_only=True):
             raise Conflict("no-node", phrase("no node is ready for VMs yet; try again in a few seconds"))
         _forget_old_runs(tx)
         run, words = tx.new_id(), private_words(tx)
-        name = f"{NAME_PREFIX}{run[:8]}"
+        name = records.project_name(run)
         image = add_guest_of_selftest(tx, name, hosts[0].id, sha256=self.sha256, size_bytes=self.size_bytes)
         records.store_object(tx, OwnObject(id=image, kind="image", run=run, name=name))
         largest_mtu = tx.value(

@@ -8,6 +8,8 @@ from msgspec.structs import replace
 
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.project_commands import RemoveProject
+from girginosvm.features.access.customer.records import project_named
 from girginosvm.features.administration.cluster_selftest import leftovers
 from girginosvm.features.administration.cluster_selftest.records import (
     Run,
@@ -15,9 +17,11 @@ from girginosvm.features.administration.cluster_selftest.records import (
     StepState,
     StoredStep,
     last_run,
+    project_name,
     store_step,
 )
 from girginosvm.features.cluster.node.service import UNRESPONSIVE_SQL
+from girginosvm.state import removals
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -46,9 +50,18 @@ def advance(tx: Tx) -> None:
             break_off(tx, run, node, "failed", says, advice)
     for own in leftovers.gone_objects(tx):
         tx.execute("DELETE FROM selftest_object WHERE id = ? AND kind = ?", (own.id, own.kind))
+        if not tx.one("SELECT 1 FROM selftest_object WHERE run = ? AND kind <> 'repository'", (own.run,)):
+            _remove_project(tx, own.run)
     run = last_run(tx)
     if run is not None and _may_end(tx, run, tx.log_time_ms):
         _end(tx, run)
+
+
+def _remove_project(tx: Tx, run: str) -> None:
+    """Remove the project of a run whose objects are gone, unless a user has begun to use it."""
+    project = project_named(tx, project_name(run))
+    if project and not project.customer and not removals.find_obstacle(tx, tx.holdings, "project", project.id):
+        RemoveProject(project=project.id).apply(tx)
 
 
 def _lost_parts(db: Database, now_ms: int) -> list[str]:

@@ -130,6 +130,11 @@ def present_hosts(db: Database) -> list[HostVersions]:
     return db.load(HostVersions, _HOSTS_SQL)
 
 
+def project_name(run: str) -> str:
+    """Return the name of the project of a run. The names of its objects begin with it."""
+    return f"{NAME_PREFIX}{run[:8]}"
+
+
 def last_run(db: Database) -> Run | None:
     """Return the newest run, or None."""
     return db.load_one(Run, "SELECT * FROM selftest_run ORDER BY created_index DESC, id LIMIT 1")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from girginosvm.features.ha.failover.commands import RecoverReplicas
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.vm.vm.power import StartVm, StopVm
+from girginosvm.hypervisor.fake.replica_link import _are_split
 from tests.simulation.failover.disk_faults import break_disk, fill_pool, lose_all_power, repair_disk
 from tests.support.member_records import FIRST, SECOND
 
@@ -96,6 +97,17 @@ def _turned_away_copy(cluster, vm):
     return next((node for node, copy in cluster.links[vm].read().copies.items() if copy.was_turned_away), None)
 
 
+def _spared_old_copy(cluster, vm):
+    """Return the old node of a failover if its copy has split off, and is kept since the VM's own one has failed."""
+    sql = "SELECT discards FROM replica_set s JOIN replica r USING (vm) JOIN vm ON vm.id = s.vm AND vm.node = r.node"
+    node, copies = cluster.value(f"{sql} WHERE r.detached AND s.vm = ?", vm), cluster.links[vm].read().copies
+    return node if node and _are_split(*copies.values()) else None
+
+
+def _copy_for_user_to_discard(cluster, vm):
+    return _turned_away_copy(cluster, vm) or _spared_old_copy(cluster, vm)
+
+
 def refuses_migration_target(cluster, vm):
     """Return whether a primary without a disk has refused the other copy, because that has been the primary alone."""
     copies = list(cluster.links[vm].read().copies.values())
@@ -115,14 +127,15 @@ async def check_recovery(cluster, vm, *, replicated=True):
     """After the repair the VM runs where the log has it, writes, and is protected again, with two equal copies.
 
     It needs no user, except for a copy that is reported with an error of its disk, and for the split brain that
-    such an error can cause, or the refusal of the other copy (see the limits in docs/development/failover.md).
+    such an error can cause or prolong, or the refusal of the other copy (see the limits in
+    docs/development/failover.md).
     """
 
     def has_recovered():
         # A request from before the repair may have met the broken disk.
         if cluster.value(_NEEDS_USER, cluster.now_s - repaired_s > 60):
             cluster.run(RecoverReplicas(vm=vm))
-        elif cluster.now_s - repaired_s > 60 and (old := _turned_away_copy(cluster, vm)) not in discarded:
+        elif cluster.now_s - repaired_s > 60 and (old := _copy_for_user_to_discard(cluster, vm)) not in discarded:
             cluster.run(RecoverReplicas(vm=vm, discard=old, force=not cluster.answering(vm)))
             discarded.add(old)
         running = [node.id for node in cluster.nodes if node.domain(vm)]

@@ -154,7 +154,10 @@ def _running_operation(c, *kinds):
 
 
 def _promote_replica(c):
-    return {"vm": c.vm(lambda vm: is_replicated(c, vm) and not vm.heard and not c.has_lost_cache(vm)).name}
+    def keeps_all_writes(vm):
+        return not (c.has_lost_cache(vm) or c.has_unreported_error(vm))
+
+    return {"vm": c.vm(lambda vm: is_replicated(c, vm) and not vm.heard and keeps_all_writes(vm)).name}
 
 
 def _add_pool(c):

@@ -90,6 +90,14 @@ class Choices:
     def has_failed_copy(self, vm):
         return any(copy.fails or copy.disk == "missing" for copy in self._copies(vm))
 
+    def has_unreported_error(self, vm):
+        """Whether the standby node's copy has failed unnoticed, so that nobody can warn a user who promotes it."""
+        if vm.id not in self._run.world.links:
+            return False
+        is_reported = self.cluster.engine.rows("SELECT 1 FROM replica WHERE vm = ? AND detached", vm.id)
+        copies, own = self._run.world.links[vm.id].read().copies, self.cluster.node(vm.node).id
+        return any(copy.fails for node, copy in copies.items() if node != own) and not is_reported
+
     def _copies(self, vm):
         links = self._run.world.links
         return links[vm.id].read().copies.values() if vm.id in links else ()

@@ -17,7 +17,7 @@ AREAS = {
     "vm": "vm guest domain libvirt snapshot clone migration move hardware cloud_init schedule windows threads "
     "long_tasks plans walk virtual_hosts host_devices kvm",
     "ha": "ha_ ha/ high_availability failover failback standby drill trial_boot host_shutdown planned protection probe "
-    "host_routines",
+    "host_routines power_failure",
     "backup": "backup restore restic archive disaster destination",
     "transfer": "import export conver remote_source",
     "administration": "update upgrade release install rpm packaging compiled air_gap selftest service module dcim "

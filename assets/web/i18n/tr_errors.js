@@ -730,6 +730,8 @@ export default {
   "the cluster does not have the recovery key {key}": "kümede {key} kurtarma anahtarı yok",
   "there is already a destination {name}": "{name} adında bir yedekleme hedefi zaten var",
   "cannot remove destination {name}: {reason}": "{name} hedefi kaldırılamıyor: {reason}",
+  "destination {name} is read-only: this cluster changes nothing there": "{name} hedefi salt okunur: bu küme orada hiçbir şeyi değiştirmez",
+  "destination {name} is append-only: this cluster deletes and replaces nothing there": "{name} hedefi yalnızca ekleme kipinde: bu küme orada hiçbir şeyi silmez ve değiştirmez",
   "confirm the host key of {host}: its fingerprint is {key}": "{host} sunucusunun anahtarını onaylayın; parmak izi: {key}",
   "if `ssh-keygen -lf /etc/ssh/ssh_host_{type}_key.pub` shows the same on the server, add --host-key {key}": "sunucuda `ssh-keygen -lf /etc/ssh/ssh_host_{type}_key.pub` aynısını gösteriyorsa --host-key {key} ekleyin",
   "the test has failed on {failed} of {count} nodes: {reasons}": "test {count} düğümün {failed} tanesinde başarısız oldu: {reasons}",

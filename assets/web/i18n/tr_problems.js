@@ -372,6 +372,7 @@ export default {
   "title.destination-host-key": "SFTP sunucusunun anahtarı onaylanmadı",
   "title.destination-missing": "Yedekleme hedefi bulunamadı",
   "title.destination-in-use": "Yedekleme hedefi kullanımda",
+  "title.destination-restricted": "Hedefin kipi buna izin vermiyor",
   "title.backup-file-missing": "Hedefte bir dosya eksik",
   "title.recovery-key-invalid": "Bu, kurtarma anahtarı değil",
   "title.recovery-key-missing": "Bu kurtarma anahtarı kümede yok",

@@ -92,6 +92,7 @@ def mount(store: Store, password: str, directory: Path) -> Iterator[Path]:
 
 
 def _run_alone(store: Store, password: str, lock_wait_s: float, *arguments: str) -> None:
+    store.require_deletable()  # restic does not go through the store, which would refuse each deletion
     _find_restic()
     repository = Repository.open(store, password, lock_wait_s=lock_wait_s)
     locks.wait_for_locks(repository.documents, lock_wait_s, also_shared=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import io
 import os
 import re
@@ -18,14 +19,15 @@ from girginosvm.backup.stores.limited import LimitedFiles
 from girginosvm.backup.stores.rclone import RcloneFiles
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.backup import retries
-from girginosvm.core.backup.destinations import DestinationSpec, FileKind, Store
-from girginosvm.core.errors import disk_error
+from girginosvm.core.backup.destinations import DestinationMode, DestinationSpec, FileKind, Store, restriction
+from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.texts.phrases import phrase
 
 T = TypeVar("T")
 _FIRST_RETRY_S: Final = 0.25
 _MAX_RETRY_S: Final = 30
 _RESTIC_NAME: Final = re.compile("[0-9a-f]{64}")
+_LOCK_PATH: Final = re.compile(".+/locks/[0-9a-f]{64}")
 _RESTIC_DIRECTORIES: Final = ("data", "index", "snapshots", "keys", "locks")
 
 
@@ -35,7 +37,8 @@ def open_destination(spec: DestinationSpec, bandwidth_bytes_s: int = 0, retry_s:
 
     A step that fails is repeated for ``retry_s``. ``bandwidth_bytes_s`` limits all threads together; 0 is no limit.
     """
-    with contextlib.closing(Destination(spec.name, _open_files(spec, bandwidth_bytes_s), retry_s)) as destination:
+    files = _open_files(spec, bandwidth_bytes_s)
+    with contextlib.closing(Destination(spec.name, files, retry_s, spec.mode)) as destination:
         yield destination
 
 
@@ -48,10 +51,12 @@ def _open_files(spec: DestinationSpec, bandwidth_bytes_s: int) -> Files:
 class Destination:
     """The files below a destination, by relative paths. It can be used by several threads.
 
-    Raises HostError ``destination-failed`` or ``destination-full`` when the retries are used up.
+    Raises HostError ``destination-failed`` or ``destination-full`` when the retries are used up, and
+    ``destination-restricted`` for each change that ``mode`` forbids, whatever the server would allow.
     """
 
-    def __init__(self, name: str, files: Files, retry_s: float) -> None:
+    def __init__(self, name: str, files: Files, retry_s: float, mode: DestinationMode = "normal") -> None:
+        self.mode = mode
         self._name = name
         self._files = files
         self._retry_s = retry_s
@@ -105,34 +110,69 @@ class Destination:
 
     def create_directory(self, directory: str) -> None:
         """Create a directory, if restic needs it at this kind of destination."""
+        self._require_writable()
         self._retry(lambda: self._files.create_directory(_checked(directory)))
 
     def delete(self, path: str) -> None:
         """Delete a file, if it exists."""
+        self._require_writable()
+        if not _LOCK_PATH.fullmatch(path):
+            self.require_deletable()
         self._retry(lambda: self._files.delete(_checked(path)))
 
     def delete_tree(self, directory: str) -> None:
         """Delete a directory with all that is in it, if it exists."""
+        self.require_deletable()
         self._retry(lambda: self._files.delete_tree(_checked(directory)))
 
     def restic_environment(self, directory: str) -> dict[str, str]:
         """Return the variables with which restic finds the repository in a directory."""
         return self._retry(lambda: self._files.restic_environment(_checked(directory)))
 
+    def require_deletable(self) -> None:
+        """Raise HostError ``destination-restricted`` unless files may be deleted and replaced."""
+        if self.mode != "normal":
+            raise self._restricted()
+
     def close(self) -> None:
         """End all connections, and the retries of other threads."""
         self._closed.set()
         self._files.close()
 
+    def _require_writable(self) -> None:
+        if self.mode == "read-only":
+            raise self._restricted()
+
+    def _restricted(self) -> HostError:
+        return HostError("destination-restricted", restriction(self._name, self.mode))
+
     def _write(self, path: str, source: BinaryIO, size: int) -> None:
         def attempt() -> None:
+            if self.mode == "append-only" and self._has_already(_checked(path), source):
+                return
             source.seek(0)
             self._files.write(_checked(path), source, size)
 
-        if not self._has_cleaned_up:
+        self._require_writable()
+        if self.mode == "normal" and not self._has_cleaned_up:
             self._has_cleaned_up = True
             self._delete_abandoned_files()
         self._retry(attempt)
+
+    def _has_already(self, path: str, source: BinaryIO) -> bool:
+        """Return whether a file exists with this content, as after an attempt whose answer was lost.
+
+        Raises ``destination-restricted`` if it has another content.
+        """
+        directory, _, name = path.rpartition("/")
+        if name not in self._files.list_files(directory, recursive=False):
+            return False
+        stored = _Checksum()
+        self._files.read(path, stored, 0, None)
+        source.seek(0)
+        if stored.hash.digest() != hashlib.file_digest(source, "sha256").digest():  # type: ignore[arg-type]
+            raise self._restricted()
+        return True
 
     def _delete_abandoned_files(self) -> None:
         """Delete what killed workers have left. If that fails, the next worker tries again."""
@@ -153,6 +193,18 @@ class Destination:
                     note_failure(destination_failed(self._name, error))
                     if error.is_permanent or left_s <= 0 or self._closed.wait(min(delay_s, left_s)):
                         raise destination_failed(self._name, error) from error
+
+
+class _Checksum(io.BytesIO):
+    """A file that keeps only the SHA-256 of what is written to it."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.hash = hashlib.sha256()
+
+    def write(self, data: bytes, /) -> int:  # type: ignore[override]
+        self.hash.update(data)
+        return len(data)
 
 
 class _DownloadedFile(io.BufferedWriter):
@@ -185,6 +237,13 @@ class _Repository:
     def __init__(self, destination: Destination, path: str) -> None:
         self._destination = destination
         self._path = path
+
+    @property
+    def mode(self) -> DestinationMode:
+        return self._destination.mode
+
+    def require_deletable(self) -> None:
+        self._destination.require_deletable()
 
     def create(self) -> None:
         for name in _RESTIC_DIRECTORIES:

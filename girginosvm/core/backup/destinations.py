@@ -7,9 +7,12 @@ from typing import Final, Literal, Protocol
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
 DestinationKind = Literal["local", "ftp", "sftp", "s3", "webdav", "gdrive"]
+# What the cluster may do at a destination: all; add files, and delete only its locks; change nothing.
+DestinationMode = Literal["normal", "append-only", "read-only"]
 FileKind = Literal["data", "index", "snapshots", "keys", "locks", "config"]
 # A directory without this file is not used: the share that belongs there is not mounted.
 MARKER_NAME: Final = "girginosvm-destination"
@@ -19,8 +22,8 @@ class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
     """The settings of a destination that are no secrets. Each kind uses some of them.
 
     ``host_key`` is the pinned key of an SFTP server, as type and Base64. ``shared`` is true for a directory on a
-    network file system. ``connections`` is how many each node may open; 0 is no limit. That and ``bucket_in_host``
-    need feature level 4.
+    network file system. ``connections`` is how many each node may open; 0 is no limit. ``read_only`` leaves
+    ``append_only`` as it is, which holds again afterwards. All from ``bucket_in_host`` on need feature level 4.
     """
 
     kind: DestinationKind
@@ -40,6 +43,23 @@ class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
     shared: bool = False
     bucket_in_host: bool = False
     connections: int = 0
+    append_only: bool = False
+    read_only: bool = False
+
+    @property
+    def mode(self) -> DestinationMode:
+        """What the cluster may do there."""
+        return "read-only" if self.read_only else "append-only" if self.append_only else "normal"
+
+    @property
+    def may_write(self) -> bool:
+        """Whether the cluster may add files there."""
+        return self.mode != "read-only"
+
+    @property
+    def may_delete(self) -> bool:
+        """Whether the cluster may delete and replace files there, and so also prune and repair."""
+        return self.mode == "normal"
 
     @property
     def location(self) -> str:
@@ -108,12 +128,28 @@ class FileMissing(HostError):
         super().__init__(code="backup-file-missing", detail=detail)
 
 
+def restriction(name: str, mode: DestinationMode) -> Message:
+    """Return why the mode of a destination forbids a change."""
+    if mode == "read-only":
+        return phrase("destination {name} is read-only: this cluster changes nothing there", name=name)
+    return phrase("destination {name} is append-only: this cluster deletes and replaces nothing there", name=name)
+
+
 class Store(Protocol):
     """The files of one restic repository. It can be used by several threads.
 
     Each method retries by itself, and then raises HostError ``destination-failed`` or ``destination-full``. The name
-    of the kind ``config`` is ignored.
+    of the kind ``config`` is ignored. What the mode of the destination forbids raises ``destination-restricted``.
     """
+
+    @property
+    def mode(self) -> DestinationMode:
+        """What the cluster may do at the destination."""
+        ...
+
+    def require_deletable(self) -> None:
+        """Raise HostError ``destination-restricted`` unless files may be deleted and replaced."""
+        ...
 
     def create(self) -> None:
         """Create the directories of the repository, unless they exist."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import os
 import secrets
 from collections.abc import Iterator
@@ -24,6 +25,7 @@ from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.texts.phrases import phrase
 
 _TEST_BYTES: Final = 1024 * 1024
+_TEST_REPOSITORY: Final = "girginosvm-test"
 _CLOSING_S: Final = 2  # a server may count a connection for a moment after it was closed
 _CONNECT_TIMEOUT_S: Final = 10
 # The order of rclone before 1.63, which cannot be told the type of the pinned key.
@@ -72,9 +74,11 @@ def _try(job: TryDestination) -> TriedDestination:
             ),
             hint=phrase("copy the files there first; to begin at an empty place, add another destination"),
         )
-    is_shared = spec.kind == "local" and _prepare_directory(spec, creates_marker=job.creates_marker)
+    is_shared = spec.kind == "local" and _prepare_directory(spec, creates_marker=job.creates_marker and spec.may_write)
     with _open(spec) as destination:
-        if not _keeps_files(destination):
+        if not spec.may_write:
+            destination.list_directories("")
+        elif not _keeps_files(destination):
             reason = phrase("a file that was written there cannot be read back unchanged")
             if _options_without_bucket(spec):  # the server has taken its second mention for a directory
                 reason = phrase("its endpoint contains the bucket {bucket}, so no file is listed", bucket=spec.bucket)
@@ -102,13 +106,18 @@ def _prepare_directory(spec: DestinationSpec, *, creates_marker: bool) -> bool:
 
 
 def _keeps_files(destination: Destination) -> bool:
-    name, data = f"girginosvm-test-{secrets.token_hex(8)}", secrets.token_bytes(_TEST_BYTES)
-    destination.write(name, data)
+    """At an append-only destination the file is a lock, since no other could be deleted."""
+    data = secrets.token_bytes(_TEST_BYTES)
+    directory, name = "", f"girginosvm-test-{secrets.token_hex(8)}"
+    if destination.mode == "append-only":
+        directory, name = f"{_TEST_REPOSITORY}/locks", hashlib.sha256(data).hexdigest()
+    path = f"{directory}/{name}".lstrip("/")
+    destination.write(path, data)
     try:
-        is_listed = destination.list_files("").get(name) == len(data)
-        return is_listed and destination.read(name) == data and destination.read(name, 1000, 24) == data[1000:1024]
+        is_listed = destination.list_files(directory).get(name) == len(data)
+        return is_listed and destination.read(path) == data and destination.read(path, 1000, 24) == data[1000:1024]
     finally:
-        destination.delete(name)
+        destination.delete(path)
 
 
 @contextlib.contextmanager

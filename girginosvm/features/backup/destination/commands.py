@@ -13,7 +13,7 @@ from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination import records
-from girginosvm.features.backup.destination.service import DestinationRef
+from girginosvm.features.backup.destination.service import DestinationRef, record_mode
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
@@ -41,16 +41,19 @@ class StoreDestination(Command, frozen=True, kw_only=True):
     secrets: Annotated[dict[str, str], field("Passwords and keys.", secret="seal")] = {}
 
     def needs_version(self) -> int:
-        return 2 if self.settings.bucket_in_host or self.settings.connections else 1
+        settings = self.settings
+        return 2 if settings.bucket_in_host or settings.connections or settings.mode != "normal" else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         _require_free_name(tx, self.name, self.id)
         settings = msgspec.json.encode(self.settings).decode()
         secrets = msgspec.json.encode(self.secrets, order="sorted").decode()
         if self.id:
-            destination, kind = records.get_destination(tx, self.id).id, "destination.changed"
+            former = records.get_destination(tx, self.id)
+            destination, kind = former.id, "destination.changed"
             sql = "UPDATE destination SET name = ?, settings = ?, secrets = ? WHERE id = ?"
             tx.execute(sql, (self.name, settings, secrets, destination))
+            record_mode(tx, former)
         else:
             destination, kind = tx.new_id(), "destination.added"
             tx.insert(

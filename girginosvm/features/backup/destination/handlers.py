@@ -48,11 +48,14 @@ async def add_destination(context: NodeContext, request: requests.AddDestination
 
 
 async def set_destination(context: NodeContext, request: requests.SetDestination, actor: Actor) -> CheckedDestination:
-    """Store new settings that work on this node, and try them on the others. A new name alone needs no server."""
+    """Store new settings that work on this node, and try them on the others.
+
+    A new name needs no server, and neither does ``--read-only``: it must also work while the server is away.
+    """
     old = await service.load_destination(context, request.destination)
     given = _given_fields(request)
     spec = msgspec.structs.replace(with_changes(old, given), name=request.name or old.name)
-    if not given:
+    if given in ({}, {"read_only": True}):
         return await _describe(context, await _propose(spec), [])
     is_new_place = spec.path != old.path
     clusters: tuple[str, ...] = ()

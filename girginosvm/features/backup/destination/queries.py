@@ -27,6 +27,7 @@ def _to_destination(row: records.StoredDestination) -> Destination:
         "id": row.id,
         "name": row.name,
         "location": settings.location,
+        "mode": settings.mode,
         "port": settings.port or None,
         "host_key": settings.host_key and fingerprint_of(settings.host_key),
         "has_ca_cert": bool(settings.ca_cert),

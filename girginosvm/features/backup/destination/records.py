@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-from girginosvm.core.backup.destinations import DestinationKind, DestinationSettings
+from girginosvm.core.backup.destinations import DestinationKind, DestinationMode, DestinationSettings
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.records import Database, Record
@@ -36,6 +36,11 @@ class StoredDestination(
     def sealed_secrets(self) -> dict[str, str]:
         """The encrypted secrets by their names."""
         return msgspec.json.decode(self.secrets_json, type=dict[str, str])
+
+    @property
+    def mode(self) -> DestinationMode:
+        """What the cluster may do there."""
+        return self.settings.mode
 
     @property
     def is_on_own_disk(self) -> bool:

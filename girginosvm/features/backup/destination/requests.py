@@ -59,6 +59,10 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
         Annotated[int, field("", ge=0, le=100)] | None,
         field("ftp, sftp, s3, webdav: how many connections each node may open to it; 0: no limit."),
     ] = None
+    append_only: Annotated[
+        bool | None, field("The cluster adds files there, and deletes none but its locks. Another host prunes it.")
+    ] = None
+    read_only: Annotated[bool | None, field("The cluster only reads there: it scans, checks and restores.")] = None
 
 
 @action(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.backup.destinations import DestinationKind
+from girginosvm.core.backup.destinations import DestinationKind, DestinationMode
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.destination.records import KeyOrigin
 
@@ -12,7 +12,7 @@ from girginosvm.features.backup.destination.records import KeyOrigin
 class Destination(msgspec.Struct, frozen=True, kw_only=True):
     """``credentials``: the names of the secrets that are stored. ``host_key``: the fingerprint of the pinned key.
     ``own_disk``: it is a directory on no network file system, so other nodes cannot restore from it.
-    ``connections``: how many each node may open to it; 0 is no limit."""
+    ``connections``: how many each node may open to it; 0 is no limit. ``mode``: what the cluster may do there."""
 
     id: str
     name: str
@@ -33,6 +33,9 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True):
     has_ca_cert: bool
     insecure: bool
     connections: int
+    mode: DestinationMode
+    append_only: bool
+    read_only: bool
     own_disk: bool
     credentials: list[str]
     created_at: str

@@ -7,17 +7,67 @@ from typing import Annotated
 
 import msgspec
 
-from girginosvm.core.backup.destinations import DestinationSpec, RecoveryKey
+from girginosvm.core.backup.destinations import DestinationSpec, RecoveryKey, restriction
 from girginosvm.core.backup.recovery_keys import generate_key, key_id
+from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.backup.destination import records
 from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
 from girginosvm.features.backup.destination.records import KeyOrigin, StoredDestination, StoredKey
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
 
 DestinationRef = Annotated[
     str, field("Destination, by name or ID.", resource="destination", min_length=1, max_length=63)
 ]
+
+
+def may_write(db: Database, destination: str) -> bool:
+    """Whether the cluster may add backups and archives at a destination: it is not read-only."""
+    return records.get_destination(db, destination).settings.may_write
+
+
+def may_delete(db: Database, destination: str) -> bool:
+    """Whether the cluster may delete, prune and repair at a destination: it is neither read-only nor append-only."""
+    return records.get_destination(db, destination).settings.may_delete
+
+
+def require_writable(db: Database, destination: str) -> None:
+    """Raise Conflict ``destination-restricted`` for a read-only destination.
+
+    No destination has a mode below feature level 4, so commands of all versions can call this.
+    """
+    if not may_write(db, destination):
+        raise _restricted(records.get_destination(db, destination))
+
+
+def require_deletable(db: Database, destination: str) -> None:
+    """Raise Conflict ``destination-restricted`` for a read-only or append-only destination, in all versions."""
+    if not may_delete(db, destination):
+        raise _restricted(records.get_destination(db, destination))
+
+
+def _restricted(row: StoredDestination) -> Conflict:
+    hint = f"girginosvm backup destination show {row.name}"
+    return Conflict("destination-restricted", restriction(row.name, row.mode), hint=hint)
+
+
+def make_read_only(tx: Tx, destination: str) -> None:
+    """Let the cluster change nothing at a destination from now on. Only a command of feature level 4 may call this."""
+    row = records.get_destination(tx, destination)
+    settings = msgspec.json.encode(msgspec.structs.replace(row.settings, read_only=True)).decode()
+    tx.execute("UPDATE destination SET settings = ? WHERE id = ?", (settings, row.id))
+    record_mode(tx, row)
+
+
+def record_mode(tx: Tx, former: StoredDestination) -> None:
+    """Write an event if the mode of a destination is no longer that of this row."""
+    row = records.get_destination(tx, former.id)
+    if row.mode != former.mode:
+        kind = f"destination.{row.mode}"
+        tx.event(kind, "destination", row.id, event_text(kind, name=row.name))
 
 
 async def load_destination(context: NodeContext, destination: str) -> DestinationSpec:

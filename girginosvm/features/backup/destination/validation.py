@@ -30,6 +30,7 @@ _FIELDS: Final = {
     "webdav": ("url", "user password path ca_cert insecure connections"),
     "gdrive": ("path", "client_id client_secret drive_token service_account shared_drive"),
 }
+_MODES: Final = ("append_only", "read_only")
 # The ways to sign in, of which a destination has one. Each has the fields that it needs.
 _SIGN_INS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "sftp": {"password": (), "private_key": ()},
@@ -50,7 +51,7 @@ def with_changes(spec: DestinationSpec, given: Mapping[str, Any]) -> Destination
     """
     needed, optional = (names.split() for names in _FIELDS[spec.kind])
     for name in given:
-        if given[name] and name not in (*needed, *optional):
+        if given[name] and name not in (*needed, *optional, *_MODES):
             raise _invalid(name, phrase("a destination of the kind {kind} does not have it", kind=spec.kind))
     changes = {name: _parse(name, value) for name, value in given.items()}
     values = msgspec.structs.asdict(spec) | spec.secrets

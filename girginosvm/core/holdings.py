@@ -2,8 +2,8 @@
 
 Deletions, clones, moves and joins are made from these declarations, so that they need not know any feature::
 
-    Holding("vm_note", vm=Delete(), clone=Copy(), join=Copy())
-    Holding("backup", vm=Keep(), pool=Block(phrase("backups are in it"), named_by="name"))
+    Holding("vm_note", vm=Delete(), clone=Copy(), join=Copy(), backup=Save(SavedNote, store_note))
+    Holding("export", vm=Keep(), pool=Block(phrase("exports are in it"), named_by="name"), backup=LEFT_OUT)
 
 A rule applies to the rows whose column ``vm``, ``node``, ``pool``, ``image``, ``network``, ``destination`` or
 ``customer`` has the ID of the object, or whose column ``project`` has its name. ``where`` replaces that by another SQL
@@ -88,6 +88,28 @@ class Copy(msgspec.Struct, frozen=True, kw_only=True):
     level: int = 1
 
 
+class Save(msgspec.Struct, frozen=True):
+    """The rows are settings. A backup has them, and they wait for a VM that was lost with its host or its cluster.
+
+    ``row`` is a struct with the columns to keep. Its types check what a backup contains, which another cluster may have
+    written, so later releases add only fields with defaults. ``store(tx, vm, row)`` gives one row to the VM that takes
+    its original's place. It returns a remark for the user, as for a row that no longer fits, or None.
+    """
+
+    row: type[msgspec.Struct]
+    store: Callable[[Any, str, Any], Message | None]
+    where: str = "true"
+    # For settings that only administrators make: the remark for another user, who does not get them from a backup.
+    for_admins: Message | None = None
+
+
+class Lose(msgspec.Struct, frozen=True):
+    """No backup can bring the rows back, though a user will miss them. The restore of such a VM says so."""
+
+    remark: Message
+    where: str = "true"
+
+
 class NoCopy(enum.Enum):
     """Why rows are not copied by a rule."""
 
@@ -129,6 +151,9 @@ class Holding(msgspec.Struct, frozen=True):
     # them: ``Delete`` takes all rows or those of its ``where``, ``Call`` gets an empty ID, and the rows that ``Keep``
     # has for a node are settings, which its host gets back when it joins.
     restore: Delete | Call | Keep | None = None
+    # What a VM that is restored in the place of a lost one gets. Each table with a rule ``vm`` needs it. ``LEFT_OUT``
+    # is for what no user has set, such as observed state. ``BY_COMMAND``: ``VmSpec`` or the files of a backup have it.
+    backup: Save | Lose | NoCopy | None = None
     # Columns that are encrypted with the cluster key. A join encrypts them again, with that of the other cluster.
     sealed: tuple[str, ...] = ()
 

@@ -37,7 +37,9 @@ class LaterTables:
     """Runs statements with empty stand-ins for those tables of the features that the active level does not have."""
 
     def __init__(self, features: Iterable[Feature] = ()) -> None:
+        features = tuple(features)
         self._changes = tuple(change for feature in features for change in feature.schema)
+        self.holdings = tuple(holding for feature in features for holding in feature.holdings)
 
     def prepare(self, db: apsw.Connection) -> None:
         """Find the missing tables now, so that the first statement that needs them does not wait for it."""

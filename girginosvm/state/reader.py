@@ -19,6 +19,7 @@ import apsw
 from girginosvm.core.access import Role
 from girginosvm.core.codec import ExpectedRows
 from girginosvm.core.errors import Unavailable
+from girginosvm.core.holdings import Holding
 from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.event_chain import ChainCheck, ChainPosition, pruned_position, verify_from, verify_tail
@@ -94,6 +95,11 @@ class Reader(Database):
     def level(self) -> int:
         """The active feature level."""
         return self._read_position().level
+
+    @property
+    def holdings(self) -> tuple[Holding, ...]:
+        """The rules of all features for their tables."""
+        return self._later_tables.holdings
 
     def row_version(self, table: str, column: str, value: str) -> ExpectedRows:
         """The current version of these rows. A command with it is applied only if they have not changed."""

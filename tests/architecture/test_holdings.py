@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 import apsw
 import pytest
 
-from girginosvm.core.holdings import KINDS, LEFT_OUT, Block, Copy, Delete, Follow, Holding, Keep, Kind
+from girginosvm.core.holdings import KINDS, LEFT_OUT, Block, Copy, Delete, Follow, Holding, Keep, Kind, Lose, Save
 from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.features.registry import REGISTRY
 from girginosvm.state.schema import BOOTSTRAP
@@ -112,3 +112,22 @@ def test_rows_that_a_join_copies_have_only_texts_and_integers(tables: apsw.Conne
 def test_rows_of_a_vm_need_rules_for_clone_join_and_move() -> None:
     with pytest.raises(TypeError, match="they need: join, move"):
         Holding("note", vm=Delete(), node=Keep(), clone=LEFT_OUT)
+
+
+def without_backup_rule(holdings: Iterable[Holding]) -> list[str]:
+    return [holding.table for holding in holdings if holding.rules("vm") and holding.backup is None]
+
+
+def test_every_table_of_a_vm_declares_what_a_backup_does_with_it() -> None:
+    assert without_backup_rule(REGISTRY.holdings) == [], "add backup=Save(...), or LEFT_OUT if no user has set the rows"
+    assert without_backup_rule([Holding("note", vm=Keep())]) == ["note"]
+
+
+def test_saved_columns_exist_and_have_no_secret_and_no_id_of_this_cluster(tables: apsw.Connection) -> None:
+    """The rows go into the list of backups in plain text, and into other clusters."""
+    ids = {(table, column) for table, column, _ in references(tables)}
+    for holding in REGISTRY.holdings:
+        if isinstance(rule := holding.backup, Save | Lose):
+            columns = rule.row.__struct_fields__ if isinstance(rule, Save) else ()
+            tables.execute(f"SELECT {', '.join(('vm', *columns))} FROM {holding.table} WHERE {rule.where}")
+            assert not [name for name in columns if name in holding.sealed or (holding.table, name) in ids]

@@ -10,7 +10,7 @@ from typing import Annotated, Final
 from girginosvm.core import feature_levels
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.holdings import Block, Copy, Delete, Follow, Holding
+from girginosvm.core.holdings import Block, Copy, Delete, Follow, Holding, Lose
 from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.vm.service import get_vm
@@ -57,6 +57,7 @@ MANIFEST: Final = Feature(
             clone=Copy(),
             join=Copy(),
             move=Follow(),
+            backup=Lose(phrase("it had notes")),
             sealed=("secret",),
         ),
     ),

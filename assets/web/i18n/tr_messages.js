@@ -631,6 +631,7 @@ export default {
   "says.event.vm.forward-changed": "{former} yönlendirmesi değiştirildi: {forward} artık {name} sanal makinesinin {vm_port} portuna gidiyor",
   "says.event.vm.forward-removed": "{forward} portu artık {name} sanal makinesine yönlendirilmiyor",
   "says.event.vm.forward-dropped": "{forward} portu bu kümede kullanıldığı için {name} sanal makinesinin yönlendirmesi silindi",
+  "says.event.vm.return-remark": "{name} sanal makinesi geri döndü; {remark}",
   "says.event.vm.reverse-name-set": "{name} sanal makinesinin {address} adresine {host} ters DNS kaydı verildi",
   "says.event.vm.reverse-name-set.deleted": "{name} sanal makinesinin {address} adresinin ters DNS kaydı silindi",
   "says.event.network.removed": "{name} ağı silindi",

@@ -20,3 +20,8 @@ def restored_at_ms(db: Database) -> int:
 def restored_at_index(db: Database) -> int:
     """Return the log index of the last restore of the center, or 0 if there was none."""
     return db.value("SELECT created_index FROM cluster_restore") or 0
+
+
+def present_line(db: Database) -> int:
+    """Return the line of the cluster, which its backups name: the second of its last restore, or 0 for the original."""
+    return restored_at_ms(db) // 1000

@@ -12,6 +12,7 @@ from girginosvm.core.access import Actor, Role
 _EVENTS_OF_NODES = {
     "vm.brought-twice",
     "vm.copy-returned",
+    "vm.return-remark",
     "group.brought",
     "group.differs",
     "network.replaced",

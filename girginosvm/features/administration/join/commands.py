@@ -28,6 +28,7 @@ from girginosvm.features.network.network.ipv6 import assign_ipv6
 from girginosvm.features.network.network.leases.changes import import_secondary
 from girginosvm.features.network.network.records import get_network
 from girginosvm.features.storage.image import service as images
+from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected
 from girginosvm.features.vm.expected_vm.records import find_expected
 from girginosvm.features.vm.schedule.service import ImportedSchedule, insert_schedule
@@ -127,6 +128,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
         self._insert_settings(tx)
         self._insert_snapshots(tx)
         row_copies.insert_brought_rows(tx, self.id, self.node, self.rows)
+        lost_settings.give_to_found(tx, self.id, has_joined=True)
         self._request_images(tx)
         text = event_text("vm.brought", name=self.name)
         if self.left_out:

@@ -13,6 +13,7 @@ from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.ha.failover.policy import disarm_after_recovery
 from girginosvm.features.replication.replica.service import free_minor
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected
 from girginosvm.state import restores
 from girginosvm.state.tx import Tx
@@ -48,6 +49,7 @@ class RestoreCluster(Command, frozen=True, kw_only=True):
         operations.forget_running(tx)
         disarm_after_recovery(tx)
         expected.expect_all(tx)
+        lost_settings.keep_for_all(tx, self.backup_at_ms)
         vms = tx.value("SELECT count(*) FROM expected_vm")
         old_nodes = tx.column("SELECT id FROM node WHERE id <> ? ORDER BY id", (self.member,))
         restores.forget_hosts(tx, old_nodes)

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Delete, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.backup.cluster_restore import commands, confirmation, copies, queries, schema
 
@@ -24,7 +24,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("waiting_copy", vm=Keep(), node=Delete()),
+        Holding("waiting_copy", vm=Keep(), node=Delete(), backup=LEFT_OUT),
         Holding("restore_note", restore=Delete()),
     ),
     # The comparison with the backup names users and API tokens.

@@ -52,7 +52,9 @@ MANIFEST: Final = Feature(
             ),
             restore=Call(windows.reset_after_restore),
         ),
-        Holding("backup_attempt", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+        Holding(
+            "backup_attempt", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT
+        ),
     ),
     reconcilers=_reconcilers,
     event_messages={

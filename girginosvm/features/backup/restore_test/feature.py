@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Delete, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.backup.restore_test import queries, schema, task  # noqa: F401 - the import registers the task
 
@@ -25,7 +25,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("restore_test", node=Keep()),
-        Holding("restore_test_status", vm=Keep(), destination=Delete()),
+        Holding("restore_test_status", vm=Keep(), destination=Delete(), backup=LEFT_OUT),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,

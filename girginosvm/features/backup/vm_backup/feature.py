@@ -55,6 +55,7 @@ HOLDINGS: Final = (
             named_by="vm_name",
         ),
         host_return=service.follow_host,
+        backup=LEFT_OUT,
     ),
     Holding(
         "backup_run",
@@ -66,6 +67,7 @@ HOLDINGS: Final = (
         join=LEFT_OUT,
         move=Call(runs.cancel_for_move),
         give_way=runs.give_way,
+        backup=LEFT_OUT,
     ),
     Holding(
         "backup_scan",

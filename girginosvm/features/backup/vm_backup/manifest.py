@@ -19,6 +19,9 @@ from girginosvm.features.network.network.records import MAX_SECONDARY_ADDRESSES
 from girginosvm.features.vm.schedule.service import ImportedSchedule
 from girginosvm.features.vm.vm.new_hardware import SshKey, Tag
 from girginosvm.features.vm.vm.options import VmOptions
+from girginosvm.state.saved_settings import Settings
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 FORMAT: Final = 1
 MANIFEST_FILE: Final = "vm.json"
@@ -57,6 +60,8 @@ class VmSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The settings of a VM at the time of a backup. They contain no secret, and refer to other objects by name.
 
     ``firewall`` names the security groups. ``plain_firewall`` has their rules instead, for a cluster without them.
+    ``settings`` has the rows of the tables with the rule ``Save``. ``line_s`` says which line of the cluster has
+    written the backup (``cluster_restore/lines.py``). These two and ``was_on`` are None in backups of release 0.3.0.
     """
 
     id: Id
@@ -84,6 +89,9 @@ class VmSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     firewall: FirewallPolicy | None = None
     plain_firewall: FirewallPolicy | None = None
     schedules: Annotated[tuple[ImportedSchedule, ...], msgspec.Meta(max_length=64)] = ()
+    settings: Settings | None = None
+    was_on: bool | None = None
+    line_s: Annotated[int, msgspec.Meta(ge=0, lt=2**37)] | None = None
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,6 +105,16 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     consistency: Annotated[str, msgspec.Meta(max_length=20)]
     vm: VmSpec
     user_data: str = ""
+
+
+def _as_level_3(tx: Tx, spec: VmSpec) -> VmSpec:
+    return msgspec.structs.replace(spec, settings=None, was_on=None, line_s=None)
+
+
+@since(level=4, before=_as_level_3)
+def spec_to_store(tx: Tx, spec: VmSpec) -> VmSpec:
+    """Return a spec without the fields that nodes of an older release would drop, while the cluster may have those."""
+    return spec
 
 
 def encode_manifest(manifest: Manifest) -> bytes:

@@ -19,7 +19,7 @@ from girginosvm.features.access.customer.records import find_project
 from girginosvm.features.access.customer.service import ensure_project, project_for_stranger
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import runs
-from girginosvm.features.backup.vm_backup.manifest import VmSpec
+from girginosvm.features.backup.vm_backup.manifest import VmSpec, spec_to_store
 from girginosvm.features.backup.vm_backup.records import BackupRun, find_backup, find_run
 from girginosvm.features.backup.vm_backup.service import MAY_SHARE_DAMAGE, mark_damaged
 from girginosvm.features.cluster.node import service as nodes
@@ -77,7 +77,7 @@ def _owning_project(tx: Tx, spec: VmSpec) -> str:
 
 def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:
     """Add a backup to the list. ``columns`` has at least destination, node and policy."""
-    spec = backup.spec
+    spec = spec_to_store(tx, backup.spec)
     tx.insert(
         "vm_backup",
         **(msgspec.structs.asdict(backup) | {"spec": msgspec.json.encode(spec).decode()}),

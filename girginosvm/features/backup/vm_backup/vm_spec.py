@@ -11,12 +11,14 @@ from girginosvm.features.network.firewall.records import find_firewall
 from girginosvm.features.network.firewall.service import policy_without_groups
 from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.replication.replica.service import uses_replicas
+from girginosvm.features.shared.restore_pause import present_line
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.schedule.service import ImportedSchedule, schedules_of
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm, disks_of, nics_of
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
+from girginosvm.state.saved_settings import read_settings
 
 
 def load_spec(reader: Reader, vm: Vm) -> VmSpec:
@@ -53,6 +55,9 @@ def load_spec(reader: Reader, vm: Vm) -> VmSpec:
         firewall=firewall,
         plain_firewall=None if plain_firewall == firewall else plain_firewall,
         schedules=tuple(ImportedSchedule(s.id, s.action, s.cron, s.keep) for s in schedules_of(reader, vm.id)),
+        settings=read_settings(reader, reader.holdings, "?", vm.id).get(vm.id, {}),
+        was_on=vm.power == "on",
+        line_s=present_line(reader),
     )
 
 

@@ -40,10 +40,15 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=Copy(),
             move=Keep(),
+            backup=LEFT_OUT,
         ),
-        Holding("restore_user_data", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, sealed=("user_data",)),
+        Holding(
+            "restore_user_data", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, sealed=("user_data",), backup=LEFT_OUT
+        ),
         # If the former standby node is gone, another one is chosen.
-        Holding("restore_replication", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+        Holding(
+            "restore_replication", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT
+        ),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,

@@ -33,6 +33,7 @@ from girginosvm.features.network.network.leases import macs
 from girginosvm.features.network.network.leases.changes import regain_secondary
 from girginosvm.features.network.network.projects import check_project
 from girginosvm.features.network.network.records import Network
+from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected_vms
 from girginosvm.features.vm.schedule.service import insert_schedule
 from girginosvm.features.vm.vm import rows, tasks
@@ -54,6 +55,7 @@ class NewVmTask(RestoreTask, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         tx.event("vm.restored", "vm", vm.id, event_text("vm.restored", name=vm.name, backup=self.backup))
+        lost_settings.forget(tx, vm.id)
         return True
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
@@ -115,7 +117,12 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     pinnings.book(tx, vm, placement.node, plan.demand)
     _store_settings(tx, vm, plan)
     task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
-    return get_vm(tx, vm), task, [*plan.remarks, *(_lost_addresses(tx, spec) if plan.returns else ())]
+    remarks = list(plan.remarks)
+    if plan.returns:
+        remarks += _lost_addresses(tx, spec)
+        remarks += lost_settings.give_to_restored(tx, vm, spec.settings, backup.taken_at_ms)
+        lost_settings.record_remarks(tx, vm, remarks)
+    return get_vm(tx, vm), task, remarks
 
 
 def _insert_vm(tx: Tx, vm: str, spec: VmSpec, node: str, generation: int) -> None:

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import get_usable_backup
 from girginosvm.features.backup.vm_restore.in_place import book_new_disks
 from girginosvm.features.backup.vm_restore.new_vm import create_vm
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
+from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.vm import tasks
 from girginosvm.state.tx import Tx
 
@@ -18,6 +21,8 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     backup = get_usable_backup(tx, request.backup)
     vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
     started = tasks.start_task(tx, vm, task)
+    if lost_settings.is_lost(tx, vm.id) and not request.replace and tx.actor.kind != TENANT_KIND:
+        tx.check_changes(ConfirmRestore())  # the return of a lost VM is part of a recovery, which no quota refuses
     tx.event("vm.restore-asked", "vm", vm.id, event_text("vm.restore-asked", name=vm.name, backup=backup.id))
     return RestoreStarted(vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *remarks]))
 

@@ -42,6 +42,7 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=LEFT_OUT,
             move=Delete(where="subject = 'vm ' || ?1"),
+            backup=LEFT_OUT,
         ),
         Holding("node_load", node=Delete(level=3)),
         Holding("node_cordon", node=Delete()),

@@ -21,7 +21,8 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=LEFT_OUT,
             move=Keep(),
-            restore=Keep(),  # the restore itself deletes those that run
+            restore=Keep(),
+            backup=LEFT_OUT,  # the restore itself deletes those that run
         ),
     ),
     schema_names={ErrorInfo: "ProblemShown"},

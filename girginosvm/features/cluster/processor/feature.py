@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Copy, Delete, Holding
+from girginosvm.core.holdings import BY_COMMAND, Copy, Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.cluster.processor import commands, queries, schema
 
@@ -26,7 +26,13 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("node_processor", node=Delete()),
-        Holding("vm_processor", vm=Delete(), clone=Copy(reset={"observed": ""}), join=Copy(reset={"observed": ""})),
+        Holding(
+            "vm_processor",
+            vm=Delete(),
+            clone=Copy(reset={"observed": ""}),
+            join=Copy(reset={"observed": ""}),
+            backup=BY_COMMAND,
+        ),
     ),
     reconcilers=_reconcilers,
     event_messages={

@@ -17,6 +17,10 @@ MANIFEST: Final = Feature(
     name="pinning",
     actions=(pinning_queries.ListNumaNodes,),
     schema=pinning_schema.CHANGES,
-    holdings=(Holding("vm_pinning", vm=Delete(), node=Delete(), clone=BY_COMMAND, join=BY_COMMAND, move=Keep()),),
+    holdings=(
+        Holding(
+            "vm_pinning", vm=Delete(), node=Delete(), clone=BY_COMMAND, join=BY_COMMAND, move=Keep(), backup=BY_COMMAND
+        ),
+    ),
     reconcilers=_reconcilers,
 )

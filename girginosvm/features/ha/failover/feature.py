@@ -2,10 +2,10 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Copy, Delete, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding, Keep, Save
 from girginosvm.core.registry import Feature
 from girginosvm.features.ha.failover import commands, failed_starts, failover, policy_commands, queries, schema
-from girginosvm.features.ha.failover.policy import store_brought_settings
+from girginosvm.features.ha.failover.policy import SavedFailover, name_saved_settings, store_brought_settings
 from girginosvm.features.replication.replica.failover_policy import Policy
 
 
@@ -50,8 +50,13 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("ha_node_policy", node=Delete()),
-        Holding("ha_vm", vm=Keep(), join=Copy(store=store_brought_settings, level=3)),  # goes with the replicated disks
-        Holding("ha_decision", vm=Keep(), node=Keep()),
+        Holding(
+            "ha_vm",
+            vm=Keep(),
+            join=Copy(store=store_brought_settings, level=3),
+            backup=Save(SavedFailover, name_saved_settings, where="paused OR priority > 0"),
+        ),  # goes with the replicated disks
+        Holding("ha_decision", vm=Keep(), node=Keep(), backup=LEFT_OUT),
     ),
     schema_names={Policy: "HaPolicy"},
     admin_permissions=("ha.arm",),

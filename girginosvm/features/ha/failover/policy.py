@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.failover_policy import Policy, load_policy
 from girginosvm.state.reader import Reader
@@ -48,3 +49,18 @@ def change_vm(tx: Tx, vm: str, **columns: int) -> None:
 def store_brought_settings(tx: Tx, row: Row) -> None:
     """Store what a user has set for the failover of a VM that joins the cluster."""
     change_vm(tx, row["vm"], paused=row.get("paused", 0), priority=row.get("priority", 0))
+
+
+class SavedFailover(msgspec.Struct, frozen=True):
+    """What a user has set for the failover of a VM, in its backup."""
+
+    priority: int
+    paused: bool
+
+
+def name_saved_settings(tx: Tx, vm: str, saved: SavedFailover) -> Message:
+    """Return a remark with the settings. A restored VM cannot have them, since its disks are not replicated."""
+    name = tx.value("SELECT name FROM vm WHERE id = ?", (vm,))
+    commands = [f"girginosvm ha set {name} --priority {saved.priority}"] * bool(saved.priority)
+    commands += [f"girginosvm ha pause {name}"] * saved.paused
+    return phrase("it lacks its settings for failover; after ha prepare: {command}", command="; ".join(commands))

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding, Keep, Value
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep, Value
 from girginosvm.core.registry import Feature
 from girginosvm.features.ha.guest_probe import commands, queries, schema
 
@@ -32,8 +32,8 @@ MANIFEST: Final = Feature(
     actions=(queries.ListGuestProbes, queries.ShowScreenshot, commands.ReportGuestProbe, commands.ResetHungGuest),
     schema=schema.CHANGES,
     holdings=(
-        Holding("guest_probe", vm=Delete(), clone=Copy(reset=_UNPROBED), join=Copy(reset=_UNPROBED)),
-        Holding("guest_reset", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+        Holding("guest_probe", vm=Delete(), clone=Copy(reset=_UNPROBED), join=Copy(reset=_UNPROBED), backup=BY_COMMAND),
+        Holding("guest_reset", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT),
     ),
     reconcilers=_reconcilers,
     handlers=_handlers,

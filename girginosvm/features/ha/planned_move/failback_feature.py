@@ -2,8 +2,9 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Holding, Keep, Lose
 from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha.planned_move import failback_commands, failback_schema
 
 
@@ -18,7 +19,14 @@ MANIFEST: Final = Feature(
     actions=(failback_commands.FailBack, failback_commands.FailBackAutomatically),
     schema=failback_schema.CHANGES,
     # These rows are deleted with the replicated disks.
-    holdings=(Holding("failback_vm", vm=Keep()), Holding("former_node", vm=Keep(), node=Keep())),
+    holdings=(
+        Holding(
+            "failback_vm",
+            vm=Keep(),
+            backup=Lose(phrase("it had failback; after ha prepare, set that again: girginosvm ha set VM --failback")),
+        ),
+        Holding("former_node", vm=Keep(), node=Keep(), backup=LEFT_OUT),
+    ),
     reconcilers=_reconcilers,
     event_messages={
         "node.failback-asked": "the return of the VMs that have failed over from node {name} was requested: {count}",

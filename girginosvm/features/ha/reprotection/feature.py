@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.ha.reprotection import commands, schema
 
@@ -17,7 +17,7 @@ MANIFEST: Final = Feature(
     name="reprotection",
     actions=(commands.ReplaceLostCopy, commands.GiveUpNewCopy),
     schema=schema.CHANGES,
-    holdings=(Holding("reprotection_hold", vm=Keep()),),  # deleted with the replicated disks
+    holdings=(Holding("reprotection_hold", vm=Keep(), backup=LEFT_OUT),),  # deleted with the replicated disks
     reconcilers=_reconcilers,
     event_messages={
         "vm.copy-lost": "the standby node of VM {name} has been away for too long; its copies are now on {nodes}",

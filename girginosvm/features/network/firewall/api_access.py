@@ -93,3 +93,8 @@ class DenyApiAccess(Command, frozen=True, kw_only=True):
         if tx.execute("DELETE FROM api_access WHERE vm = ?", (self.vm,)):
             tx.event("vm.api-denied", "vm", self.vm, event_text("vm.api-denied", name=name))
         return ApiAccess(name, api_access=False)
+
+
+def store_saved(tx: Tx, vm: str, _: object) -> None:
+    """Let a restored VM reach the API, as its original could."""
+    tx.execute("INSERT OR IGNORE INTO api_access VALUES (?)", (vm,))

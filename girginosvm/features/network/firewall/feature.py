@@ -2,8 +2,11 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep
+from msgspec import Struct
+
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep, Save
 from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.firewall import api_access, commands, enforcement, groups, queries, schema, service
 
 
@@ -45,13 +48,27 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     admin_permissions=("firewall.enforce", "firewall.expose"),
     holdings=(
-        Holding("firewall", vm=Delete(), clone=Copy(store=service.store_copy), join=BY_COMMAND),
-        Holding("firewall_found", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
-        Holding("connection_reset", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
-        Holding("security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),  # made from the firewall
+        Holding("firewall", vm=Delete(), clone=Copy(store=service.store_copy), join=BY_COMMAND, backup=BY_COMMAND),
+        Holding(
+            "firewall_found", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT
+        ),
+        Holding("connection_reset", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),
+        Holding(
+            "security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=BY_COMMAND
+        ),  # made from the firewall
         Holding("enforced_group", customer=Delete()),
         # An administrator allows it for one VM in one cluster.
-        Holding("api_access", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
+        Holding(
+            "api_access",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            backup=Save(
+                Struct,
+                api_access.store_saved,
+                for_admins=phrase("it lacks its access to the API, which only an administrator can restore"),
+            ),
+        ),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,

@@ -34,7 +34,7 @@ MANIFEST: Final = Feature(
         announcements.ReportAnnouncement,
     ),
     schema=(SchemaChange(1, announcements.TABLE, level=2),),
-    holdings=(Holding("announcement", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),),
+    holdings=(Holding("announcement", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),),
     handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,

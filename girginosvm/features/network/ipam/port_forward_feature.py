@@ -2,14 +2,15 @@
 
 from typing import Final
 
-from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding
+from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding, Save
 from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.ipam import (
     port_forward_commands,
-    port_forward_ports,
     port_forward_queries,
     port_forward_schema,
 )
+from girginosvm.features.network.ipam.port_forward_ports import SavedForward, store_imported, store_saved
 
 MANIFEST: Final = Feature(
     name="port_forward",
@@ -24,7 +25,17 @@ MANIFEST: Final = Feature(
     ),
     schema=port_forward_schema.CHANGES,
     holdings=(
-        Holding("port_forward", vm=Delete(), clone=LEFT_OUT, join=Copy(store=port_forward_ports.store_imported)),
+        Holding(
+            "port_forward",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(store=store_imported),
+            backup=Save(
+                SavedForward,
+                store_saved,
+                for_admins=phrase("it lacks its port forwards, which only an administrator can restore"),
+            ),
+        ),
     ),
     # A forward opens a port on every host.
     admin_permissions=("forward.change",),

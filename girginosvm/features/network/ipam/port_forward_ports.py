@@ -1,11 +1,14 @@
 """Decides whether a port of the nodes is free for a forward."""
 
-from typing import Any, Final
+from typing import Annotated, Any, Final, Literal
+
+import msgspec
 
 from girginosvm.core.errors import Conflict, field_error
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.network.network.records import IS_BEHIND_NAT, interfaces
 from girginosvm.features.shared.vm_view import get_vm_state
 from girginosvm.state.records import Record, to_record
 from girginosvm.state.tx import Tx
@@ -65,3 +68,32 @@ def store_imported(tx: Tx, row: dict[str, Any]) -> None:
         tx.event("vm.forward-dropped", "vm", forward.vm, text)
     else:
         tx.insert("port_forward", **row)
+
+
+class SavedForward(msgspec.Struct, frozen=True):
+    """A forward in the backup of its VM."""
+
+    protocol: Literal["tcp", "udp"]
+    port: Annotated[int, msgspec.Meta(ge=1, le=65535)]
+    nic: int
+    vm_port: Annotated[int, msgspec.Meta(ge=1, le=65535)]
+
+
+def store_saved(tx: Tx, vm: str, saved: SavedForward) -> Message | None:
+    """Give a restored VM the forward of its original, or return why it lacks it."""
+    forward = StoredForward(id=tx.new_id(), vm=vm, **msgspec.structs.asdict(saved))
+    reason = phrase("its interface {number} is not behind NAT", number=saved.nic)
+    if any(nic.n == saved.nic for nic in interfaces(tx, f"vm.id = ? AND {IS_BEHIND_NAT}", vm)):
+        try:
+            require_free(tx, forward)
+        except Conflict as conflict:
+            reason = phrase("{reason}", reason=conflict.cause)
+        else:
+            tx.insert("port_forward", created_index=tx.index, **msgspec.structs.asdict(forward))
+            return None
+    return phrase(
+        "it lacks the forward of {forward} to its port {port}: {reason}",
+        forward=forward.name,
+        port=saved.vm_port,
+        reason=reason,
+    )

@@ -2,9 +2,10 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding
+from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding, Save
 from girginosvm.core.registry import Feature
 from girginosvm.features.network.ipam import reverse_dns_commands, reverse_dns_queries, reverse_dns_schema
+from girginosvm.features.network.ipam.reverse_dns_service import IS_CURRENT, SavedName, store_saved
 
 
 def _handlers() -> dict[Any, Any]:
@@ -21,7 +22,15 @@ MANIFEST: Final = Feature(
         reverse_dns_commands.SetReverseName,
     ),
     schema=reverse_dns_schema.CHANGES,
-    holdings=(Holding("reverse_name", vm=Delete(), clone=LEFT_OUT, join=Copy()),),
+    holdings=(
+        Holding(
+            "reverse_name",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(),
+            backup=Save(SavedName, store_saved, where=IS_CURRENT),
+        ),
+    ),
     handlers=_handlers,
     event_messages={
         "vm.reverse-name-set": "the address {address} of VM {name} got the reverse DNS name {host}",

@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import re
 from typing import Final
 
+import msgspec
+
+from girginosvm.core.host.networks import parse_address
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
 
 # The condition for rows of ``reverse_name`` whose VM still has the address.
 IS_CURRENT: Final = """(
@@ -47,3 +53,26 @@ def normalize_name(text: str) -> str:
     if len(name) > _MAX_NAME_LENGTH or not _HOST_NAME.fullmatch(name):
         raise ValueError(phrase("{name} is not a full host name, such as mail.example.com", name=repr(text[:80])))
     return name
+
+
+class SavedName(msgspec.Struct, frozen=True):
+    """A reverse DNS name in the backup of its VM."""
+
+    address: str
+    name: str
+
+
+def store_saved(tx: Tx, vm: str, saved: SavedName) -> Message | None:
+    """Give a restored VM the name that its original had for an address, or return why it lacks it."""
+    with contextlib.suppress(ValueError):
+        address, name = parse_address(saved.address), normalize_name(saved.name)
+        for lease in public_leases(tx, vm):
+            if address in ipaddress.ip_network(lease):
+                values = (vm, str(address), tx.index, lease, name)
+                tx.execute("INSERT OR REPLACE INTO reverse_name VALUES (?, ?, ?, ?, ?)", values)
+                return None
+    return phrase(
+        "it lacks the reverse DNS name {name}, since it does not have the public address {address}",
+        name=saved.name[:_MAX_NAME_LENGTH],
+        address=saved.address[:64],
+    )

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, Block, Call, Delete, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.network import commands, expected_leases, queries, responses, schema, service, vpc
@@ -59,9 +59,18 @@ MANIFEST: Final = Feature(
             clone=BY_COMMAND,
             join=BY_COMMAND,
             restore=Keep(),
+            backup=BY_COMMAND,
         ),
-        Holding("lease6", vm=Call(service.release), network=Keep(), clone=BY_COMMAND, join=BY_COMMAND, restore=Keep()),
-        Holding("lease_history", vm=Keep(), project=Keep()),
+        Holding(
+            "lease6",
+            vm=Call(service.release),
+            network=Keep(),
+            clone=BY_COMMAND,
+            join=BY_COMMAND,
+            restore=Keep(),
+            backup=BY_COMMAND,
+        ),
+        Holding("lease_history", vm=Keep(), project=Keep(), backup=LEFT_OUT),
     ),
     schema_names={responses.LeaseInfo: "Leased"},
     # A network changes how every host reaches others.

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Block, Copy, Delete, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Block, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replication.replica import joining, protection, queries, reports, schema
@@ -48,13 +48,14 @@ MANIFEST: Final = Feature(
             vm=Keep(),
             node=(_ONLY_CURRENT_COPY, Delete()),
             join=Copy(where="node = (SELECT node FROM vm WHERE id = vm)"),
+            backup=LEFT_OUT,
         ),
-        Holding("replica_set", vm=Keep(), join=Copy(store=joining.store_set), sealed=("secret",)),
+        Holding("replica_set", vm=Keep(), join=Copy(store=joining.store_set), sealed=("secret",), backup=LEFT_OUT),
         # These rows go with the row of their copy.
-        Holding("replica_replaced", vm=Keep(), node=(_KEPT_COPY, Keep()), sealed=("secret",)),
-        Holding("replica_incomplete", vm=Keep(), node=Keep()),
-        Holding("replica_diverged", vm=Keep(), node=Keep()),
-        Holding("replica_found", vm=Keep(), node=Keep()),
+        Holding("replica_replaced", vm=Keep(), node=(_KEPT_COPY, Keep()), sealed=("secret",), backup=LEFT_OUT),
+        Holding("replica_incomplete", vm=Keep(), node=Keep(), backup=LEFT_OUT),
+        Holding("replica_diverged", vm=Keep(), node=Keep(), backup=LEFT_OUT),
+        Holding("replica_found", vm=Keep(), node=Keep(), backup=LEFT_OUT),
         Holding(
             "replica_disk",
             vm=Keep(),
@@ -64,6 +65,7 @@ MANIFEST: Final = Feature(
                 level=3,
             ),
             join=Copy(store=joining.store_disk),
+            backup=LEFT_OUT,
         ),
     ),
     reconcilers=_reconcilers,

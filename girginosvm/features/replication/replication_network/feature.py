@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Delete, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.replication.replication_network import commands, schema
 
@@ -20,7 +20,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("replication_address", node=Delete(), restore=Keep()),
-        Holding("replica_address", vm=Keep(), node=Keep()),  # deleted with its copy
+        Holding("replica_address", vm=Keep(), node=Keep(), backup=LEFT_OUT),  # deleted with its copy
     ),
     reconcilers=_reconcilers,
     event_messages={

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Block, Call, Delete, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.storage.pool import acceptance, commands, expiry, queries, responses, schema
@@ -45,7 +45,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("vm_deletion", vm=Keep(), project=Delete(), restore=Delete()),
+        Holding("vm_deletion", vm=Keep(), project=Delete(), restore=Delete(), backup=LEFT_OUT),
         Holding("pool_found", node=Delete(), pool=Delete()),
         Holding("pool_acceptance", node=Delete(), pool=Call(acceptance.cancel_acceptance, level=3)),
         Holding("pool_load", node=Delete(), pool=Delete(level=3)),

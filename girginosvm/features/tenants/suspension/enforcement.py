@@ -6,11 +6,14 @@ alerts see an ordinary stopped VM, and need not know of suspensions.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
+
+import msgspec
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Problem
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import customer_of_vm
 from girginosvm.features.vm.migration.reports import cancel_for_resumption
 from girginosvm.features.vm.vm import rows, tasks
@@ -104,3 +107,19 @@ def store_brought_row(tx: Tx, row: Row) -> None:
     is_own = row["is_own"] or not has_suspended_customer(tx, row["vm"])
     tx.insert("vm_suspension", **(row | {"is_own": int(is_own)}))
     tx.execute("INSERT INTO suspension_check VALUES (?) ON CONFLICT DO NOTHING", (row["vm"],))
+
+
+class SavedSuspension(msgspec.Struct, frozen=True):
+    """A VM's own suspension in its backup. That of its customer follows from the customer."""
+
+    reason: Annotated[str, msgspec.Meta(max_length=4000)]
+    at_ms: Annotated[int, msgspec.Meta(lt=2**47)]
+    resumes: bool
+
+
+def store_saved(tx: Tx, vm: str, saved: SavedSuspension) -> Message:
+    """Suspend a restored VM whose original was suspended, and return a remark that says so."""
+    values = (vm, saved.reason, min(saved.at_ms, tx.log_time_ms), saved.resumes)
+    tx.execute("INSERT OR REPLACE INTO vm_suspension VALUES (?, 1, ?, ?, ?)", values)
+    tx.execute("INSERT INTO suspension_check VALUES (?) ON CONFLICT DO NOTHING", (vm,))
+    return phrase("it is suspended, as it was before; girginosvm vm unsuspend ends that")

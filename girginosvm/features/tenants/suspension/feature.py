@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding
+from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding, Save
 from girginosvm.core.registry import AfterCommand, Feature
 from girginosvm.features.tenants.suspension import commands, enforcement, schema
 
@@ -10,7 +10,15 @@ MANIFEST: Final = Feature(
     name="suspension",
     actions=(commands.SuspendVm, commands.UnsuspendVm, commands.SuspendCustomer, commands.UnsuspendCustomer),
     schema=schema.CHANGES,
-    holdings=(Holding("vm_suspension", vm=Delete(), clone=LEFT_OUT, join=Copy(store=enforcement.store_brought_row)),),
+    holdings=(
+        Holding(
+            "vm_suspension",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(store=enforcement.store_brought_row),
+            backup=Save(enforcement.SavedSuspension, enforcement.store_saved, where="is_own"),
+        ),
+    ),
     after_command=AfterCommand("suspension_check", enforcement.check_changed_vms),
     event_messages={
         "vm.suspended": "VM {name} was suspended",

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Call, Delete, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.tenants.tenant import (
     queries,
@@ -49,7 +49,7 @@ MANIFEST: Final = Feature(
     holdings=(
         Holding("tenant_user", customer=Call(service.delete_users_of)),
         Holding("tenant_session", restore=Delete()),
-        Holding("tenant_link", vm=Keep(), restore=Delete()),  # a link to a deleted VM still signs in
+        Holding("tenant_link", vm=Keep(), restore=Delete(), backup=LEFT_OUT),  # a link to a deleted VM still signs in
         Holding("tenant_second_factor", restore=Keep(), sealed=("secret",)),
     ),
     handlers=_handlers,

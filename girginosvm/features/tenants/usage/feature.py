@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Holding, Keep
 from girginosvm.core.registry import AfterCommand, Feature
 from girginosvm.features.tenants.usage import commands, intervals, queries, schema
 
@@ -29,7 +29,7 @@ MANIFEST: Final = Feature(
     after_command=AfterCommand("usage_change", intervals.record_changes),
     holdings=(
         Holding("usage_interval", customer=Keep(), project=Keep()),
-        Holding("traffic", vm=Keep(), customer=Keep(), project=Keep()),
+        Holding("traffic", vm=Keep(), customer=Keep(), project=Keep(), backup=LEFT_OUT),
     ),
     reconcilers=_reconcilers,
     event_messages={

@@ -35,7 +35,9 @@ MANIFEST: Final = Feature(
         commands.RecordExportDownload,
     ),
     schema=schema.CHANGES,
-    holdings=(Holding("vm_export", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),),
+    holdings=(
+        Holding("vm_export", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT),
+    ),
     handlers=_handlers,
     reconcilers=_reconcilers,
     event_messages={

@@ -36,6 +36,7 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=LEFT_OUT,
             move=Keep(),
+            backup=LEFT_OUT,
         ),
     ),
     reconcilers=_reconcilers,

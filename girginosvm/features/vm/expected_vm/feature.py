@@ -5,7 +5,7 @@ from typing import Final
 from girginosvm.core.holdings import LEFT_OUT, Block, Call, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.vm.expected_vm import schema, service
+from girginosvm.features.vm.expected_vm import lost_settings, schema, service
 
 MANIFEST: Final = Feature(
     name="expected_vm",
@@ -23,6 +23,9 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=LEFT_OUT,
             restore=Keep(),
+            backup=LEFT_OUT,
         ),
+        Holding("lost_settings", vm=Keep(), node=Call(lost_settings.keep_for_node), restore=Keep(), backup=LEFT_OUT),
     ),
+    event_messages={"vm.return-remark": "VM {name} has returned; {remark}"},
 )

@@ -9,6 +9,9 @@ and ``brought_to``: the ID of that host's node. ``rival``: the name of another n
 
 The addresses of a missing VM stay in the tables of leases until the confirmation. The rows outlive that, for hosts
 that join later.
+
+``lost_settings`` has what a VM had in the tables of other features (``state.saved_settings``) at the time ``at_ms``:
+that of the backup of the center, or that at which its node was declared lost. A row goes when its VM is back.
 """
 
 from typing import Final
@@ -36,5 +39,12 @@ CREATE TRIGGER expected_vm_switched AFTER UPDATE OF power ON vm BEGIN
 END;
 """,
         level=3,
+    ),
+    SchemaChange(
+        2,
+        """
+CREATE TABLE lost_settings (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL, settings TEXT NOT NULL) STRICT, WITHOUT ROWID;
+""",
+        level=4,
     ),
 )

@@ -65,6 +65,7 @@ HOLDINGS: Final = (
             named_by="name",
             where="node = ?1",
         ),
+        backup=LEFT_OUT,
     ),
     Holding(
         "vm_migration",
@@ -83,6 +84,7 @@ HOLDINGS: Final = (
         ),
         move=Keep(),
         power_off=Call(cancel_for_power_off, level=3),
+        backup=LEFT_OUT,
     ),
     # These rows go with that of their migration.
     Holding(
@@ -91,7 +93,10 @@ HOLDINGS: Final = (
         node=Keep(),
         pool=Keep(),
         join=Copy(where="vm IN (SELECT vm FROM vm_migration WHERE source = target)"),
+        backup=LEFT_OUT,
     ),
-    Holding("vm_migration_file", vm=Keep(), node=Keep(), pool=_MOVING_IN, image=Keep()),  # the original holds the image
-    Holding("vm_handover", vm=Keep()),
+    Holding(
+        "vm_migration_file", vm=Keep(), node=Keep(), pool=_MOVING_IN, image=Keep(), backup=LEFT_OUT
+    ),  # the original holds the image
+    Holding("vm_handover", vm=Keep(), backup=LEFT_OUT),
 )

@@ -25,7 +25,9 @@ MANIFEST: Final = Feature(
         uefi_reset.ResetUefi,
     ),
     schema=cloud_init.CHANGES,
-    holdings=(Holding("user_data_draft", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",)),),
+    holdings=(
+        Holding("user_data_draft", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",), backup=LEFT_OUT),
+    ),
     handlers=_handlers,
     admin_permissions=("uefi.reset",),
     event_messages={

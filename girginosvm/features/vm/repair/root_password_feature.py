@@ -11,5 +11,7 @@ MANIFEST: Final = Feature(
     name="root_password",
     schema=(SchemaChange(1, _TABLE, level=3),),
     # A clone has the present password on its disk, which cloud-init would replace by the first one.
-    holdings=(Holding("root_password", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("password_hash",)),),
+    holdings=(
+        Holding("root_password", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("password_hash",), backup=LEFT_OUT),
+    ),
 )

@@ -2,8 +2,9 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Call, Copy, Delete, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Call, Copy, Delete, Holding, Keep, Lose
 from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.snapshot import clone, commands, queries, schema, standby, volumes
 
 
@@ -35,15 +36,42 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         # The move of a clone fails if its node or its pool is gone.
-        Holding("clone_target", vm=Delete(), node=Keep(), pool=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+        Holding(
+            "clone_target",
+            vm=Delete(),
+            node=Keep(),
+            pool=Keep(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            move=Keep(),
+            backup=LEFT_OUT,
+        ),
         # Snapshots are in the pool and on the node of their VM's disks.
-        Holding("snapshot", vm=Delete(), node=Keep(), pool=Keep(), clone=LEFT_OUT, join=BY_COMMAND, move=Keep()),
-        Holding("snapshot_later_disk", vm=Delete(), clone=LEFT_OUT, join=Copy()),
-        Holding("snapshot_part", vm=Delete(), pool=Keep(), clone=LEFT_OUT, join=Copy()),
-        Holding("snapshot_volume", vm=Call(volumes.release_with_vm), clone=LEFT_OUT, join=Copy(), restore=Delete()),
-        Holding("snapshot_system", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",)),
-        Holding("snapshot_instance", vm=Delete(), clone=LEFT_OUT, join=Copy()),
-        Holding("snapshot_standby", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+        Holding(
+            "snapshot",
+            vm=Delete(),
+            node=Keep(),
+            pool=Keep(),
+            clone=LEFT_OUT,
+            join=BY_COMMAND,
+            move=Keep(),
+            backup=Lose(phrase("it had snapshots, which no backup contains")),
+        ),
+        Holding("snapshot_later_disk", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT),
+        Holding("snapshot_part", vm=Delete(), pool=Keep(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT),
+        Holding(
+            "snapshot_volume",
+            vm=Call(volumes.release_with_vm),
+            clone=LEFT_OUT,
+            join=Copy(),
+            restore=Delete(),
+            backup=LEFT_OUT,
+        ),
+        Holding("snapshot_system", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",), backup=LEFT_OUT),
+        Holding("snapshot_instance", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT),
+        Holding(
+            "snapshot_standby", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT
+        ),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,

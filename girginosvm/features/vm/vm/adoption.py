@@ -22,6 +22,7 @@ from girginosvm.features.network.firewall.rules import OPEN, FirewallPolicy
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.leases.changes import import_secondary
 from girginosvm.features.network.network.projects import check_project
+from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected
 from girginosvm.features.vm.expected_vm.records import ExpectedVm, find_expected
 from girginosvm.features.vm.vm import legacy
@@ -124,6 +125,7 @@ class AdoptVm(Command, frozen=True, kw_only=True):
         self._insert_devices(tx, row)
         if known is not None:
             _restore_settings(tx, known, row)
+        lost_settings.give_to_found(tx, self.vm, has_joined=False)
         node = nodes.get_node(tx, row.node)
         reason = candidate_result(row.node, node.name, "", PlacementMessage("adopted"))
         save_placement(tx, self.vm, row.node, generation, (reason,))

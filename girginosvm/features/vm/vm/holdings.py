@@ -5,11 +5,12 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Invalid
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Follow, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Follow, Holding, Keep, Save
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.lost_images import give_up_creations
 from girginosvm.features.vm.vm.records import StoredTask
+from girginosvm.features.vm.vm.rows import set_delete_protection
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
@@ -78,6 +79,7 @@ HOLDINGS: Final = (
         ),
         clone=BY_COMMAND,
         join=BY_COMMAND,
+        backup=BY_COMMAND,
     ),
     Holding(
         "vm_nic",
@@ -88,14 +90,29 @@ HOLDINGS: Final = (
         ),
         clone=BY_COMMAND,
         join=BY_COMMAND,
+        backup=BY_COMMAND,
     ),
     # Without its last report, a VM that joins would count as new, and get an empty disk in place of a missing one.
-    Holding("vm_found", vm=Delete(), clone=LEFT_OUT, join=Copy(reset={"reboots": 0})),
-    Holding("vm_restart", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT),
-    Holding("vm_surplus", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=Copy(), move=Follow()),
-    Holding("vm_delete_protection", vm=Delete(), clone=LEFT_OUT, join=Copy()),
+    Holding("vm_found", vm=Delete(), clone=LEFT_OUT, join=Copy(reset={"reboots": 0}), backup=LEFT_OUT),
+    Holding("vm_restart", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),
+    Holding("vm_surplus", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=Copy(), move=Follow(), backup=LEFT_OUT),
+    Holding(
+        "vm_delete_protection",
+        vm=Delete(),
+        clone=LEFT_OUT,
+        join=Copy(),
+        backup=Save(msgspec.Struct, lambda tx, vm, _: set_delete_protection(tx, vm, is_on=True)),
+    ),
     Holding("vm_foreign", node=Delete()),
-    Holding("placement", vm=Delete(), node=Keep(), clone=BY_COMMAND, join=BY_COMMAND, move=Call(_move_placement)),
+    Holding(
+        "placement",
+        vm=Delete(),
+        node=Keep(),
+        clone=BY_COMMAND,
+        join=BY_COMMAND,
+        move=Call(_move_placement),
+        backup=LEFT_OUT,
+    ),
     Holding(
         "vm_option",
         vm=Delete(),
@@ -106,6 +123,7 @@ HOLDINGS: Final = (
         ),
         clone=BY_COMMAND,
         join=BY_COMMAND,
+        backup=BY_COMMAND,
     ),
     Holding(
         "vm_task",
@@ -115,6 +133,7 @@ HOLDINGS: Final = (
         ),
         clone=LEFT_OUT,
         join=Copy(store=_restart_task, wait=Block(phrase("these VMs are being changed"), hint=WAIT_HINT)),
+        backup=LEFT_OUT,
     ),
-    Holding("vm_home", vm=Delete(), node=Delete(level=3), clone=LEFT_OUT, join=LEFT_OUT, move=Keep()),
+    Holding("vm_home", vm=Delete(), node=Delete(level=3), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT),
 )

@@ -59,6 +59,7 @@ NOT_RECORDED = {
     "event.vm.restore-unreplicated",
     "event.vm.restored.purged",
     "event.vm.resume-failed",
+    "event.vm.return-remark",
     "event.vm.reverse-name-set.deleted",
     "event.vm.stopped",
     "event.vm.stray.elsewhere",

@@ -15,6 +15,7 @@ from girginosvm.features.access.quota.commands import SetQuota
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.vm_backup import vm_spec
 from girginosvm.features.backup.vm_backup.commands import RunVmBackup
+from girginosvm.features.backup.vm_backup.reports import BeginVmBackup, CompleteBackup, ReportVmBackup
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks, RestoreBackup
 from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.network.firewall.api_access import AllowApiAccess, DenyApiAccess
@@ -24,15 +25,17 @@ from girginosvm.features.network.ipam.port_forward_queries import ListForwards
 from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
 from girginosvm.features.network.ipam.reverse_dns_queries import ListReverseNames
 from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.storage.image.commands import RecordImage
 from girginosvm.features.tenants.suspension.commands import SuspendVm, UnsuspendVm
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot
 from girginosvm.features.vm.vm.records import has_delete_protection
 from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.features.vm.vm.suspensions import is_suspended
 from girginosvm.features.vm.vm.tasks import ReportTask
-from tests.support.feature_engine import ADMIN, NODE, Engine
-from tests.support.member_records import FIRST, add_member
+from tests.support.feature_engine import ADMIN, Engine
+from tests.support.member_records import FIRST, THIRD, add_member
 from tests.support.node_records import add_pool, create_vm
 from tests.support.policy_cluster import PolicyCluster
 from tests.unit.features.backup.cluster_restore.test_expected_vms import RESTORE, restore, status
@@ -67,34 +70,46 @@ class Site:
         engine.run(StoreDestination(id=self.policies.destination, name="nas", settings=share))
         engine.run(AddNetwork(name="public", bridge="br0", cidr="203.0.113.0/24", gateway="203.0.113.1"))
         network = self.policies.value("SELECT id FROM network WHERE name = ?", network)
-        self.vm = create_vm(engine, "mail", network=network)["vm"]
+        self.add_node(THIRD, "old")
+        self.vm = create_vm(engine, "mail", network=network, node=THIRD)["vm"]
         self.settle()
+
+    def add_node(self, node, name):
+        add_member(self.engine, node, name)
+        add_pool(self.engine, node)
+        image = self.engine.rows("SELECT id, name, source, sha256, size_bytes, virtual_bytes, format FROM image")[0]
+        self.engine.run(RecordImage(node=node, state="ready", **image), node=node)
 
     def settle(self):
         generation, power = self.engine.rows("SELECT generation, power FROM vm")[0].values()
         state = "running" if power == "on" else "stopped"
-        self.engine.run(ReportVm(vm=self.vm, node=NODE, state=state, observed_generation=generation))
+        self.engine.run(ReportVm(vm=self.vm, node=THIRD, state=state, observed_generation=generation), node=THIRD)
 
     def back_up(self):
         self.settle()
-        self.engine.run(RunVmBackup(vm=self.vm, destination=self.policies.destination))
-        self.backup = self.policies.finish(self.vm)
+        self.backup = self.engine.run(RunVmBackup(vm=self.vm, destination=self.policies.destination))["backup"]
+        run = {"vm": self.vm, "node": THIRD, "backup": self.backup}
+        self.engine.run(BeginVmBackup(**run), node=THIRD)
+        spec = vm_spec.load_spec(self.engine.reader, get_vm(self.engine.reader, self.vm))
+        place = {"cluster": "c", "repository": f"c/vm/{self.vm}", "key": "k", "snapshot": "0" * 64}
+        self.written = CompleteBackup(
+            id=self.backup, taken_at_ms=self.engine.now_ms, consistency="frozen", spec=spec, **place
+        )
+        self.engine.run(ReportVmBackup(**run, result=self.written), node=THIRD)
 
     def lose_cluster(self, archive_at_ms=None):
         restore(self.engine, replace(RESTORE, backup_at_ms=archive_at_ms or self.engine.now_ms))
 
     def lose_node(self):
-        add_member(self.engine, FIRST, "n2")
-        add_pool(self.engine, FIRST)
-        add_member(self.engine, NODE, "h1")
-        self.engine.run(RemoveMember(member=NODE, lost=True), node=FIRST)
+        self.add_node(FIRST, "n2")
+        self.engine.run(RemoveMember(member=THIRD, lost=True), node=FIRST)
 
     def bring_back(self, *, actor=ADMIN, problem=None, **options):
         """Restore the VM from its backup, and return the remarks."""
         started = self.engine.run(RestoreBackup(backup=self.backup, node=FIRST, **options), node=FIRST, actor=actor)
         task = {"vm": started["vm"], "node": FIRST, "task": self.policies.value("SELECT created_index FROM vm_task")}
         self.engine.run(ReportRestoredDisks(**task), node=FIRST)
-        self.engine.run(ReportTask(**task, **(problem or {"result": {}})), node=FIRST)
+        self.engine.run(ReportTask(**task, **(problem or {"result": {}})), node=FIRST, actor=ADMIN.through_node())
         return [remark["says"] for remark in started.get("remarks", ())]
 
 
@@ -167,6 +182,10 @@ def test_answer_and_events_name_what_the_vm_lacks(engine):
     site.back_up()
     engine.run(AddForward(vm=site.vm, port=2222, vm_port=22))
     engine.run(CreateSnapshot(vm=site.vm, name="before"))
+    task = engine.reader.value("SELECT created_index FROM vm_task")
+    engine.run(
+        ReportTask(vm=site.vm, node=THIRD, task=task, result={"consistency": "crash", "allocated_bytes": 1}), node=THIRD
+    )
     site.lose_cluster()
     engine.run(AddForward(vm=create_vm(engine, "other", node=FIRST)["vm"], port=2222))
     remarks = site.bring_back()

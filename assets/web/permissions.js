@@ -39,6 +39,7 @@ const ADMIN_ACTIONS = [
   "restore.read",
   "restore.confirm",
   "vmbackup.scan",
+  "backupdeletion.change",
   "backuppolicy.change",
   "backup.create",
   "backup.delete",

@@ -109,6 +109,8 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
         if command["name"] == "vm backup verify" and invocation.values.get("boot"):
             backup = client.get(f"/v1/vm-backups/{value['backup']}").value
             value |= {"name": backup["vm_name"], "restore_test": backup["restore_test"]}
+        if command["name"] == "backup scan":
+            value |= _scan_counts(client, response.value)
     elif operation and options._no_wait:
         value = _describe_operation(client, operation, value)
     has_target = command["name"] == "vm migrate" or (command["name"] == "vm clone" and invocation.values.get("node"))
@@ -166,6 +168,15 @@ def print_answer(value: Any, invocation: Invocation, client: Client | None, cons
         answers.print_for_reader(value, invocation, client, console)
     elif value is not None:
         console.print_result(value, invocation)
+
+
+def _scan_counts(client: Client, started: dict[str, Any]) -> dict[str, int]:
+    """Return what a scan has changed. An older cluster does not say it."""
+    with contextlib.suppress(CliError):
+        result = client.get(f"/v1/backup-destinations/{started['destination']}/scan").value
+        if result["operation"] == started["operation"]:
+            return {key: result[key] for key in ("added", "removed", "marked")}
+    return {}
 
 
 def _rule_settings(client: Client, name: str) -> dict[str, Any]:

@@ -68,6 +68,7 @@ FEATURES: Final = (
     "backup.policy.feature",
     "backup.restore_test.feature",
     "backup.files.feature",
+    "backup.deleted.feature",
     "transfer.vm_export.feature",
     "transfer.vm_import.feature",
     "access.customer.feature",

@@ -37,9 +37,11 @@ class BackupNode(Node):
         super().__init__(root, GIRGINOSVM_POINTS_FUSE=str(root / "fuse"), **environment)
         self.share = share
 
-    def set_up(self) -> BackupNode:
+    def set_up(self, keep_deleted: str = "off") -> BackupNode:
+        """Before its first destination, a cluster accepts any time for deleted backups at once."""
         self.share.mkdir(exist_ok=True)
         self.ready().upload_image("tiny", create_qcow2(self.root / "tiny.qcow2"))
+        self.call("POST", "/v1/backup-deletion", {"keep": keep_deleted})
         answer = self.call("POST", "/v1/backup-destinations", {"name": "nas", "kind": "local", "path": str(self.share)})
         assert "code" not in answer, answer
         return self

@@ -367,6 +367,7 @@ export default {
   "title.dcim-name-ambiguous": "Ad birden çok nesneyle eşleşiyor",
   "title.dcim-name-taken": "Bu ad kullanımda",
   "title.destination-failed": "Yedekleme hedefi kullanılamıyor",
+  "title.deleted-backup-missing": "Böyle bir silinmiş yedek yok",
   "title.destination-full": "Yedekleme hedefi dolu",
   "title.destination-invalid": "Yedekleme hedefinin ayarları hatalı",
   "title.destination-host-key": "SFTP sunucusunun anahtarı onaylanmadı",

@@ -109,7 +109,7 @@ def _finished(answer: dict[str, Any], invocation: Invocation, client: Client | N
 
 def _holds(condition: str, facts: Mapping[str, Any]) -> bool:
     field, _, value = condition.partition("=")
-    return not field or (facts.get(field) == value if value else bool(facts.get(field)))
+    return not field or (str(facts.get(field)) == value if value else bool(facts.get(field)))
 
 
 def _facts(answer: dict[str, Any], invocation: Invocation) -> dict[str, Any]:

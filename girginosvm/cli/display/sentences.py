@@ -228,7 +228,14 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup policy set": "The backup policy {name} was stored.[ It runs next at {next_at}.]",
     "backup rm": "The backup {name} was deleted.",
     "backup run": "The center was backed up as {name}.",
-    "backup scan": "The destination {destination} was scanned. To see its backups: girginosvm vm backup list",
+    "backup scan": {
+        "removed=0": "The destination {destination} was scanned. Backups added: {added}, marked as damaged: {marked}.",
+        "removed": "The destination {destination} was scanned. Backups added: {added}, removed: {removed}, "
+        "marked as damaged: {marked}.",
+        "": "The destination {destination} was scanned. To see its backups: girginosvm vm backup list",
+    },
+    "backup deletion set": "The rules for deleting backups were stored.",
+    "backup undelete": "The deleted backup of {name} is in its list again.",
     "vm backup cancel": "The backup of {vm} is being cancelled.",
     "vm backup protect": {"off": "The backup is no longer protected.", "": "The backup is protected from deletion."},
     "vm backup restore": "{vm} was restored[ and {status}].",

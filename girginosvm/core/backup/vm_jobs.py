@@ -50,6 +50,16 @@ class DeleteBackups(Job[str], frozen=True, kw_only=True):
     frees_space: bool
 
 
+class FindSnapshot(Job[bool], frozen=True):
+    """Returns whether a repository has a snapshot. It gives up soon at a destination that does not answer."""
+
+    function = "vm_backups.find_snapshot"
+    has_low_priority = False
+
+    repository: RepositorySpec
+    snapshot: str
+
+
 class DeleteRepository(Job[bool], frozen=True):
     """Deletes a repository with all its backups, without retries. It fails at a destination that does not answer, also
     if the repository does not exist. The result says whether it had any file."""

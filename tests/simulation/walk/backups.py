@@ -41,6 +41,7 @@ class Archive:
         workers.answers |= {
             vm_jobs.WriteBackup: self._write,
             vm_jobs.DeleteBackups: self._delete,
+            vm_jobs.FindSnapshot: self._find,
             vm_jobs.DeleteRepository: partial(self._delete_repository, node),
             vm_jobs.ListRepositories: self._list,
             vm_jobs.ReadRepositories: self._read,
@@ -82,6 +83,10 @@ class Archive:
         for snapshot in job.snapshots:
             self.repositories[job.repository.destination.name, job.repository.path].pop(snapshot, None)
         return ""
+
+    async def _find(self, job, progress):
+        await self.connect()
+        return job.snapshot in self.repositories.get((job.repository.destination.name, job.repository.path), {})
 
     async def _delete_repository(self, node, job, progress):
         await self.connect()

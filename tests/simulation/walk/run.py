@@ -144,7 +144,8 @@ class Run:
         if name == "StartImport":
             self.markers.note_import(result["vm"], self.world.source_host.markers)
         if name == "RestoreBackup":
-            saved, vm = self.world.archive.saved(fields["backup"])[-1], self.find_vm(result["vm"])
+            original = self.cluster.query("ShowVmBackup", backup=fields["backup"]).copy_of or fields["backup"]
+            saved, vm = self.world.archive.saved(original)[-1], self.find_vm(result["vm"])
             self.markers.note(name, fields | {"disks": saved.disks}, vm, request, clone=None)
             self.guest_states.note_restore(vm, saved.files, request)
         if result.get("operation") and result.get("accepted") != 0:

@@ -42,6 +42,7 @@ def test_deleted_backup_leaves_the_list_although_the_prune_was_killed(monkeypatc
         return ""
 
     async def sequence(run):
+        await run.do("SetDeletionRules", keep="off")
         await step(run, "add_destination", name="nas")
         await back_up(run)
         await step(run, "RemoveVmBackup", backup=backups(run)[0].id)
@@ -106,7 +107,6 @@ async def scan(run, destination):
     await until(lambda: outcome(run, "backup.scan") == "done")
 
 
-@pytest.mark.xfail(reason="a scan skips a backup that is listed at another destination", raises=AssertionError)
 def test_copy_of_an_emptied_destination_can_be_scanned_and_restored():
     async def sequence(run):
         await back_up_by_policy(run)

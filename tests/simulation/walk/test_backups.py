@@ -19,10 +19,11 @@ HOUR_S = 3600
 
 
 def with_destination(sequence):
-    """Make a test of ``sequence(run, ...)``, which begins with the destination "nas"."""
+    """Make a test of ``sequence(run, ...)``, which begins with the destination "nas". Deletions are final."""
 
     def test(**parameters):
         async def prepared(run):
+            await run.do("SetDeletionRules", keep="off")
             await step(run, "add_destination", name="nas")
             await sequence(run, **parameters)
 

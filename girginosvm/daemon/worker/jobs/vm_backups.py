@@ -15,6 +15,7 @@ from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.backup.vm_jobs import (
     DeleteBackups,
     DeleteRepository,
+    FindSnapshot,
     FoundRepository,
     ListRepositories,
     ReadRepositories,
@@ -27,6 +28,7 @@ from girginosvm.hypervisor.backup.reader import open_disk
 
 # Deletions and scans lose no work when they fail, so they give up sooner than a backup does.
 _SHORT_RETRY_S: Final = 30
+_PROBE_RETRY_S: Final = 3  # another place may answer at once
 _MAX_MANIFEST_BYTES: Final = MIB
 _DIRECTORY: Final = re.compile(r"[\w-][\w.-]{0,99}", re.ASCII)
 _WRONG_KEY: Final = errors.wrong_key().code
@@ -71,6 +73,12 @@ def _free_space(destination: Destination, spec: RepositorySpec) -> None:
         destination.delete_tree(f"{spec.path}/data")
         store.delete("config", "")
     destination.delete_tree(spec.path)
+
+
+def find_snapshot(job: FindSnapshot, progress: ReportProgress) -> bool:
+    """See ``FindSnapshot``."""
+    with open_destination(job.repository.destination, retry_s=_PROBE_RETRY_S) as destination:
+        return job.snapshot in destination.repository(job.repository.path).list("snapshots")
 
 
 def delete_repository(job: DeleteRepository, progress: ReportProgress) -> bool:

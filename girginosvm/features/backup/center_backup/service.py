@@ -6,6 +6,7 @@ from typing import Final
 
 from girginosvm.core.backup.archives import archive_name
 from girginosvm.features.backup.center_backup.records import StoredBackup, select_backups
+from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.cluster.membership.service import membership_of
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.shared.restore_pause import is_paused
@@ -41,7 +42,19 @@ def insert_backup(tx: Tx, backup: str, name: str, node: str, **columns: str | in
 
 
 def remove_center_backup(tx: Tx, backup: StoredBackup) -> str:
-    """Let a node delete an archive, also one that it still writes. Returns the ID of the operation."""
+    """Delete an archive, and return the ID of the operation. At a destination, its file stays for some days."""
+    operation = start_deletion(tx, backup)
+    if backup.destination and backup.state == "ready" and deleted.is_delayed(tx, backup.destination):
+        operations.finish(tx, backup.id, DELETION)
+        tx.execute(
+            "UPDATE center_backup SET state = 'ready', operation = ? WHERE id = ?", (backup.operation, backup.id)
+        )
+        deleted.set_aside(tx, "center", backup.id)
+    return operation
+
+
+def start_deletion(tx: Tx, backup: StoredBackup) -> str:
+    """Let a node delete the file of an archive now, also one that it still writes. Returns the ID of the operation."""
     node = tx.node if membership_of(tx, backup.node) == "gone" else backup.node
     operation = operations.start(
         tx, kind="backup.rm", resource=RESOURCE, subject_id=backup.id, name=backup.name, node=node, generation=DELETION

@@ -21,7 +21,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.files import open_backups, requests
 from girginosvm.features.backup.files.reports import RecordFileDownload
 from girginosvm.features.backup.files.responses import BackupFile, BackupFiles
-from girginosvm.features.backup.vm_backup.service import choose_node, get_usable_backup
+from girginosvm.features.backup.vm_backup.service import choose_node, get_readable_backup
 from girginosvm.features.cluster.node.service import node_name
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.timestamps import rfc3339
@@ -63,7 +63,7 @@ async def download_file(context: NodeContext, request: requests.DownloadBackupFi
 
 async def relay(context: NodeContext, request: requests.RelayBackupFiles, actor: Actor) -> Attachment:
     """See ``RelayBackupFiles``."""
-    backup = await context.read(lambda reader: get_usable_backup(reader, request.backup))
+    backup = await context.read(lambda reader: get_readable_backup(reader, request.backup))
     question = msgspec.convert(request, Question, from_attributes=True)
     stack = contextlib.AsyncExitStack()
     chunks = await stack.enter_async_context(open_backups.ask_worker(context, backup, question))
@@ -74,7 +74,7 @@ async def relay(context: NodeContext, request: requests.RelayBackupFiles, actor:
 async def _ask(
     context: NodeContext, backup: str, question: Question, actor: Actor
 ) -> AsyncIterator[AsyncIterator[Answer]]:
-    row = await context.read(lambda reader: get_usable_backup(reader, backup))
+    row = await context.read(lambda reader: get_readable_backup(reader, backup))
     node = await context.read(lambda reader: choose_node(reader, row))
     if node in (context.node, ""):
         async with open_backups.ask_worker(context, row, question) as chunks:

@@ -15,7 +15,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import disk_file
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
-from girginosvm.features.backup.vm_backup.repositories import repository_of
+from girginosvm.features.backup.vm_backup.repositories import answering_place, repository_of
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
@@ -38,7 +38,7 @@ class _OpenBackup:
 
     def __init__(self, context: NodeContext, backup: StoredBackup, place: int) -> None:
         self._context = context
-        self.backup = backup
+        self.backup = self._place = backup
         self.socket = str(context.settings.runtime_path(f"files{place}.sock"))
         self.turn = asyncio.Lock()
         self.has_started = asyncio.Event()  # or has ended
@@ -71,9 +71,10 @@ class _OpenBackup:
 
     async def _serve(self) -> None:
         node = await self._context.read(lambda reader: find_node(reader, self._context.node))
+        self._place = await answering_place(self._context, self.backup)
         job = ServeGuestFiles(
-            repository=await repository_of(self._context, self.backup),
-            snapshot=self.backup.snapshot,
+            repository=await repository_of(self._context, self._place),
+            snapshot=self._place.snapshot,
             disks=tuple(disk_file(disk.number) for disk in self.backup.spec.disks),
             socket=self.socket,
             uses_kvm=node is not None and node.acceleration == Acceleration.KVM.value,
@@ -109,7 +110,7 @@ class _OpenBackup:
 
     def _load(self, reader: Reader) -> tuple[bool, dict[str, str]]:
         row = find_backup(reader, self.backup.id)
-        claims = reader.mapping(_CLAIMS_SQL, (self.backup.destination, self.backup.repository))
+        claims = reader.mapping(_CLAIMS_SQL, (self._place.destination, self._place.repository))
         return row is not None and not row.deleter, claims
 
 

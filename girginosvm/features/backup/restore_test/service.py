@@ -26,7 +26,7 @@ _NAME_LENGTH: Final = 30  # so much of the original's name is in that of the tem
 
 def request_test(tx: Tx, backup: str, timeout_s: int = DEFAULT_TIMEOUT_S) -> backups.BackupStarted:
     """Create the temporary VM on a node that has room for it, and let that node test the backup."""
-    row = backups.get_usable_backup(tx, backup)
+    row = backups.get_readable_backup(tx, backup)
     _require_testable(tx, row)
     name = f"restore-test-{row.spec.name[:_NAME_LENGTH]}-{tx.index}"
     vm, restore, _ = create_vm(tx, row, RestoreRequest(backup=backup, name=name, is_isolated=True))

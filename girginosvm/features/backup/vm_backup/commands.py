@@ -8,7 +8,10 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.deleted.service import require_administrator
+from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.backup.vm_backup import runs, service
+from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.backup.vm_backup.service import BackupRef, BackupStarted
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
@@ -86,13 +89,16 @@ class CancelVmBackup(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class ProtectVmBackup(Command, frozen=True, kw_only=True):
-    """Neither a backup policy nor `vm backup rm` deletes a protected backup."""
+    """Neither a backup policy nor `vm backup rm` deletes a protected backup. `backup deletion show` says whether only
+    administrators can end a protection."""
 
     backup: BackupRef
     off: Annotated[bool, field("End the protection.")] = False
 
     def apply(self, tx: Tx) -> dict[str, str | bool]:
         row = service.get_usable_backup(tx, self.backup)
+        if row.protected and self.off:
+            require_administrator(tx, phrase("only administrators can end the protection of a backup"))
         if row.protected == self.off:
             tx.execute("UPDATE vm_backup SET protected = ? WHERE id = ?", (int(not self.off), self.backup))
             kind = "vm.backup-unprotected" if self.off else "vm.backup-protected"
@@ -112,9 +118,14 @@ class ProtectVmBackup(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class RemoveVmBackup(Command, frozen=True, kw_only=True):
-    """The other backups of the VM stay complete. Data that they also need stays at the destination."""
+    """`backup undelete` brings it back, for the time that `backup deletion show` names. Its copies at other
+    destinations stay, and the other backups of the VM stay complete."""
 
     backup: BackupRef
 
     def apply(self, tx: Tx) -> BackupStarted:
+        row = get_backup(tx, self.backup)
+        require_writable(tx, row.destination)
+        if row.policy:
+            require_administrator(tx, phrase("only administrators can delete a backup that a policy has made"))
         return service.remove_backup(tx, self.backup)

@@ -7,6 +7,7 @@ from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup import (
     commands,
+    losses,
     queries,
     records,
     reports,
@@ -77,6 +78,7 @@ HOLDINGS: Final = (
             phrase("these operations are scanning destinations"), hint=WAIT_HINT, named_by="operation", where="?1 <> ''"
         ),
     ),
+    Holding("scan_result", destination=Delete()),
 )
 
 MANIFEST: Final = Feature(
@@ -87,6 +89,7 @@ MANIFEST: Final = Feature(
         queries.ListVmBackups,
         queries.ListBackupsOfVm,
         queries.ShowVmBackup,
+        queries.ShowScanResult,
         commands.RunVmBackup,
         commands.CancelVmBackup,
         commands.ProtectVmBackup,
@@ -96,6 +99,7 @@ MANIFEST: Final = Feature(
         reports.ReportVmBackup,
         reports.ReportVmBackupDeletion,
         scan_commands.ReportScan,
+        losses.ReportLostBackups,
     ),
     schema=schema.CHANGES,
     admin_permissions=("vmbackup.scan",),
@@ -111,6 +115,7 @@ MANIFEST: Final = Feature(
         "vm.backup-unprotected": "backup {backup} of VM {name} is no longer protected",
         "vm.backup-delete-asked": "deletion of a backup of VM {name} was requested",
         "vm.backup-deleted": "backup {backup} of VM {name} was deleted",
+        "vm.backup-purged": "the files of the deleted backup {backup} of VM {name} were removed",
         "vm.backup-not-deleted": "backup {backup} of VM {name} could not be deleted: {why}",
         "backup.scan-asked": "a scan of destination {name} was requested",
         "backup.scanned": "destination {name} was scanned; backups added to the list: {added}, removed: {removed}",

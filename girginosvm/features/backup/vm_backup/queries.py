@@ -10,7 +10,10 @@ from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.destination.service import DestinationRef
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic
+from girginosvm.features.backup.vm_backup.places import other_places
 from girginosvm.features.backup.vm_backup.records import find_backup
 from girginosvm.features.backup.vm_backup.service import BackupRef
 from girginosvm.features.shared.timestamps import rfc3339
@@ -23,13 +26,16 @@ _SQL: Final = """SELECT b.id, b.created_index, b.vm, ifnull(vm.name, b.vm_name) 
   d.name AS destination, CASE WHEN deleter <> '' THEN 'deleting' WHEN damage <> '' THEN 'damaged' ELSE 'complete' END
   AS state, taken_at_ms, consistency, size_bytes, read_bytes, sent_bytes, protected, verified_at_ms, damage, policy,
   vm.id IS NOT NULL AS vm_exists, '' AS operation, ifnull(t.result, '') AS restore_test,
-  ifnull(t.at_ms, 0) AS restore_tested_at_ms, ifnull(t.problem, '') AS restore_test_problem
+  ifnull(t.at_ms, 0) AS restore_tested_at_ms, ifnull(t.problem, '') AS restore_test_problem,
+  ifnull(p.original, '') AS copy_of
 FROM vm_backup b JOIN destination d ON d.id = b.destination LEFT JOIN vm ON vm.id = b.vm
-  LEFT JOIN restore_test t ON t.backup = b.id
+  LEFT JOIN restore_test t ON t.backup = b.id LEFT JOIN backup_place p ON p.id = b.id
+WHERE deleter = '' OR b.id NOT IN (SELECT id FROM deleted_backup)
 UNION ALL SELECT r.id, r.created_index, r.vm, +vm.name, vm.project, CAST('' AS TEXT), d.name,
   iif(attempts, 'running', 'waiting'), CAST(iif(attempts, started_at_ms, o.created_at_ms) AS INTEGER), CAST('' AS TEXT),
   CAST((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = r.vm) AS INTEGER), CAST(0 AS INTEGER),
-  CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST('' AS TEXT), policy, 1, +r.operation, '', 0, ''
+  CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST('' AS TEXT), policy, 1, +r.operation, '', 0, '',
+  ''
 FROM backup_run r JOIN destination d ON d.id = r.destination JOIN vm ON vm.id = r.vm
   JOIN operation o ON o.id = r.operation"""
 # ?1 is what the user has given, and ?2 the name in it. The subquery only lets SQLite use an index.
@@ -41,6 +47,7 @@ _COLUMNS: Final = {
     "taken_at": "taken_at_ms",
     "verified_at": "verified_at_ms",
     "restore_test": "restore_test",
+    "copy_of": "copy_of",
     "restore_tested_at": "restore_tested_at_ms",
 }
 
@@ -50,7 +57,8 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     ``taken_at``: the moment whose data it has. ``size_bytes``: the size of the disks. ``read_bytes`` and
     ``sent_bytes``: what was read from them and sent to the destination; 0 if a scan has found the backup. ``policy``:
     empty if no backup policy has made it. ``restore_test``: empty, `passed`, `unconfirmed` if the guest has run
-    without a guest agent, or `failed` with a ``restore_test_problem``."""
+    without a guest agent, or `failed` with a ``restore_test_problem``. A backup is listed once for each destination
+    that has it: the further items have the ID of the first one as ``copy_of``."""
 
     id: str
     vm: str
@@ -73,6 +81,15 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     restore_test_problem: str
     policy: str
     operation: str
+    copy_of: str = ""
+
+
+class BackupPlace(msgspec.Struct, frozen=True):
+    """Another destination that has the same backup, and the ID under which it is listed there."""
+
+    id: str
+    destination: str
+    state: str
 
 
 class VmBackupDetails(VmBackup, frozen=True, kw_only=True):
@@ -89,6 +106,18 @@ class VmBackupDetails(VmBackup, frozen=True, kw_only=True):
     memory_bytes: int = 0
     disks: tuple[SavedDisk, ...] = ()
     nics: tuple[SavedNic, ...] = ()
+    other_places: tuple[BackupPlace, ...] = ()
+
+
+class ScanResult(msgspec.Struct, frozen=True, kw_only=True):
+    """How many backups a scan has ``added`` to the list, ``removed`` from it, and ``marked`` as damaged.
+    ``ended_at`` is null until it has ended, and ``operation`` is empty if the destination was never scanned."""
+
+    operation: str = ""
+    ended_at: str | None = None
+    added: int = 0
+    removed: int = 0
+    marked: int = 0
 
 
 class VmBackups(msgspec.Struct, frozen=True):
@@ -191,4 +220,30 @@ class ShowVmBackup(Query, frozen=True, kw_only=True):
             memory_bytes=spec.memory_bytes,
             disks=spec.disks,
             nics=spec.nics,
+            other_places=tuple(
+                BackupPlace(
+                    each.id, get_destination(reader, each.destination).name, "damaged" if each.damage else "complete"
+                )
+                for each in other_places(reader, row)
+            ),
+        )
+
+
+@action(
+    "GET /v1/backup-destinations/{destination}/scan",
+    permission="vmbackup.read",
+    summary="Show what the last scan of a destination has changed",
+    response=ScanResult,
+)
+class ShowScanResult(Query, frozen=True, kw_only=True):
+    """While a scan runs, the numbers are those so far."""
+
+    destination: DestinationRef
+
+    def fetch(self, reader: Reader) -> ScanResult:
+        row = reader.one("SELECT * FROM scan_result WHERE destination = ?", (self.destination,))
+        if row is None:
+            return ScanResult()
+        return msgspec.convert(
+            row | {"ended_at": rfc3339(row["ended_at_ms"]) if row["ended_at_ms"] else None}, ScanResult
         )

@@ -17,6 +17,8 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.access.customer.records import find_project
 from girginosvm.features.access.customer.service import ensure_project, project_for_stranger
+from girginosvm.features.backup.deleted import service as deleted
+from girginosvm.features.backup.deleted.records import find_deleted
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import runs
 from girginosvm.features.backup.vm_backup.manifest import VmSpec, spec_to_store
@@ -78,13 +80,14 @@ def _owning_project(tx: Tx, spec: VmSpec) -> str:
 def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:
     """Add a backup to the list. ``columns`` has at least destination, node and policy."""
     spec = spec_to_store(tx, backup.spec)
+    if "project" not in columns:
+        columns["project"] = _owning_project(tx, spec)
     tx.insert(
         "vm_backup",
         **(msgspec.structs.asdict(backup) | {"spec": msgspec.json.encode(spec).decode()}),
         created_index=tx.index,
         vm=spec.id,
         vm_name=spec.name,
-        project=_owning_project(tx, spec),
         size_bytes=sum(disk.size_bytes for disk in spec.disks),
         **columns,
     )
@@ -184,7 +187,7 @@ class ReportVmBackup(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class ReportVmBackupDeletion(Command, frozen=True, kw_only=True):
-    """After a failure the backup stays in the list."""
+    """After a failure the backup stays in its list."""
 
     backup: BackupId
     node: NodeId
@@ -204,6 +207,7 @@ class ReportVmBackupDeletion(Command, frozen=True, kw_only=True):
         elif self.is_deleted:
             operations.finish(tx, row.id, 0)
             tx.execute("DELETE FROM vm_backup WHERE id = ?", (self.backup,))
-            text = event_text("vm.backup-deleted", backup=row.id, name=row.vm_name)
-            tx.event("vm.backup-deleted", "vm-backup", row.id, text, vm=row.vm)
+            kind = "vm.backup-purged" if find_deleted(tx, row.id) else "vm.backup-deleted"
+            deleted.forget(tx, row.id)
+            tx.event(kind, "vm-backup", row.id, event_text(kind, backup=row.id, name=row.vm_name), vm=row.vm)
         return {"backup": self.backup}

@@ -14,6 +14,7 @@ from girginosvm.core.backup.vm_jobs import FoundRepository, ListRepositories, Re
 from girginosvm.core.errors import HostError, Invalid, PreconditionFailed, as_problem
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.deleted.records import deleted_in, find_deleted
 from girginosvm.features.backup.destination.service import load_destination, load_keys
 from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, decode_manifest
 from girginosvm.features.backup.vm_backup.records import BackupScan, StoredBackup, backups_in
@@ -44,6 +45,7 @@ class _Scanner:
         self._context = context
         self._scan = scan
         self._unreadable: dict[str, tuple[str, Message | str]] = {}  # error code and reason, by repository
+        self._missing: list[tuple[int, str]] = []  # time and ID
         self.report = partial(ReportScan, destination=scan.destination, node=scan.node, scan=scan.created_index)
 
     async def run(self) -> None:
@@ -58,6 +60,10 @@ class _Scanner:
             known = await context.read(partial(_known_snapshots, listed))
             job = ReadRepositories(destination=destination, keys=keys, known=known, manifest_name=MANIFEST_FILE)
             await self._report_differences(listed, await context.workers.run(job))
+        # The newest first, and after all that was found: whether a backup is lost depends on the later ones.
+        missing = [backup for _, backup in sorted(self._missing, reverse=True)]
+        for start in range(0, len(missing), MAX_ROWS):
+            await deliver(context, self.report(missing=tuple(missing[start : start + MAX_ROWS])))
         if self._unreadable:
             path, (code, reason) = next(iter(self._unreadable.items()))
             detail = phrase(
@@ -69,21 +75,28 @@ class _Scanner:
             raise HostError(code, detail)
 
     def _load_paths(self, reader: Reader) -> list[str]:
-        sql = "SELECT DISTINCT repository FROM vm_backup WHERE destination = ?"
+        sql = (
+            "SELECT repository FROM vm_backup WHERE destination = ?1 "
+            "UNION SELECT repository FROM deleted_backup WHERE destination = ?1 AND repository <> ''"
+        )
         return reader.column(sql, (self._scan.destination,))
 
     def _load_backups(self, paths: list[str], reader: Reader) -> dict[str, list[StoredBackup]]:
-        return {path: backups_in(reader, self._scan.destination, path) for path in paths}
+        """Return the listed and the deleted backups."""
+        destination = self._scan.destination
+        return {
+            path: backups_in(reader, destination, path) + [row.backup for row in deleted_in(reader, destination, path)]
+            for path in paths
+        }
 
     async def _report_differences(self, listed: dict[str, list[StoredBackup]], found: list[FoundRepository]) -> None:
         for batch in _batches([backup for repository in found for backup in self._new_backups(repository)]):
             await deliver(self._context, self.report(found=batch))
         unseen = [row for each in found for row in listed[each.path] if row.snapshot not in each.snapshots]
-        missing = await self._context.read(
-            lambda reader: [row.id for row in unseen if needed_node(reader, row) in ("", self._scan.node)]
+        own = await self._context.read(
+            lambda reader: [row for row in unseen if needed_node(reader, row) in ("", self._scan.node)]
         )
-        for start in range(0, len(missing), MAX_ROWS):
-            await deliver(self._context, self.report(missing=tuple(missing[start : start + MAX_ROWS])))
+        self._missing += [(row.taken_at_ms, row.id) for row in own]
 
     def _new_backups(self, repository: FoundRepository) -> Iterator[CompleteBackup]:
         if (problem := repository.problem) is not None:
@@ -98,12 +111,15 @@ class _Scanner:
 def _known_snapshots(listed: dict[str, list[StoredBackup]], reader: Reader) -> dict[str, tuple[str, ...]]:
     """A backup that has lost its node is reported again, so that it gets the one that has found it.
 
-    So is one that the last scan has not found.
+    So is one that the last scan has not found, and one that was deleted before the center was restored.
     """
-    return {
-        path: tuple(row.snapshot for row in backups if row.damage != NOT_FOUND and not has_lost_its_node(reader, row))
-        for path, backups in listed.items()
-    }
+
+    def is_known(row: StoredBackup) -> bool:
+        if deleted := find_deleted(reader, row.id):
+            return not deleted.is_inherited
+        return row.damage != NOT_FOUND and not has_lost_its_node(reader, row)
+
+    return {path: tuple(row.snapshot for row in backups if is_known(row)) for path, backups in listed.items()}
 
 
 def _to_backup(repository: FoundRepository, snapshot: str, content: bytes) -> CompleteBackup:

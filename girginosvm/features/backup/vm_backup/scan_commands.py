@@ -11,19 +11,18 @@ from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.deleted import service as deleted
+from girginosvm.features.backup.deleted.records import deleted_in, find_deleted
 from girginosvm.features.backup.destination.records import get_destination
-from girginosvm.features.backup.vm_backup.records import BackupScan, find_backup, find_scan, resolve
+from girginosvm.features.backup.vm_backup import places
+from girginosvm.features.backup.vm_backup.losses import record_absence
+from girginosvm.features.backup.vm_backup.records import BackupScan, StoredBackup, find_backup, find_scan, resolve
 from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure, NodeId, insert_backup, work_ended
-from girginosvm.features.backup.vm_backup.service import (
-    NOT_FOUND,
-    clear_damage,
-    has_lost_its_node,
-    mark_damaged,
-    user_of,
-)
+from girginosvm.features.backup.vm_backup.service import NOT_FOUND, clear_damage, has_lost_its_node
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_ROWS: Final = 100  # of each kind in one report
 
@@ -49,7 +48,8 @@ class ScanStarted(msgspec.Struct, frozen=True):
 )
 class ScanDestination(Command, frozen=True, kw_only=True):
     """Backups that `vm backup list` lacks are added to it, also those of another cluster if its recovery key was added.
-    Backups that the destination no longer has leave the list. Nothing is changed at the destination."""
+    A backup that is listed at another destination gets this one as a further place. Backups that the destination no
+    longer has leave the list, or become `damaged` if a policy has made them. Nothing is changed at the destination."""
 
     destination: Annotated[NameOrId, field("Destination, by name or ID.", resource="destination")]
     node: Annotated[
@@ -102,17 +102,10 @@ class ReportScan(Command, frozen=True, kw_only=True):
         scan = find_scan(tx, self.destination)
         if scan is None or (scan.created_index, scan.node) != (self.scan, self.node):
             raise work_ended(self.destination)
-        added, removed = scan.added, scan.removed
-        for backup in self.found:
-            if resolve(tx, backup.id) is None:
-                insert_backup(tx, backup, destination=self.destination, node=self.node, policy="")
-                added += 1
-            elif (row := find_backup(tx, backup.id)) and row.destination == self.destination:
-                node = self.node if has_lost_its_node(tx, row) else row.node
-                tx.execute("UPDATE vm_backup SET node = ? WHERE id = ?", (node, row.id))
-                if (row.damage, row.snapshot) == (NOT_FOUND, backup.snapshot):
-                    clear_damage(tx, (row.id,))
-        removed += sum(self._remove(tx, backup) for backup in self.missing)
+        added = scan.added + sum(self._add(tx, backup) for backup in self.found)
+        outcomes = [record_absence(tx, self.destination, backup) for backup in self.missing]
+        removed = scan.removed + outcomes.count("removed")
+        self._store_result(tx, scan, added, removed, outcomes.count("marked"))
         tx.execute(
             "UPDATE backup_scan SET added = ?, removed = ? WHERE destination = ?", (added, removed, self.destination)
         )
@@ -120,18 +113,54 @@ class ReportScan(Command, frozen=True, kw_only=True):
             self._finish(tx, msgspec.structs.replace(scan, added=added, removed=removed))
         return {"destination": self.destination}
 
-    def _remove(self, tx: Tx, backup: str) -> int:
-        """Return how many rows were deleted.
+    def _add(self, tx: Tx, backup: CompleteBackup) -> bool:
+        """Return whether the list has got a row."""
+        listed = places.find_places(tx, backup.spec.id, backup.taken_at_ms, backup.id)
+        here = [row for row in (find_backup(tx, backup.id), *listed) if row and row.destination == self.destination]
+        if here:
+            row = here[0]
+            node = self.node if has_lost_its_node(tx, row) else row.node
+            tx.execute("UPDATE vm_backup SET node = ? WHERE id = ?", (node, row.id))
+            if (row.damage, row.snapshot) == (NOT_FOUND, backup.snapshot):
+                clear_damage(tx, (row.id,))
+            return False
+        for each in deleted_in(tx, self.destination, backup.repository):
+            if each.taken_at_ms == backup.taken_at_ms and places.original_of(tx, each.id) == backup.id:
+                if each.is_inherited:
+                    deleted.bring_back(tx, each)
+                    self._add(tx, backup)
+                return each.is_inherited
+        if not listed and resolve(tx, backup.id) is None and find_deleted(tx, backup.id) is None:
+            insert_backup(tx, backup, destination=self.destination, node=self.node, policy="")
+            return True
+        return self._add_place(tx, backup, listed)
 
-        Running work needs its row. A protection and a policy are only in the row, and have to outlast an empty share.
-        """
-        row = find_backup(tx, backup)
-        if row is None or row.destination != self.destination or row.deleter:
-            return 0
-        if row.protected or row.policy or user_of(tx, backup):
-            mark_damaged(tx, (backup,), row.damage or NOT_FOUND)
-            return 0
-        return tx.execute("DELETE FROM vm_backup WHERE id = ?", (backup,))
+    @since(level=4, before=lambda *_: False)
+    def _add_place(self, tx: Tx, backup: CompleteBackup, listed: list[StoredBackup]) -> bool:
+        """The ID can also be that of a backup that is still being made, or of one with other content."""
+        gone = find_deleted(tx, backup.id)
+        if listed:
+            index, known = places.first_index(tx, listed[0]), {"project": listed[0].project}
+        elif gone and (gone.vm, gone.taken_at_ms) == (backup.spec.id, backup.taken_at_ms):
+            index, known = gone.backup.created_index, {}
+        else:
+            return False
+        place = msgspec.structs.replace(backup, id=places.add_place(tx, backup.id, index))
+        known = {name: value for name, value in known.items() if value}  # a row that is being purged has no project
+        insert_backup(tx, place, destination=self.destination, node=self.node, policy="", **known)
+        return True
+
+    @since(level=4)
+    def _store_result(self, tx: Tx, scan: BackupScan, added: int, removed: int, marked: int) -> None:
+        """A destination has answered if the scan could read it, even if some repositories were unreadable."""
+        sql = "SELECT marked FROM scan_result WHERE destination = ? AND scan_index = ?"
+        marked += tx.value(sql, (self.destination, self.scan)) or 0
+        has_answered = self.failure is None or not self.failure.code.startswith(("destination-", "worker-", "program-"))
+        ended_at_ms = tx.log_time_ms if self.is_last else 0
+        tx.execute(
+            "INSERT OR REPLACE INTO scan_result VALUES (?, ?, ?, ?, ?, ?, ?, ?)",
+            (self.destination, self.scan, scan.operation, added, removed, marked, ended_at_ms, int(has_answered)),
+        )
 
     def _finish(self, tx: Tx, scan: BackupScan) -> None:
         failure, subject = self.failure or Failure("", ""), self.destination

@@ -2,7 +2,8 @@
 
 ``vm_backup`` has the complete backups; its rows outlive their VM. ``backup_run`` has those that are being made, at
 most one for each VM. ``backup_use`` says which operations read a backup; a row counts only while its operation runs.
-``backup_scan`` has the destinations whose backups a node is listing.
+``backup_scan`` has the destinations whose backups a node is listing, and ``scan_result`` what the last scan of each has
+changed. ``backup_place`` names the backup of each row that is a further place of one.
 
 The triggers end a run, a deletion or a scan together with its operation, whatever has ended that: a report, a user, the
 removal of its node, or a recovery of the cluster.
@@ -96,5 +97,18 @@ CREATE TRIGGER backup_vm_changed_project AFTER UPDATE OF project ON vm WHEN new.
 END;
 """,
         level=3,
+    ),
+    SchemaChange(
+        7,
+        """
+CREATE TABLE backup_place (
+  id TEXT PRIMARY KEY, original TEXT NOT NULL, first_index INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE scan_result (
+  destination TEXT PRIMARY KEY, scan_index INTEGER NOT NULL, operation TEXT NOT NULL, added INTEGER NOT NULL,
+  removed INTEGER NOT NULL, marked INTEGER NOT NULL, ended_at_ms INTEGER NOT NULL, has_answered INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+""",
+        level=4,
     ),
 )

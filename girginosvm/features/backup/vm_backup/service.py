@@ -12,9 +12,10 @@ from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.backup.destination.records import all_destinations, get_destination
-from girginosvm.features.backup.vm_backup import runs
-from girginosvm.features.backup.vm_backup.records import StoredBackup, find_run, get_backup
+from girginosvm.features.backup.vm_backup import places, runs
+from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup, find_run, get_backup
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.cluster.operation import service as operations
@@ -100,6 +101,23 @@ def get_usable_backup(db: Database, backup: str) -> StoredBackup:
     return row
 
 
+def get_readable_backup(db: Database, backup: str) -> StoredBackup:
+    """Return the place from which a backup is read: the one with this ID, unless another is known to be better."""
+    return readable_places(db, get_usable_backup(db, backup))[0]
+
+
+def readable_places(db: Database, backup: StoredBackup) -> list[StoredBackup]:
+    """Return a backup and its other places. Those that are damaged, or on a node that is away or gone, come last."""
+
+    def doubts(place: StoredBackup) -> tuple[bool, bool]:
+        node = needed_node(db, place)
+        return bool(node and nodes.unreachable_name(db, node)) or has_lost_its_node(db, place), bool(place.damage)
+
+    # A VM that has left its customer can have places in two projects.
+    others = [place for place in places.other_places(db, backup) if place.project == backup.project]
+    return sorted([backup, *others], key=doubts) if others else [backup]
+
+
 def needed_node(db: Database, backup: StoredBackup) -> str:
     """Return the only node that is known to have a backup, or an empty text if every node can read it.
 
@@ -120,6 +138,7 @@ def follow_host(tx: Tx, former: str, node: str) -> None:
         if destination.is_on_own_disk:
             sql = "UPDATE vm_backup SET node = ? WHERE destination = ? AND node = ?"
             tx.execute(sql, (node, destination.id, former))
+            deleted.follow_host(tx, destination.id, former, node)
 
 
 def choose_node(db: Database, backup: StoredBackup) -> str:
@@ -140,6 +159,14 @@ def hold_backup(tx: Tx, backup: str, operation: str) -> None:
     tx.execute("INSERT OR IGNORE INTO backup_use VALUES (?, ?)", (backup, operation))
 
 
+def hold_places(tx: Tx, backup: str, operation: str) -> None:
+    """Hold a backup at all of its places, for an operation whose node chooses among them."""
+    hold_backup(tx, backup, operation)
+    if row := find_backup(tx, backup):
+        for place in places.other_places(tx, row):
+            hold_backup(tx, place.id, operation)
+
+
 def user_of(db: Database, backup: str) -> str:
     """Return the kind of a running operation that reads a backup, or an empty text."""
     return db.value(f"{_USERS_SQL} = ? ORDER BY o.id LIMIT 1", (backup,)) or ""
@@ -152,8 +179,9 @@ def is_repository_held(db: Database, destination: str, repository: str) -> bool:
 
 
 def remove_backup(tx: Tx, backup: str) -> BackupStarted:
-    """Let a node delete a backup at its destination. If that fails, the backup stays in the list.
+    """Delete a backup at one destination. As a rule its files stay for some days, and it can be brought back.
 
+    Otherwise a node deletes them now, and if that fails, the backup stays in the list.
     Raises InUse ``backup-in-use``, before any change, if it is protected or is being read.
     """
     row = get_backup(tx, backup)
@@ -169,7 +197,28 @@ def remove_backup(tx: Tx, backup: str) -> BackupStarted:
     if row.deleter:
         operation = tx.value("SELECT min(id) FROM operation WHERE subject_id = ? AND state = 'running'", (backup,))
         return BackupStarted(backup, row.vm, operation, row.deleter)
-    node = choose_node(tx, row)
+    is_of_selftest = tx.one("SELECT 1 FROM selftest_object WHERE id = ?", (row.vm,))
+    if not is_of_selftest and deleted.is_delayed(tx, row.destination):
+        started = _finished_deletion(tx, row)
+        deleted.set_aside(tx, "vm", backup)
+    elif places.is_listed_twice(tx, row):
+        started = _finished_deletion(tx, row)
+        tx.execute("DELETE FROM vm_backup WHERE id = ?", (backup,))
+    else:
+        started = start_deletion(tx, row)
+    return started
+
+
+def _finished_deletion(tx: Tx, row: StoredBackup) -> BackupStarted:
+    """Clients wait for the operation of a deletion, also if no node has anything to do."""
+    started = start_deletion(tx, row)
+    operations.finish_kind(tx, row.id, 0, "vm.backup-delete")
+    return started
+
+
+def start_deletion(tx: Tx, row: StoredBackup) -> BackupStarted:
+    """Let a node remove the files of a listed backup now."""
+    backup, node = row.id, choose_node(tx, row)
     away = nodes.unreachable_name(tx, node)
     tx.execute("UPDATE vm_backup SET deleter = ? WHERE id = ?", (node, backup))
     operation = operations.start(

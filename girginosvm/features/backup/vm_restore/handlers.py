@@ -14,8 +14,9 @@ from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavaila
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.texts.messages import message
 from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, check_manifest, disk_file
+from girginosvm.features.backup.vm_backup.places import original_of
 from girginosvm.features.backup.vm_backup.records import get_backup
-from girginosvm.features.backup.vm_backup.repositories import repository_of
+from girginosvm.features.backup.vm_backup.repositories import answering_place, repository_of
 from girginosvm.features.backup.vm_restore import firmware
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
 from girginosvm.features.backup.vm_restore.in_place import InPlaceTask
@@ -126,7 +127,8 @@ async def _build_report(work: TaskContext, task: RestoreTask, files: dict[str, b
     """Raises an error if the files are not those of the task's backup."""
     backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
     content = files.get(MANIFEST_FILE, b"")
-    manifest = check_manifest(content, backup=backup.id, vm=backup.vm, taken_at_ms=backup.taken_at_ms)
+    original = await work.node.read(lambda reader: original_of(reader, task.backup))
+    manifest = check_manifest(content, backup=original, vm=backup.vm, taken_at_ms=backup.taken_at_ms)
     return ReportRestoredDisks(vm=work.vm.id, node=work.node.node, task=work.index, user_data=manifest.user_data)
 
 
@@ -141,7 +143,7 @@ async def _wait_for_turn(work: TaskContext, writing: contextlib.AsyncExitStack) 
 
 
 async def _read_backup(work: TaskContext, task: RestoreTask, disks: tuple[TargetDisk, ...]) -> dict[str, bytes]:
-    backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
+    backup = await answering_place(work.node, await work.node.read(lambda reader: get_backup(reader, task.backup)))
     job = RestoreDisks(
         repository=await repository_of(work.node, backup),
         snapshot=backup.snapshot,

@@ -15,7 +15,7 @@ from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.vm_backup.manifest import disk_file
 from girginosvm.features.backup.vm_backup.records import get_backup
-from girginosvm.features.backup.vm_backup.repositories import repository_of
+from girginosvm.features.backup.vm_backup.repositories import answering_place, repository_of
 from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext
@@ -40,7 +40,7 @@ class LivePull:
     async def attach(self) -> tuple[ServeDisks, dict[str, DesiredDisk]]:
         """Base the incomplete disks on the server. Returns its job, and the disks by the names of their exports."""
         node, vm = self._work.node, self._work.vm
-        backup = await node.read(lambda reader: get_backup(reader, self._task.backup))
+        backup = await answering_place(node, await node.read(lambda reader: get_backup(reader, self._task.backup)))
         repository = await repository_of(node, backup)
         disks = {_export_name(repository.password, vm.id, disk.number): disk for disk in vm.disks}
         job = ServeDisks(

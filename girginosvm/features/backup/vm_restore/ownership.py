@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
+from girginosvm.features.backup.vm_backup.places import first_index
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.network.firewall.records import find_firewall
 from girginosvm.features.network.firewall.rules import FirewallRule, named_groups
@@ -21,13 +22,13 @@ def may_inherit_login(db: Database, backup: StoredBackup, project: str) -> bool:
     if source is None:
         return True
     customer = db.value("SELECT customer FROM project WHERE name = ?", (project,))
-    return source["customer_since_index"] <= backup.created_index and source["customer"] in (None, customer)
+    return source["customer_since_index"] <= first_index(db, backup) and source["customer"] in (None, customer)
 
 
 def may_return_login(db: Database, backup: StoredBackup, vm: Vm) -> bool:
     """Return whether a VM that is restored in place gets them back: not from before it came to its customer."""
     owned_since = db.value("SELECT since_index FROM vm_owner WHERE vm = ?", (vm.id,)) or 0
-    return owned_since <= backup.created_index and may_inherit_login(db, backup, vm.project)
+    return owned_since <= first_index(db, backup) and may_inherit_login(db, backup, vm.project)
 
 
 def without_security_groups(db: Database, backup: StoredBackup) -> StoredBackup:

@@ -12,7 +12,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk
 from girginosvm.features.backup.vm_backup.records import StoredBackup
-from girginosvm.features.backup.vm_backup.service import BackupRef, get_usable_backup
+from girginosvm.features.backup.vm_backup.service import BackupRef, get_readable_backup
 from girginosvm.features.backup.vm_restore.commands import (
     InPlace,
     Live,
@@ -85,7 +85,7 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
             start=self.start,
             live=self.live,
         )
-        backup = get_usable_backup(reader, self.backup)
+        backup = get_readable_backup(reader, self.backup)
         preview = RestorePreview(
             name=self.name or backup.vm_name,
             taken_at=rfc3339(backup.taken_at_ms),

@@ -7,7 +7,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
 from girginosvm.features.backup.vm_backup.records import StoredBackup
-from girginosvm.features.backup.vm_backup.service import get_usable_backup
+from girginosvm.features.backup.vm_backup.service import get_readable_backup
 from girginosvm.features.backup.vm_restore.in_place import book_new_disks
 from girginosvm.features.backup.vm_restore.new_vm import create_vm
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
@@ -18,7 +18,7 @@ from girginosvm.state.tx import Tx
 
 def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     """Let a node restore a backup, which cannot be deleted meanwhile. A new VM is deleted again if that fails."""
-    backup = get_usable_backup(tx, request.backup)
+    backup = get_readable_backup(tx, request.backup)
     vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
     started = tasks.start_task(tx, vm, task)
     if lost_settings.is_lost(tx, vm.id) and not request.replace and tx.actor.kind != TENANT_KIND:

@@ -7,7 +7,7 @@ the part that was interrupted is repeated.
 
 from __future__ import annotations
 
-from girginosvm.features.backup.vm_backup.service import hold_backup
+from girginosvm.features.backup.vm_backup.service import hold_places
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.records import Disk, Vm
 from girginosvm.state.records import Database
@@ -30,7 +30,7 @@ class RestoreTask(tasks.Task, frozen=True, kw_only=True):
         raise NotImplementedError
 
     def begin(self, tx: Tx, operation: str) -> None:
-        hold_backup(tx, self.backup, operation)
+        hold_places(tx, self.backup, operation)
 
     def next_power(self, tx: Tx, vm: Vm) -> str:
         """A request to start or stop the VM during the restore is newer than ``start``."""

@@ -88,7 +88,7 @@ _RETAINED_DISKS: Final = """SELECT id AS object, vm_name AS name, project, size_
 # A run has the ID of the backup that it makes. Policies are the operator's, and limit the number of their backups.
 _BACKUPS: Final = f"""SELECT id AS object, vm_name AS name, project, size_bytes AS backup_bytes
   FROM usage_change c CROSS JOIN vm_backup ON id = c.object WHERE c.kind = 'backup' AND policy = '' AND deleter = ''
-  AND vm NOT IN {_OF_SELFTEST}
+  AND vm NOT IN {_OF_SELFTEST} AND id NOT IN (SELECT id FROM backup_place)
   UNION ALL SELECT r.id, vm.name, vm.project, 0
   FROM usage_change c CROSS JOIN backup_run r ON r.id = c.object JOIN vm ON vm.id = r.vm
   WHERE c.kind = 'backup' AND policy = '' AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE id = r.id)

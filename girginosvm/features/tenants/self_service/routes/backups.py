@@ -9,6 +9,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.tenant_actions import TenantCommand, tenant_action
 from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.backup.vm_backup.commands import RemoveVmBackup, RunVmBackup
+from girginosvm.features.backup.vm_backup.places import IS_FURTHER_SQL
 from girginosvm.features.backup.vm_restore.commands import NewName, RestoreBackup
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.self_service import responses
@@ -25,13 +26,13 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
 _Backup = Annotated[str, field("ID of the backup.", resource="backup", min_length=1, max_length=63)]
-# A VM that has gone to another customer counts as deleted.
-_BACKUPS: Final = """SELECT b.id, b.vm, ifnull(vm.name, b.vm_name) AS vm_name, vm.id IS NOT NULL AS vm_exists,
+# A VM that has gone to another customer counts as deleted. A backup with several places is listed once.
+_BACKUPS: Final = f"""SELECT b.id, b.vm, ifnull(vm.name, b.vm_name) AS vm_name, vm.id IS NOT NULL AS vm_exists,
   CASE WHEN deleter <> '' THEN 'deleting' WHEN damage <> '' THEN 'damaged' ELSE 'complete' END AS state, taken_at_ms,
   size_bytes, policy <> '' AS automatic, protected
 FROM project p CROSS JOIN vm_backup b ON b.project = p.name
   LEFT JOIN vm ON vm.id = b.vm AND vm.project IN (SELECT name FROM project WHERE customer = ?1)
-WHERE p.customer = ?1 AND ?2 IN ('', b.vm)
+WHERE p.customer = ?1 AND ?2 IN ('', b.vm) AND NOT {IS_FURTHER_SQL}
 UNION ALL SELECT r.id, r.vm, vm.name, 1, 'running', o.created_at_ms,
   (SELECT ifnull(sum(size_bytes), 0) FROM vm_disk WHERE vm_disk.vm = r.vm), r.policy <> '', 0
 FROM project p CROSS JOIN vm ON vm.project = p.name CROSS JOIN backup_run r ON r.vm = vm.id

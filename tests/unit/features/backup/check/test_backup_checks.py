@@ -16,6 +16,7 @@ from girginosvm.features.backup.check.commands import VerifyVmBackup
 from girginosvm.features.backup.check.reconciler import CheckReconciler
 from girginosvm.features.backup.check.records import WEEK_MS
 from girginosvm.features.backup.check.reports import RETRY_MS, BeginCheckStage, StartWeeklyCheck
+from girginosvm.features.backup.deleted.commands import SetDeletionRules
 from girginosvm.features.backup.destination.commands import RemoveDestination, StoreDestination
 from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
 from girginosvm.features.backup.vm_backup.commands import RemoveVmBackup, RunVmBackup
@@ -42,6 +43,7 @@ class Cluster(ReconcilerHarness):
         image = engine.furnish()
         super().__init__(engine, root)
         self.context.cluster = "c"
+        self.run(SetDeletionRules(keep="off"))
         settings = DestinationSettings(kind="local", path="/mnt/nas", shared=shared)
         self.destination = self.run(StoreDestination(name="nas", settings=settings))["destination"]
         self.run(StoreRecoveryKey(id="k", text="key", origin="first"))

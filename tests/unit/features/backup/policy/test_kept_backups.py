@@ -8,6 +8,7 @@ from girginosvm.core.errors import Invalid
 from girginosvm.features.backup.check.commands import VerifyVmBackup
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
+from girginosvm.features.backup.deleted.commands import SetDeletionRules
 from girginosvm.features.backup.policy.commands import RemoveBackupPolicy, RunBackupPolicy
 from girginosvm.features.backup.policy.deleted_vms import ExpireBackups
 from girginosvm.features.backup.vm_backup.commands import ProtectVmBackup
@@ -110,6 +111,8 @@ def test_a_backup_that_is_being_read_stays(cluster: PolicyCluster):
 
 
 def test_a_failed_deletion_is_tried_again_in_the_next_window(cluster: PolicyCluster):
+    cluster.engine.run(SetDeletionRules(keep="off"))
+    cluster.wait(7 * DAY_MS)
     cluster.delete_vm(backed_up_vm(cluster, keep_deleted="1d"))
     (backup,) = backups(cluster)
     cluster.wait(2 * DAY_MS)

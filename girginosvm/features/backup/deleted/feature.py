@@ -1,0 +1,64 @@
+"""The manifest of the feature ``deleted_backup``."""
+
+from typing import Any, Final
+
+from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
+from girginosvm.core.registry import Feature
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.deleted import commands, purge, queries, records, schema, service
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.backup.deleted.reconciler import PurgeReconciler  # only the agent needs it
+
+    return (PurgeReconciler(context),)
+
+
+MANIFEST: Final = Feature(
+    name="deleted_backup",
+    resolvers={"deleted-backup": records.resolve},
+    object_names={"deleted-backup": "SELECT id, id AS name FROM deleted_backup"},
+    actions=(
+        queries.ListDeletedBackups,
+        queries.ShowDeletionRules,
+        commands.UndeleteBackup,
+        commands.SetDeletionRules,
+        purge.PurgeDeletedBackups,
+    ),
+    schema=schema.CHANGES,
+    admin_permissions=("backupdeletion.change",),
+    holdings=(
+        Holding(
+            "deleted_backup",
+            vm=Keep(),
+            project=Keep(),
+            destination=Call(service.forget_destination),
+            backup_key=Block(
+                phrase("these deleted backups need it"),
+                hint="girginosvm backup deleted list",
+                named_by="name",
+                where="key = ?1",
+            ),
+            restore=Call(service.inherit),
+            backup=LEFT_OUT,
+        ),
+        Holding(
+            "backup_key_hold",
+            backup_key=(
+                Block(
+                    phrase("backups that have left the list recently need this key"),
+                    hint=phrase("try again when the time in girginosvm backup deletion show has passed"),
+                    named_by="key",
+                    where="key = ?1 AND until_ms > (SELECT at_ms FROM machine_state)",
+                ),
+                Delete(where="key = ?1"),
+            ),
+        ),
+    ),
+    reconcilers=_reconcilers,
+    event_messages={
+        "backup.deletion-set": "the rules for deletions were set; the time for which deleted backups are kept: {keep}",
+        "backup.undeleted": "the deleted backup {name} of the center was brought back",
+        "vm.backup-undeleted": "the deleted backup {backup} of VM {name} was brought back",
+    },
+)

@@ -1,0 +1,63 @@
+"""The places of a backup.
+
+A backup has one row for each destination that has it, so that each place is checked, protected and deleted by itself.
+The first row has the ID that ``vm.json`` names. Every further one has an ID of its own, and a row in ``backup_place``.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+# For the row ``b``: the ID that all places of its backup have in common.
+ORIGINAL_SQL: Final = "ifnull((SELECT original FROM backup_place p WHERE p.id = b.id), b.id)"
+# For the row ``b``: whether it is a further place of a backup whose first one is listed.
+IS_FURTHER_SQL: Final = (
+    "EXISTS (SELECT 1 FROM backup_place p CROSS JOIN vm_backup f ON f.id = p.original WHERE p.id = b.id)"
+)
+
+
+def original_of(db: Database, backup: str) -> str:
+    """Return the ID that ``vm.json`` of a listed or deleted backup has."""
+    return db.value("SELECT original FROM backup_place WHERE id = ?", (backup,)) or backup
+
+
+def first_index(db: Database, backup: StoredBackup) -> int:
+    """Return the log index at which the first place of a backup was listed."""
+    return db.value("SELECT first_index FROM backup_place WHERE id = ?", (backup.id,)) or backup.created_index
+
+
+def find_places(db: Database, vm: str, taken_at_ms: int, original: str) -> list[StoredBackup]:
+    """Return the listed places of a backup, the oldest row first."""
+    sql = (
+        f"SELECT * FROM vm_backup b WHERE vm = ? AND taken_at_ms = ? AND {ORIGINAL_SQL} = ? ORDER BY created_index, id"
+    )
+    return db.load(StoredBackup, sql, (vm, taken_at_ms, original))
+
+
+def other_places(db: Database, backup: StoredBackup) -> list[StoredBackup]:
+    """Return the other places of a backup that are not being deleted."""
+    places = find_places(db, backup.vm, backup.taken_at_ms, original_of(db, backup.id))
+    return [place for place in places if place.id != backup.id and not place.deleter]
+
+
+def add_place(tx: Tx, original: str, index: int) -> str:
+    """Return the ID for a further row of a backup, which the caller inserts. ``index``: see ``first_index``."""
+    place = tx.new_id()
+    tx.insert("backup_place", id=place, original=original, first_index=index)
+    return place
+
+
+def is_listed_twice(db: Database, backup: StoredBackup) -> bool:
+    """Whether another row stands for the same files, because two destinations are the same place."""
+    own = get_destination(db, backup.destination)
+    return any(
+        place.snapshot == backup.snapshot
+        and get_destination(db, place.destination).settings.location == own.settings.location
+        and (place.node == backup.node or not own.is_on_own_disk)
+        for place in other_places(db, backup)
+    )

@@ -65,6 +65,7 @@ SINGLE_NODE_FILES = (
     "recovery_codes.py",
     "other_nodes.py",
     "outcome.py",
+    "own_takeovers.py",
     "reporting.py",
     "scratch.py",
     "screenshots.py",

@@ -18,6 +18,9 @@ OWNERS = {
     for change in feature.schema
     for table in re.findall(r"CREATE TABLE (\w+)", change.sql)
 } | HANDED_OVER
+# These columns of a released table belong to one module of another package.
+PROTECTION = FOLDER / "replication/protection/service.py"
+PROTECTION_TABLE, PROTECTION_COLUMNS = "replica_set", {"protected", "epoch", "absent_voters"}
 WRITE = re.compile(r"\b(?:INTO|(?<!DO )UPDATE|DELETE FROM) (\w+|\{)")
 ANY_TABLE = "{"
 MAX_MODULES = 25
@@ -42,8 +45,22 @@ def test_only_its_owner_writes_a_table():
         if not file.name.endswith("schema.py") and not file.is_relative_to(ROOT / "girginosvm/state")
         for table in sorted(written_tables(file.read_text(encoding="utf-8")))
         if not (file.is_relative_to(FOLDER / OWNERS[table]) if table in OWNERS else table != ANY_TABLE)
+        and (file, table) != (PROTECTION, PROTECTION_TABLE)
     ]
     assert strangers == []
+
+
+def test_protection_and_replicated_disks_each_write_their_own_columns():
+    def updated_columns(*files):
+        source = "".join(file.read_text(encoding="utf-8") for file in files)
+        assignments = re.findall(rf'UPDATE {PROTECTION_TABLE} SET (.*?)(?: WHERE|")', source)
+        return {column for each in assignments for column in re.findall(r"\w+", re.sub(r"= (\(.*|[^,]*)", "", each))}
+
+    assert updated_columns(PROTECTION) == PROTECTION_COLUMNS
+    assert not re.search(r"INTO|DELETE FROM|tx\.insert", PROTECTION.read_text(encoding="utf-8"))
+    of_owner = updated_columns(*(FOLDER / OWNERS[PROTECTION_TABLE]).glob("*.py"))
+    assert "discards" in of_owner
+    assert not of_owner & PROTECTION_COLUMNS
 
 
 def test_writes_are_recognized():

@@ -10,7 +10,7 @@ from aiohttp import web
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.ha.drill.responses import OutageDrill, Outages
 from girginosvm.features.ha.failover.responses import HaSummary, Protection, RecordedDecision
-from girginosvm.features.replication.replica.failover_policy import Policy
+from girginosvm.features.replication.protection.failover_policy import Policy
 from girginosvm.features.replication.reserve.queries import NodeReserve
 from girginosvm.features.shared.timestamps import rfc3339
 from tests.support.fake_daemon_members import NOW, FakeCluster

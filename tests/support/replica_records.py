@@ -6,7 +6,7 @@ from typing import Any
 
 from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.ha.failover.policy_commands import ArmHa
-from girginosvm.features.replication.replica.protection import ReportProtected
+from girginosvm.features.replication.protection.commands import ReportProtected
 from girginosvm.features.replication.replica.reports import ReportReplica
 from girginosvm.features.replication.replica.service import other_node
 from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover

@@ -25,7 +25,7 @@ from girginosvm.features.administration.join import export
 from girginosvm.features.cluster.membership import requests, responses, service
 from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.shared.context import ReadFn
 from girginosvm.features.shared.restore_pause import restored_at_ms
 from girginosvm.http import client

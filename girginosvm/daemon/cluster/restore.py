@@ -31,7 +31,7 @@ from girginosvm.features.backup.center_backup.responses import CenterRestore
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.destination.service import load_keys
 from girginosvm.features.cluster.node.service import vm_names_on
-from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result

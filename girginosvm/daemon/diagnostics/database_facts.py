@@ -32,8 +32,8 @@ from girginosvm.features.network.firewall.size_limit import oversized_firewalls
 from girginosvm.features.network.host_network.service import own_devices
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.records import all_networks
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.replica import service as replicas
-from girginosvm.features.replication.replica.failover_policy import load_policy
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.storage.image import service as images

@@ -15,7 +15,7 @@ from girginosvm.core.host.probes import ProbePath, Probes
 from girginosvm.features.monitoring.diagnostics.facts import FastFailover
 from girginosvm.features.replication.liveness import service as liveness
 from girginosvm.features.replication.liveness.watched_nodes import probe_paths
-from girginosvm.features.replication.replica.failover_policy import dead_after_ms, load_policy
+from girginosvm.features.replication.protection.failover_policy import dead_after_ms, load_policy
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from girginosvm.features.ha.failover.policy_commands import ArmHa
-from girginosvm.features.replication.replica.failover_policy import dead_after_ms
+from girginosvm.features.replication.protection.failover_policy import dead_after_ms
 from tests.simulation.failover import simulated_node
 from tests.simulation.failover.faults import BETWEEN_NODES, FAULTS, check_recovery, isolate
 from tests.simulation.failover.simulated_cluster import simulate

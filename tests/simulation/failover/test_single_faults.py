@@ -17,7 +17,7 @@ from girginosvm.features.ha.failover.queries import DrillFailover, ListDecisions
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
 from girginosvm.features.monitoring.diagnostics.cluster_checks import check_failover
 from girginosvm.features.monitoring.diagnostics.facts import Failover
-from girginosvm.features.replication.replica.protection import ReportProtected
+from girginosvm.features.replication.protection.commands import ReportProtected
 from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover.faults import FAULTS, check_recovery, isolate, repair
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate

@@ -12,8 +12,8 @@ from girginosvm.features.ha.failover.failover import DecideFailover
 from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa, PauseFailover, ReportHaSettings
 from girginosvm.features.ha.failover.queries import ListDecisions
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
+from girginosvm.features.replication.protection.failover_policy import Policy
 from girginosvm.features.replication.replica import plan
-from girginosvm.features.replication.replica.failover_policy import Policy
 from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.vm.migration import source
 from girginosvm.features.vm.migration.commands import MigrateVm

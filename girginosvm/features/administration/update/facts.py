@@ -11,8 +11,8 @@ from girginosvm.features.administration.update.plan import Facts, NodeFacts
 from girginosvm.features.administration.update.records import Update, node_updates, read_why
 from girginosvm.features.cluster.membership.service import members
 from girginosvm.features.cluster.node.service import unreachable_nodes
+from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
 from girginosvm.features.replication.replica.disks import changes_volumes
-from girginosvm.features.replication.replica.failover_policy import has_enough_nodes, load_policy
 from girginosvm.features.shared import activity
 from girginosvm.state.reader import Reader
 

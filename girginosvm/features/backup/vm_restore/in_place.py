@@ -24,6 +24,7 @@ from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.replication.firmware.tpm_service import forget_tpm
 from girginosvm.features.replication.firmware.uefi_service import forget_variables
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.storage.pool.space import bytes_on_file_system
@@ -130,7 +131,7 @@ def _release_old_disks(tx: Tx, vm: Vm, *, purge: bool) -> None:
     if is_replicated:
         standby = replicas.other_node(tx, vm.id, vm.node)
         tx.execute("INSERT OR REPLACE INTO restore_replication VALUES (?, ?)", (vm.id, standby))
-        replicas.end_protection(tx, vm.id)
+        protections.end_protection(tx, vm.id)
         replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=not purge)
     for disk in disks_of(tx, vm.id):
         if is_replicated:

@@ -21,7 +21,7 @@ from girginosvm.features.ha.failover.facts import VMS_SQL, load_facts
 from girginosvm.features.ha.failover.queries import with_cause
 from girginosvm.features.ha.failover.records import WatchedVm
 from girginosvm.features.ha.failover.timing import expected_times
-from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.shared.needed_copies import IS_NEEDED
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record

@@ -15,6 +15,7 @@ from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.ha.failover import legacy
 from girginosvm.features.ha.failover.failover import may_take_from_connected_host, take_from_connected_host, take_over
 from girginosvm.features.ha.failover.standby import choose_standby
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import creation, replacement
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool import service as storage
@@ -387,7 +388,7 @@ class RecoverReplicas(Command, frozen=True, kw_only=True):
                 phrase("VM {name} cannot go back to older data while it has a guest", name=row.name),
                 hint=f"girginosvm vm stop {row.name} --force",
             )
-        replicas.end_protection(tx, self.vm)
+        protections.end_protection(tx, self.vm)
         replicas.force_primary(tx, self.vm, row.node)
         tx.event("vm.copy-forced", "vm", self.vm, event_text("vm.copy-forced", name=row.name, node=name))
 

@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.messages import Message, message
-from girginosvm.features.replication.replica.failover_policy import Policy
+from girginosvm.features.replication.protection.failover_policy import Policy
 
 # A failover waits at least this long: after an outage of the whole network, nodes and copies do not all reconnect at
 # the same moment.

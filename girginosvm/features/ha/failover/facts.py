@@ -19,8 +19,8 @@ from girginosvm.features.ha.failover.decision import FailoverFacts
 from girginosvm.features.ha.failover.records import WatchedVm
 from girginosvm.features.ha.failover.standby import unmet_needs
 from girginosvm.features.replication.firmware import tpm_service as tpm
+from girginosvm.features.replication.protection.failover_policy import has_enough_nodes
 from girginosvm.features.replication.replica import service as replicas
-from girginosvm.features.replication.replica.failover_policy import has_enough_nodes
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
 from girginosvm.features.vm.migration.start import address_conflict

@@ -14,7 +14,7 @@ from girginosvm.features.ha.failover.facts import load_facts, load_vm
 from girginosvm.features.ha.failover.failover import count_failover, record_decision
 from girginosvm.features.ha.failover.policy import change_vm
 from girginosvm.features.ha.planned_move import failback_service as failback
-from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.replica.failures import BOOT_WAIT
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.start import start_migration

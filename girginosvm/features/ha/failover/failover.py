@@ -17,8 +17,9 @@ from girginosvm.features.ha.failover.facts import closed_failovers, load_facts, 
 from girginosvm.features.ha.failover.policy import change_vm
 from girginosvm.features.ha.failover.records import StoredDecision, WatchedVm
 from girginosvm.features.ha.planned_move import failback_service as failback
+from girginosvm.features.replication.protection import service as protections
+from girginosvm.features.replication.protection.failover_policy import Policy, load_policy
 from girginosvm.features.replication.replica import service as replicas
-from girginosvm.features.replication.replica.failover_policy import Policy, load_policy
 from girginosvm.features.vm.migration.takeover import discard_guests
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.records import Vm
@@ -214,7 +215,7 @@ def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> Operatio
     # Only a protected VM is known to have no acknowledged write on its old node alone. Otherwise a user has to choose.
     is_protected = tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND protected = 1", (vm,)) is not None
     replicas.discard_copy(tx, vm, old if is_protected and not force else "")
-    replicas.end_protection(tx, vm)
+    protections.end_protection(tx, vm)
     replicas.force_primary(tx, vm, node if force else "")
     discard_guests(tx, row, node)
     rows.assume_state(tx, vm, "stopped", "host failed")

@@ -6,7 +6,7 @@ from girginosvm.core.holdings import Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.ha.failover import commands, failed_starts, failover, policy_commands, queries, schema
 from girginosvm.features.ha.failover.policy import store_brought_settings
-from girginosvm.features.replication.replica.failover_policy import Policy
+from girginosvm.features.replication.protection.failover_policy import Policy
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:

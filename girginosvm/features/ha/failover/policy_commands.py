@@ -18,13 +18,8 @@ from girginosvm.features.ha.failover.policy import change_policy, change_vm, loa
 from girginosvm.features.ha.failover.responses import VmFailoverSettings
 from girginosvm.features.ha.guest_probe import service as guest_probes
 from girginosvm.features.replication.liveness import service as liveness
-from girginosvm.features.replication.replica.failover_policy import (
-    Policy,
-    dead_after_ms,
-    lease_wait_ms,
-    replace_after_s,
-)
-from girginosvm.features.replication.replica.replacement import set_replace_after
+from girginosvm.features.replication.protection.failover_policy import Policy, dead_after_ms, lease_wait_ms
+from girginosvm.features.replication.replica.replacement import replace_after_s, set_replace_after
 from girginosvm.features.replication.reserve.service import SCOPE_HELP, Scope, load_scope, set_scope
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since

@@ -36,13 +36,8 @@ from girginosvm.features.ha.planned_move import failback_service as failback
 from girginosvm.features.replication.firmware import tpm_service as tpm
 from girginosvm.features.replication.firmware import uefi_service as uefi
 from girginosvm.features.replication.liveness.service import gap_warnings
-from girginosvm.features.replication.replica.failover_policy import (
-    Policy,
-    dead_after_ms,
-    lease_wait_ms,
-    load_policy,
-    replace_after_s,
-)
+from girginosvm.features.replication.protection.failover_policy import Policy, dead_after_ms, lease_wait_ms, load_policy
+from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.shared.needed_copies import needed_node
 from girginosvm.features.shared.timestamps import readable_time, rfc3339
 from girginosvm.features.vm.migration.evacuation import lacks_uplink

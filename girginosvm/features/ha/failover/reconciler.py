@@ -26,9 +26,9 @@ from girginosvm.features.ha.failover.policy import load_node_policy
 from girginosvm.features.ha.failover.policy_commands import ReportHaSettings
 from girginosvm.features.ha.failover.records import WatchedVm
 from girginosvm.features.replication.liveness.monitor import silent_nodes
-from girginosvm.features.replication.replica.failover_policy import Policy, load_policy
+from girginosvm.features.replication.protection.failover_policy import Policy, load_policy
+from girginosvm.features.replication.protection.own_takeovers import own_takeovers
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.own_takeovers import own_takeovers
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 

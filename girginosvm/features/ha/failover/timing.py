@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.features.replication.replica.failover_policy import dead_after_ms, lease_wait_ms, load_policy
+from girginosvm.features.replication.protection.failover_policy import dead_after_ms, lease_wait_ms, load_policy
 from girginosvm.state.reader import Reader
 
 # From the decision until the VM runs, as long as no failover of it has been measured. With the fast rule it is the goal

@@ -11,7 +11,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.ha.guest_probe.decision import State
 from girginosvm.features.ha.guest_probe.records import ProbedVm, find_probed
 from girginosvm.features.ha.guest_probe.service import RESET_WINDOW_MS, recent_resets
-from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.vm.vm.service import get_vm, set_desired
 from girginosvm.state.tx import Tx
 

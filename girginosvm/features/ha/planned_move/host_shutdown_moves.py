@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.features.ha.planned_move import host_shutdown_legacy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.replica import service as replicas
-from girginosvm.features.replication.replica.failover_policy import load_policy
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.handover import can_hand_over
 from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of

@@ -6,7 +6,7 @@ from typing import Final
 
 from girginosvm.features.ha.failover.facts import load_vm
 from girginosvm.features.ha.planned_move import lost_devices_legacy
-from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx

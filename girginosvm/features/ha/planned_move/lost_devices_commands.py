@@ -13,7 +13,7 @@ from girginosvm.features.ha.failover.facts import load_facts, load_vm
 from girginosvm.features.ha.failover.failover import count_failover, record_decision
 from girginosvm.features.ha.planned_move import failback_service as failback
 from girginosvm.features.ha.planned_move.losses import MAX_BRIDGES, losses, lost_uplinks
-from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.state.tx import Tx
 

@@ -16,7 +16,7 @@ from girginosvm.features.ha.failover.commands import start_new_copy
 from girginosvm.features.ha.failover.standby import choose_standby
 from girginosvm.features.ha.reprotection.lost_copies import busy_nodes, lost_copies
 from girginosvm.features.replication.replica import replacement
-from girginosvm.features.replication.replica.failover_policy import replace_after_s
+from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx

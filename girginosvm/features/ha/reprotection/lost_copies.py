@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.features.replication.replica.failover_policy import load_policy, replace_after_s
+from girginosvm.features.replication.protection.failover_policy import load_policy
+from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.shared import activity
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record

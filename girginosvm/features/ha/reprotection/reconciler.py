@@ -14,7 +14,7 @@ from girginosvm.features.ha.reprotection.commands import GiveUpNewCopy, ReplaceL
 from girginosvm.features.ha.reprotection.lost_copies import LostCopy, busy_nodes, lost_copies
 from girginosvm.features.ha.reprotection.stalled_copies import NewCopy, ProgressWatch, new_copies
 from girginosvm.features.replication.replica import replacement
-from girginosvm.features.replication.replica.failover_policy import replace_after_s
+from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.replication.replica.service import SECRET_BYTES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue

@@ -10,7 +10,7 @@ from girginosvm.core.parsing.units import MAX_DEAD_AFTER_MS
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.replication.liveness import service
-from girginosvm.features.replication.replica.failover_policy import dead_after_ms
+from girginosvm.features.replication.protection.failover_policy import dead_after_ms
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 

@@ -7,7 +7,7 @@ from typing import Final
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.replication.replica.failover_policy import chosen_dead_after_ms, dead_after_ms, load_policy
+from girginosvm.features.replication.protection.failover_policy import chosen_dead_after_ms, dead_after_ms, load_policy
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 

@@ -7,7 +7,7 @@ import msgspec
 from girginosvm.core.host.probes import ProbePath
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.features.cluster.membership.votes import reported_voters
-from girginosvm.features.replication.replica.failover_policy import dead_after_ms, load_policy
+from girginosvm.features.replication.protection.failover_policy import dead_after_ms, load_policy
 from girginosvm.state.reader import Reader
 
 

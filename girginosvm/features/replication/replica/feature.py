@@ -5,7 +5,8 @@ from typing import Any, Final
 from girginosvm.core.holdings import Block, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.replication.replica import joining, protection, queries, reports, schema
+from girginosvm.features.replication.protection import commands as protection_commands
+from girginosvm.features.replication.replica import joining, queries, reports, schema
 from girginosvm.features.shared.needed_copies import IS_NEEDED
 
 _ONLY_CURRENT_COPY: Final = Block(
@@ -37,8 +38,8 @@ MANIFEST: Final = Feature(
         reports.ReportReplica,
         reports.ReportKeptCopy,
         reports.ReportReplicaRemoved,
-        protection.ReportProtected,
-        protection.ReportUnprotected,
+        protection_commands.ReportProtected,
+        protection_commands.ReportUnprotected,
     ),
     schema=schema.CHANGES,
     holdings=(

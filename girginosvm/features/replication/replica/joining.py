@@ -5,6 +5,7 @@ The cluster may still have their rows, if another node has not yet given up its 
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
@@ -13,7 +14,8 @@ def store_set(tx: Tx, row: Row) -> None:
     """Store a row of ``replica_set``, without what was decided about the other copy."""
     if not tx.one("SELECT 1 FROM replica_set WHERE vm = ?", (row["vm"],)):
         tx.insert("replica_set", **row)
-    tx.execute("UPDATE replica_set SET protected = 0, discards = '', forced = '' WHERE vm = ?", (row["vm"],))
+    protections.forget_protection(tx, row["vm"])
+    tx.execute("UPDATE replica_set SET discards = '', forced = '' WHERE vm = ?", (row["vm"],))
 
 
 def store_disk(tx: Tx, row: Row) -> None:

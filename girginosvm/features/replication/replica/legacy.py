@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Protocol
 
 from girginosvm.features.cluster.operation import service as operations
-from girginosvm.features.replication.replica.service import end_protection, free_port
+from girginosvm.features.replication.protection.service import end_protection
+from girginosvm.features.replication.replica.service import free_port
 from girginosvm.features.shared.vm_view import VmView
 from girginosvm.state.tx import Tx
 

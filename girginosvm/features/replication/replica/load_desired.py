@@ -10,10 +10,15 @@ from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.features.network.network.service import routed_addresses
+from girginosvm.features.replication.protection.failover_policy import (
+    Policy,
+    has_enough_nodes,
+    lease_wait_ms,
+    load_policy,
+)
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.addresses import replication_addresses
 from girginosvm.features.replication.replica.disks import changes_volumes, volumes_on
-from girginosvm.features.replication.replica.failover_policy import Policy, has_enough_nodes, lease_wait_ms, load_policy
 from girginosvm.features.replication.replica.plan import DesiredReplica
 from girginosvm.features.replication.replica.records import ObservedCopy, ReplicaSet
 from girginosvm.features.shared.context import NodeContext

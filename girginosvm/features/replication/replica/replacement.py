@@ -14,6 +14,7 @@ from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import legacy
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.disks import disks_of, request_iso
@@ -94,7 +95,7 @@ def replace_standby(tx: Tx, vm: VmView, second: str, *, secret: str) -> None:
     _require_free_paths(tx, vm, second)
     own_number = tx.value("SELECT number FROM replica WHERE vm = ? AND node = ?", (vm.id, vm.node))
     port = replicas.free_port(tx, vm.node, second)
-    replicas.end_protection(tx, vm.id)
+    protections.end_protection(tx, vm.id)
     _retire_standby(tx, vm)
     tx.execute("UPDATE replica_set SET port = ?, secret = ? WHERE vm = ?", (port, secret, vm.id))
     copy = (vm.id, second)
@@ -156,7 +157,7 @@ def _retire_standby(tx: Tx, vm: VmView) -> None:
 
 def restore(tx: Tx, vm: VmView, node: str) -> None:
     """Make the replaced copy on ``node`` that of the standby node again. The new one is then the replaced one."""
-    replicas.end_protection(tx, vm.id)
+    protections.end_protection(tx, vm.id)
     _retire_standby(tx, vm)
     _reinstate(tx, vm, node)
     reason = phrase("the VM needs its earlier copy on {node}", node=nodes.node_name(tx, node))
@@ -215,7 +216,7 @@ def give_up_new_copy(tx: Tx, vm_id: str, code: str, reason: Message) -> bool:
         return False
     old = restorable_node(tx, vm.id)
     operations.finish(tx, f"{vm.id} copy", 1, code=code, problem=reason.text, problem_message=reason)
-    replicas.end_protection(tx, vm.id)
+    protections.end_protection(tx, vm.id)
     _retire_standby(tx, vm)
     tx.execute("DELETE FROM replica_diverged WHERE vm = ? AND node = ?", (vm.id, new))
     # The VM's node may be setting the new copy up, and writing alone. This makes it report what it really does.
@@ -278,6 +279,11 @@ def record_equal_copies(tx: Tx, vm: str) -> None:
     tx.execute(f"DELETE FROM replica_incomplete WHERE {present}", (vm,))
     tx.execute(f"DELETE FROM replica_diverged WHERE {present}", (vm,))
     replicas.release_replaced_copies(tx, vm)
+
+
+def replace_after_s(db: Database) -> int:
+    """Return how long a standby node may be unreachable until its copies are replaced; 0: for ever."""
+    return int(db.value("SELECT after_s FROM replacement_policy WHERE id = 1") or 0)
 
 
 def set_replace_after(tx: Tx, seconds: int) -> None:

@@ -3,10 +3,9 @@
 The space for the copy on the VM's own node is reserved by the rows of ``vm_disk``, for the others by the triggers. If a
 VM is deleted with its lost node, the other copies are kept as retained disks.
 
-``protected``: see ``protection.py``; ``epoch`` rises whenever it is set or cleared. ``wrote_alone``: the other copy is
+``protected``, ``epoch`` and ``absent_voters`` belong to ``protection/service.py``. ``wrote_alone``: the other copy is
 known to lack writes. ``discards``: the node whose copy may be overwritten where the copies differ. ``verifiable``: see
-``ReplicaSpec``; it is fixed when the set is created, since both nodes must agree on it. ``absent_voters``: the names
-of the voting nodes whose absence has ended the protection.
+``ReplicaSpec``; it is fixed when the set is created, since both nodes must agree on it.
 
 Of a copy, ``detached``: it has had an error, and has not caught up since. ``attach_requested``: a user wants it to be
 attached again. ``undecided``: its VM was deleted, and the VM's node has yet to say whether its own copy is enough.

@@ -7,7 +7,6 @@ from typing import Final
 from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.cluster.membership.votes import count_votes
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.replication.replica.failures import BOOT_WAIT
@@ -136,22 +135,6 @@ def require_current_own_copy(db: Reader | Tx, row: VmView) -> None:
         raise needed_copy_error(row.name, nodes.node_name(db, row.node), nodes.node_name(db, standby))
 
 
-def end_protection(tx: Tx, vm: str) -> None:
-    """Forbid a failover until the VM's node has checked everything again."""
-    if row := tx.one("SELECT name FROM replica_set WHERE vm = ? AND protected = 1", (vm,)):
-        tx.event("vm.unprotected", "vm", vm, event_text("vm.unprotected", name=row["name"]))
-    tx.execute("UPDATE replica_set SET protected = 0, epoch = epoch + 1 WHERE vm = ?", (vm,))
-    _record_absent_voters(tx, vm)
-
-
-@since(level=3)
-def _record_absent_voters(tx: Tx, vm: str) -> None:
-    """Keep the names of the voters that the protection lacks. They are back by the time that a failover is held."""
-    votes = count_votes(tx)
-    names = () if votes.has_spare else sorted(nodes.node_name(tx, member) for member in votes.absent)
-    tx.execute("UPDATE replica_set SET absent_voters = ? WHERE vm = ?", (", ".join(names), vm))
-
-
 def record_lone_writes(tx: Tx, vm: str) -> None:
     """Record that the VM's node writes without the other copy, which `drbd promote` has to know."""
     tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ?", (vm,))
@@ -181,9 +164,9 @@ def force_primary(tx: Tx, vm: str, node: str) -> None:
     tx.execute("UPDATE replica_set SET forced = ? WHERE vm = ?", (node, vm))
 
 
-def distrust_all_copies(tx: Tx) -> None:
-    """End the protection of all VMs, and forget which copies may be overwritten."""
-    tx.execute("UPDATE replica_set SET protected = 0, epoch = epoch + 1, discards = ''")
+def forget_discards(tx: Tx) -> None:
+    """Forget for all VMs which copy may be overwritten."""
+    tx.execute("UPDATE replica_set SET discards = ''")
 
 
 def remove_replicas(tx: Tx, vm: str) -> None:

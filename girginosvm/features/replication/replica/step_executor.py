@@ -23,13 +23,13 @@ from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.protection.own_takeovers import own_takeovers
 from girginosvm.features.replication.replica import plan as plans
 from girginosvm.features.replication.replica.load_desired import load_replicas
 from girginosvm.features.replication.replica.plan import DesiredReplica, LocalState
-from girginosvm.features.replication.replica.protection import ReportProtected, ReportUnprotected
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplicaRemoved
 from girginosvm.features.shared.context import NodeContext, once_per_agent
-from girginosvm.features.shared.own_takeovers import own_takeovers
 from girginosvm.hypervisor.storage import pool_users
 
 # The wait for a power-off is limited: QEMU stops the guest at once, but cannot end while it waits for a suspended disk.

@@ -11,7 +11,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
-from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica.addresses import replication_addresses
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.needed_copies import needed_node
@@ -73,7 +73,7 @@ class ReportReplicationAddress(Command, frozen=True, kw_only=True):
             before = replication_addresses(tx, vm)
             tx.execute("INSERT OR REPLACE INTO replica_address VALUES (?, ?, ?)", (vm, self.node, self.address))
             if replication_addresses(tx, vm) != before:
-                replicas.end_protection(tx, vm)
+                protections.end_protection(tx, vm)
                 count += 1
         return {"vms": count}
 

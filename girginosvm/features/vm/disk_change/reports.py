@@ -8,7 +8,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import requesters
-from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica.reports import Node, Vm
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.vm.disk_change.records import NEXT_STEP, DiskChange, parts_of
@@ -62,7 +62,7 @@ class ReportDiskChange(Command, frozen=True, kw_only=True):
         parts, own = parts_of(tx, self.vm, self.change), tx.value("SELECT node FROM vm WHERE id = ?", (self.vm,))
         waiting = sorted((part for part in parts if part.step == "created"), key=lambda part: part.node == own)
         if waiting and all(part.step in ("created", "attached") for part in parts):
-            replicas.end_protection(tx, self.vm)  # no failover may meet an unfinished volume
+            protections.end_protection(tx, self.vm)  # no failover may meet an unfinished volume
             _set_step(tx, waiting[0], "attach")
 
 

@@ -8,6 +8,7 @@ from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.host.pool_paths import disk_path, lvm_names
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import disks as replica_disks
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.image import service as images
@@ -134,7 +135,7 @@ def give_to_vm(tx: Tx, part: DiskChange, number: int, *, image_format: str = "")
 def take_from_vm(tx: Tx, vm: Vm, number: int, *, purge: bool, is_current: bool) -> None:
     """Remove a disk that no guest uses. Without ``purge`` the VM's node retains its copy, and so does the standby node
     unless the former ``is_current``. A replaced copy loses the disk too, and retains it if the copy is retained."""
-    replicas.end_protection(tx, vm.id)  # no failover may meet a volume that is half removed
+    protections.end_protection(tx, vm.id)  # no failover may meet a volume that is half removed
     current = replicas.replica_nodes(tx, vm.id)
     for node, is_retained in tx.mapping("SELECT node, keeps FROM replica WHERE vm = ? ORDER BY node", (vm.id,)).items():
         keeps = not purge and (node == vm.node or bool(is_retained) or (node in current and not is_current))

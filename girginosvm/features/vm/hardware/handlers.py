@@ -11,7 +11,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.replication.replica.closed_interfaces import wait_for_old_guest
+from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.shared.settled_domain import settled_domain
 from girginosvm.features.vm.disk_change.handlers import wait_for_image_on_standby
 from girginosvm.features.vm.hardware import attachment_handlers

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavailable
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.replication.replica.closed_interfaces import wait_for_old_guest
+from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.vm.interface.commands import CommitInterfaceChange
 from girginosvm.features.vm.interface.task import ChangeAndResetTask, ChangeInterfaceTask
 from girginosvm.features.vm.vm.on_host.address_waits import wait_until_unanswered, wait_until_withdrawn

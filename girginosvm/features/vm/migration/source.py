@@ -24,7 +24,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.membership.service import api_address_of
 from girginosvm.features.cluster.processor.pinning_service import tunings_on
 from girginosvm.features.replication.firmware.tpm_transfer import report_last_tpm
-from girginosvm.features.replication.replica.closed_interfaces import wait_for_old_guest
+from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.replication.replica.readiness import is_in_sync, wait_until_ready, why_not_released
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.settled_domain import settled_domain

@@ -20,6 +20,7 @@ from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.records import interfaces_of
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.disks import request_iso
 from girginosvm.features.replication.replica.records import ObservedCopy
@@ -443,7 +444,7 @@ def _insert_migration(
     """Insert the rows of a migration. ``pools`` has the pool of each new disk, by its number."""
     require_no_task(tx, row)
     removals.make_way(tx, row.id, "vm.migrate")
-    replicas.end_protection(tx, row.id)
+    protections.end_protection(tx, row.id)
     disk_bytes = _insert_disks(tx, row, target, pools, needs_space=needs_space)
     tx.insert(
         "vm_migration",

@@ -16,6 +16,7 @@ from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.compatibility import lacks_to_continue
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool import service as storage
@@ -333,7 +334,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
             rows.next_generation(tx, self.vm, power="on", stop_mode="", stop_by_ms=0)
         if replicas.uses_replicas(tx, row.id):
             _require_primary(tx, row)
-            replicas.end_protection(tx, row.id)  # no failover may start a disk that is half reverted
+            protections.end_protection(tx, row.id)  # no failover may start a disk that is half reverted
         task = RevertSnapshotTask(id=snapshot.id, name=snapshot.name, memory_path=memory_path)
         return tasks.start_task(tx, row, task)
 

@@ -19,7 +19,7 @@ from girginosvm.features.ha.failover.records import StoredDecision, WatchedVm
 from girginosvm.features.monitoring.alert.lifecycle import Cause
 from girginosvm.features.monitoring.alert.rules.rule import INCIDENT_MS, Rule, Situation, command, first_names
 from girginosvm.features.monitoring.alert.rules.storage import TROUBLED_POOLS
-from girginosvm.features.replication.replica.failover_policy import Policy, has_enough_nodes, load_policy
+from girginosvm.features.replication.protection.failover_policy import Policy, has_enough_nodes, load_policy
 from girginosvm.features.shared.needed_copies import IS_NEEDED
 from girginosvm.state.records import Record
 

@@ -17,7 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.kvm import kvm_status
 from girginosvm.features.replication.firmware import tpm_transfer as tpm
 from girginosvm.features.replication.firmware import uefi_transfer as uefi
-from girginosvm.features.replication.replica.closed_interfaces import wait_for_old_guest
+from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.vm.repair.root_password_service import split_password

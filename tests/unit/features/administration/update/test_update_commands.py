@@ -20,7 +20,7 @@ from girginosvm.features.administration.update.service import find_stoppage
 from girginosvm.features.cluster.membership.votes import ReportVoters
 from girginosvm.features.cluster.node.commands import ReportReachability, ReportRelease
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.replication.replica.protection import ReportUnprotected
+from girginosvm.features.replication.protection.commands import ReportUnprotected
 from girginosvm.features.shared.update_turns import holds_level
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.state.reader import Viewpoint

@@ -57,8 +57,8 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replication.firmware.tpm_commands import ReportTpm
 from girginosvm.features.replication.firmware.uefi_commands import ReportUefiVariables
 from girginosvm.features.replication.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
-from girginosvm.features.replication.replica.failover_policy import Policy
-from girginosvm.features.replication.replica.protection import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.protection.failover_policy import Policy
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
 from girginosvm.features.replication.replica.returning_copies import ReturningCopy
 from girginosvm.features.replication.replication_network.commands import ReportReplicationAddress

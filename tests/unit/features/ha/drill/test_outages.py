@@ -14,8 +14,8 @@ from girginosvm.features.ha.failover.policy_commands import ArmHa, PauseFailover
 from girginosvm.features.ha.failover.queries import DrillFailover, ListProtections
 from girginosvm.features.ha.failover.records import WatchedVm
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
-from girginosvm.features.replication.replica.failover_policy import Policy
-from girginosvm.features.replication.replica.protection import ReportUnprotected
+from girginosvm.features.replication.protection.commands import ReportUnprotected
+from girginosvm.features.replication.protection.failover_policy import Policy
 from girginosvm.features.replication.reserve.commands import SetReserve
 from girginosvm.features.vm.vm.power import StopVm
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member

@@ -7,7 +7,7 @@ import pytest
 
 from girginosvm.features.ha.failover.decision import FailoverFacts, decide, obstacles
 from girginosvm.features.ha.failover.policy_commands import DisarmHa, ReportHaSettings
-from girginosvm.features.replication.replica.failover_policy import Policy, load_policy
+from girginosvm.features.replication.protection.failover_policy import Policy, load_policy
 from tests.support.feature_engine import NODE
 
 ARMED = Policy(armed=True)

@@ -9,8 +9,8 @@ from girginosvm.features.ha.failover.facts import vms_of_unreachable_nodes
 from girginosvm.features.ha.failover.failover import DecideFailover
 from girginosvm.features.ha.failover.policy_commands import ReportHaSettings
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
-from girginosvm.features.replication.replica.failover_policy import Policy
-from girginosvm.features.replication.replica.protection import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.protection.failover_policy import Policy
 from girginosvm.features.vm.migration.reports import CompleteMigration
 from girginosvm.features.vm.repair.access import AddSshKeys
 from girginosvm.features.vm.vm.reports import ReportVm

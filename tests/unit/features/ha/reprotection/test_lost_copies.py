@@ -10,7 +10,7 @@ from girginosvm.features.ha.failover.queries import SummarizeHa, all_protections
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
 from girginosvm.features.ha.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
 from girginosvm.features.ha.reprotection.lost_copies import busy_nodes, lost_copies
-from girginosvm.features.replication.replica.protection import ReportProtected
+from girginosvm.features.replication.protection.commands import ReportProtected
 from girginosvm.features.replication.replica.service import replica_nodes
 from girginosvm.features.vm.vm.service import get_vm
 from tests.support.feature_engine import FACTS, NODE

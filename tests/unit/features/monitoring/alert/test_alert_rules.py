@@ -21,7 +21,7 @@ from girginosvm.features.ha.planned_move.host_shutdown_commands import BeginHost
 from girginosvm.features.monitoring.alert.reports import ReportFindings
 from girginosvm.features.monitoring.alert.service import last_position
 from girginosvm.features.monitoring.diagnostics.messages import check_result
-from girginosvm.features.replication.replica.protection import ReportProtected, ReportUnprotected
+from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
 from girginosvm.features.storage.health.commands import ReportStorageHealth
 from girginosvm.features.storage.health.records import StoragePart
 from girginosvm.features.vm.vm.commands import DestroyVm

@@ -13,7 +13,7 @@ from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa, Rep
 from girginosvm.features.ha.failover.queries import all_protections
 from girginosvm.features.replication.liveness.commands import ForgetNetworkGaps, ReportDeadAfter, ReportNetworkGap
 from girginosvm.features.replication.liveness.service import GAP_MEMORY_MS, is_off_since_upgrade
-from girginosvm.features.replication.replica.failover_policy import Policy, dead_after_ms, lease_wait_ms
+from girginosvm.features.replication.protection.failover_policy import Policy, dead_after_ms, lease_wait_ms
 from tests.support.feature_engine import NODE, Engine
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member
 from tests.support.replica_records import create_members, protect, run_vm

@@ -15,7 +15,7 @@ from girginosvm.features.monitoring.diagnostics.probe_checks import check_probes
 from girginosvm.features.replication.liveness.commands import ReportNetworkGap
 from girginosvm.features.replication.liveness.reconciler import LivenessReconciler
 from girginosvm.features.replication.liveness.service import GAP_MEMORY_MS
-from girginosvm.features.replication.replica.failover_policy import dead_after_ms
+from girginosvm.features.replication.protection.failover_policy import dead_after_ms
 from girginosvm.hypervisor.fake.probes import FakeProbes, silence_path
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.member_records import FIRST, SECOND, THIRD

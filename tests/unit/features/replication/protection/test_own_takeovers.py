@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from girginosvm.core.errors import OutcomeUnknown
-from girginosvm.features.shared.own_takeovers import OwnTakeovers
+from girginosvm.features.replication.protection.own_takeovers import OwnTakeovers
 from girginosvm.http.backend import Result
 from tests.support.memory_state_machine import FakeClock
 

@@ -1,4 +1,4 @@
-"""Reads the cluster's settings for failover, which decide whether replicas are protected. ``ha`` changes them."""
+"""Reads the cluster's settings for failover, which decide whether VMs are protected. ``ha`` changes them."""
 
 from typing import Annotated, Final
 
@@ -58,11 +58,6 @@ def lease_wait_ms(db: Database) -> int:
     """Return the time from the last grant of a lease until the standby node may put the VM on the network."""
     stale_after_ms = load_policy(db).stale_after_s * 1000
     return min(_FAST_LEASE_WAIT_MS, stale_after_ms) if chosen_dead_after_ms(db) else stale_after_ms
-
-
-def replace_after_s(db: Database) -> int:
-    """Return how long a standby node may be unreachable until its copies are replaced; 0: for ever."""
-    return int(db.value("SELECT after_s FROM replacement_policy WHERE id = 1") or 0)
 
 
 def has_enough_nodes(db: Database) -> bool:

@@ -6,7 +6,7 @@ import asyncio
 from functools import partial
 
 from girginosvm.core.host.leases import ObservedLease
-from girginosvm.features.replication.replica.failover_policy import load_policy
+from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.replica.service import uses_replicas
 from girginosvm.features.shared.context import NodeContext
 

@@ -12,21 +12,20 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.fields import field
-from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
-from girginosvm.features.replication.replica.records import ReplicaSet
-from girginosvm.features.replication.replica.reports import Node, Vm
 from girginosvm.state.tx import Tx
 
+Vm = Annotated[str, field("ID of the VM.", max_length=64)]
+Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 
-def _own_replica_set(tx: Tx, vm: str, node: str) -> ReplicaSet:
+
+def _own_protection(tx: Tx, vm: str, node: str) -> protections.Protection:
     nodes.require_own_node(tx, node)
-    row = tx.load_one(
-        ReplicaSet, "SELECT s.* FROM replica_set s JOIN vm ON vm.id = s.vm WHERE s.vm = ? AND vm.node = ?", (vm, node)
-    )
-    if row is None:
+    row = protections.find_protection(tx, vm)
+    if row is None or not tx.one("SELECT 1 FROM vm WHERE id = ? AND node = ?", (vm, node)):
         raise PreconditionFailed(
             "generation-stale", phrase("VM {vm} is no longer on node {node}", vm=vm, node=nodes.node_name(tx, node))
         )
@@ -49,11 +48,10 @@ class ReportProtected(Command, frozen=True, kw_only=True):
     epoch: Annotated[int, field("Epoch of the replicated disks before the node checked that.", ge=0)]
 
     def apply(self, tx: Tx) -> dict[str, bool]:
-        row = _own_replica_set(tx, self.vm, self.node)
+        row = _own_protection(tx, self.vm, self.node)
         if row.epoch != self.epoch:  # the node may have written alone since
             return {"accepted": False}
-        tx.execute("UPDATE replica_set SET protected = 1, epoch = epoch + 1 WHERE vm = ?", (self.vm,))
-        tx.event("vm.protected", "vm", self.vm, event_text("vm.protected", name=row.name))
+        protections.begin_protection(tx, row)
         return {"accepted": True}
 
 
@@ -73,8 +71,8 @@ class ReportUnprotected(Command, frozen=True, kw_only=True):
     connected: Annotated[bool, field("The copies are connected.")]
 
     def apply(self, tx: Tx) -> dict[str, str]:
-        _own_replica_set(tx, self.vm, self.node)
-        replicas.end_protection(tx, self.vm)
+        _own_protection(tx, self.vm, self.node)
+        protections.end_protection(tx, self.vm)
         if not self.connected:  # `drbd promote` has to know it, also if the node fails before its next report
-            tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ?", (self.vm,))
+            replicas.record_lone_writes(tx, self.vm)
         return {"vm": self.vm}

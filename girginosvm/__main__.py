@@ -6,6 +6,8 @@ Nothing is imported before it is needed, because every command pays for it.
 import os
 import sys
 
+_DAEMONS = ("agent", "raft", "guard", "worker", "selftest")
+
 
 def main() -> int:
     """Run what the first argument names, and return the exit code."""
@@ -13,14 +15,14 @@ def main() -> int:
     compiled = globals().get("__compiled__")
     name = os.path.basename(compiled.original_argv0 if compiled else sys.argv[0])
     prog = name if name == "girginosvm-center" else "girginosvm"
-    words = sys.argv[1:]
+    words = _with_command_first(sys.argv[1:])
     command = words[0] if words else ""
     if command in ("--version", "-V", "version"):
         from girginosvm import __version__
 
         sys.stdout.write(f"{prog} {__version__}\n")
         return 0
-    if command == "help" and words[1:] in (["agent"], ["raft"], ["guard"], ["worker"], ["selftest"]):
+    if command == "help" and len(words) == 2 and words[1] in _DAEMONS:
         command, words = words[1], [words[1], "--help"]
     is_daemon = {"portal": "--serve" in words, "selftest": "--cluster" not in words}.get(command)
     if is_daemon or command in ("raft", "agent", "guard", "__selftest"):
@@ -58,6 +60,19 @@ def main() -> int:
     from girginosvm.cli.main import main as run_command_line
 
     return run_command_line(words, prog)
+
+
+def _with_command_first(words: list[str]) -> list[str]:
+    """Move global options, such as `--root DIR`, behind a command that reads its options itself."""
+    if not words or not words[0].startswith("-") or {*_DAEMONS, "portal"}.isdisjoint(words):
+        return words
+    from girginosvm.cli.parsing.command_parser import split_global_options
+
+    options, rest = split_global_options(words)
+    if len(rest) == 2 and rest[0] == "help" and rest[1] in _DAEMONS:
+        return rest
+    has_own_options = rest and (rest[0] in _DAEMONS or (rest[0] == "portal" and "--serve" in rest))
+    return [rest[0], *options, *rest[1:]] if has_own_options else words
 
 
 def _run_daemon(command: str, words: list[str]) -> int:

@@ -259,3 +259,11 @@ def test_help_of_agent_is_that_of_its_process(agent: Any) -> None:
     process = start_cli(agent, "help", "agent")
     stdout, _ = process.communicate(timeout=60)
     assert (process.returncode, stdout.startswith(b"usage: girginosvm agent")) == (0, True)
+
+
+@pytest.mark.parametrize("words", [("--root", "/a", "selftest", "--help"), ("--root=/a", "help", "guard")])
+def test_global_option_may_stand_before_a_command_with_options_of_its_own(agent: Any, words: tuple[str, ...]) -> None:
+    process = start_cli(agent, *words)
+    stdout, stderr = process.communicate(timeout=60)
+    assert (process.returncode, stderr) == (0, b"")
+    assert stdout.split()[2].decode() in words

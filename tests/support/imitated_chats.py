@@ -73,7 +73,9 @@ class GoogleChat(Chat):
             return refuse(400, "INVALID_ARGUMENT", "API key not valid. Please pass a valid API key.")
         if unknown := given.keys() - {"text", "cardsV2", "thread"}:
             return refuse(400, "INVALID_ARGUMENT", f'Invalid JSON payload received. Unknown name "{min(unknown)}"')
-        if request.query.get("token") != "planted=":
+        if "token" not in request.query:  # the words for this differ, and need not name the cause
+            return refuse(400, "INVALID_ARGUMENT", "Request contains an invalid argument.")
+        if request.query["token"] != "planted=":
             return refuse(403, "PERMISSION_DENIED", "The API is called without a valid token.")
         if len(given["text"]) > 4096:
             return refuse(400, "INVALID_ARGUMENT", "The text is too long.")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import Final
+from urllib.parse import parse_qs
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -15,6 +16,7 @@ from girginosvm.features.monitoring.alert_channel.validation import format_of
 
 _Causes = Iterable[tuple[tuple[str, ...], Message]]
 
+_INCOMPLETE_URL: Final = phrase("the webhook was deleted, or its URL is incomplete; copy it again with key and token")
 # The first entry that has one of its words in the answer counts.
 _CHAT_CAUSES: Final[dict[str, _Causes]] = {
     "telegram": (
@@ -30,7 +32,7 @@ _CHAT_CAUSES: Final[dict[str, _Causes]] = {
     "google-chat": (
         (
             ("api key", "valid token", "permission_denied", "unauthenticated", "not_found"),
-            phrase("the webhook was deleted, or its URL is incomplete; copy it again with key and token"),
+            _INCOMPLETE_URL,
         ),
     ),
     "text": ((("docs/publish/#authentication",), phrase("the topic needs an access token with the right to write")),),
@@ -52,11 +54,16 @@ def needs_body(settings: ChannelSettings) -> bool:
     return settings.kind == "webhook" and settings.format in _CHAT_CAUSES
 
 
-def of_request(settings: ChannelSettings, status: int, body: bytes) -> Message | None:
-    """Return why a webhook or a heartbeat was refused, or None if the answer does not tell."""
+def of_request(settings: ChannelSettings, query: str, status: int, body: bytes) -> Message | None:
+    """Return why a webhook or a heartbeat was refused, or None if the answer does not tell.
+
+    ``query`` is that of the channel's URL.
+    """
     if cause := _find(_CHAT_CAUSES.get(settings.format, ()), body):
         return cause
     expected = format_of(settings.origin)
+    if expected == "google-chat" and 400 <= status < 500 and {"key", "token"} - parse_qs(query).keys():
+        return _INCOMPLETE_URL
     if status == 400 and settings.kind == "webhook" and expected not in ("", settings.format):
         return phrase("this service needs --payload {format}", format=expected)
     if status in (401, 403):

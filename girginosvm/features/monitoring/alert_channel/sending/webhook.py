@@ -85,7 +85,7 @@ def _request(
             with client.getresponse() as response:
                 is_explained = response.status >= 400 and causes.needs_body(channel.settings)
                 said = _read_body(response, stream) if is_explained else b""
-                cause = causes.of_request(channel.settings, response.status, said)
+                cause = causes.of_request(channel.settings, url.query, response.status, said)
                 _require_success(response.status, connection.server, cause)
     except http.client.RemoteDisconnected:
         raise SendError(phrase("{server} has closed the connection", server=connection.server)) from None

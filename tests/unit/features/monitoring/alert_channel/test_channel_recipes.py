@@ -85,6 +85,7 @@ async def test_chat_gets_a_message_that_fits_and_stays_text(follow, reader: Read
             {
                 "--payload json": "needs --payload google-chat",
                 f"--payload google-chat --endpoint {SPACE}planted-key": "its URL is incomplete",
+                f"--endpoint {SPACE}planted-key&token=planted": "its URL is incomplete",
                 f"--endpoint {SPACE}planted": "its URL is incomplete",
             },
         ),

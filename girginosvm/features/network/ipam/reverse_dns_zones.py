@@ -15,6 +15,7 @@ Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 _LABEL_BITS: Final = {4: 8, 6: 4}  # by IP version (RFC 1035, 3.5; RFC 3596, 2.5)
 _ZONE: Final = re.compile(r"[a-z0-9_/-]{1,63}(?:\.[a-z0-9_/-]{1,63})+")
 _REVERSE_ZONE: Final = re.compile(r"(?:\d+\.)+in-addr\.arpa|(?:[0-9a-f]\.)+ip6\.arpa")
+_BLOCK: Final = re.compile(r"(\d{1,3})(?:([/-])(\d{1,3}))?")
 
 
 def record_names(network: Network, zone: str) -> Callable[[Address], str]:
@@ -29,7 +30,8 @@ def record_names(network: Network, zone: str) -> Callable[[Address], str]:
         return lambda address: address.reverse_pointer
     if _ZONE.fullmatch(zone):
         # RFC 2317 leaves the name of such a zone open. It can also be outside of the reverse tree.
-        if _is_classless(network) and (_is_in(zone, parent) or not zone.endswith(".arpa")):
+        is_below = _is_in(zone, parent) and not _is_other_block(zone.removesuffix(f".{parent}"), network)
+        if _is_classless(network) and (is_below or not zone.endswith(".arpa")):
             return lambda address: f"{address.reverse_pointer.partition('.')[0]}.{zone}"
         if _REVERSE_ZONE.fullmatch(zone) and any(_is_in(zone, name) for name in _zones_of(network)):
             return lambda address: address.reverse_pointer if _is_in(address.reverse_pointer, zone) else ""
@@ -53,6 +55,21 @@ def zone_warning(network: Network) -> str:
 
 def _is_classless(network: Network) -> bool:
     return isinstance(network, ipaddress.IPv4Network) and network.prefixlen > 24
+
+
+def _is_other_block(label: str, network: Network) -> bool:
+    """Return whether a label such as 64, 64/26, 64-26 or 64-127 names addresses that do not include the network."""
+    if not (match := _BLOCK.fullmatch(label)):
+        return False
+    first, last = network.network_address.packed[-1], network.broadcast_address.packed[-1]
+    start = int(match[1])
+    if not match[2]:
+        return not first <= start <= last
+    end = int(match[3])
+    if 24 <= end <= 32 and start <= first and last < start + 2 ** (32 - end):
+        return False
+    margin = int(network.num_addresses > 2)  # a range may leave out the network's own address and its broadcast
+    return match[2] == "/" or not (start <= first + margin and last - margin <= end)
 
 
 def _example_zone(network: Network) -> str:

@@ -539,6 +539,7 @@ export default {
   "{text} is not GROUP=ROLE; the roles are {roles}": "{text}, GRUP=ROL biçiminde değil; roller: {roles}",
   "{url} has no keys": "{url} adresinde anahtar yok",
   "{url} is no discovery document of OpenID Connect": "{url} bir OpenID Connect keşif belgesi değil",
+  "{reason}; check --server, and the realm or tenant in it": "{reason}; --server değerini ve içindeki realm ya da tenant adını denetleyin",
   "the new password must differ from the current one": "yeni parola şimdikinden farklı olmalı",
   "token {name}": "{name} token'ı",
   "girginosvm token revoke {name}; then create a token with another name and a new key": "girginosvm token revoke {name}; ardından başka bir ad ve yeni bir anahtarla token oluşturun",

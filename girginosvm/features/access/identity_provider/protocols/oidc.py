@@ -15,6 +15,7 @@ from urllib.parse import parse_qsl, quote_plus, urlencode, urlsplit
 import msgspec
 
 from girginosvm.core.system.server_connection import SendError
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.identity_provider.protocols import id_token, json_client
 from girginosvm.features.access.identity_provider.protocols.id_token import RejectedError
@@ -175,17 +176,22 @@ async def discover(settings: ProviderSettings) -> Metadata:
     answer = await json_client.send(url, settings.ca_cert)
     if answer.status != 200:
         reply = f"{answer.status} {said_in(answer.body)}".strip()
-        raise SendError(phrase("{server} has answered {reply}", server=url, reply=reply))
+        why = phrase("{server} has answered {reply}", server=url, reply=reply)
+        raise SendError(_with_advice(why) if answer.status < 500 else why)
     try:
         metadata = msgspec.convert(answer.body, Metadata)
     except msgspec.ValidationError:
-        raise SendError(phrase("{url} is no discovery document of OpenID Connect", url=url)) from None
+        raise SendError(_with_advice(phrase("{url} is no discovery document of OpenID Connect", url=url))) from None
     if "{tenantid}" in metadata.issuer:
         raise SendError(phrase("this address is for all tenants of Entra ID; put the ID of your tenant into it"))
     if metadata.issuer.rstrip("/") != settings.server.rstrip("/"):
         raise SendError(phrase("the provider calls itself {issuer}; give that as server", issuer=metadata.issuer[:200]))
     json_client.require_https(metadata.authorization_endpoint)  # the browser opens it
     return metadata
+
+
+def _with_advice(why: Message) -> Message:
+    return phrase("{reason}; check --server, and the realm or tenant in it", reason=why)
 
 
 def code_grant(flow: Flow, code: str) -> dict[str, str]:

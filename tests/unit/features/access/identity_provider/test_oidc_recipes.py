@@ -94,7 +94,8 @@ async def test_check_of_keycloak_names_the_cause(follow) -> None:
     assert f"refuses the redirect URI {ORIGIN}/sign-in-keycloak" in await site.cause_with()
     assert "Invalid client credentials" in await site.cause_with("--client-secret planted-wrong")
     realm = "--server https://id.example.com/realms/stuff --client-secret-file secret.txt"
-    assert "404 Realm does not exist" in await site.cause_with(realm)
+    cause = await site.cause_with(realm)
+    assert ("404 Realm does not exist" in cause, "--server" in cause) == (True, True)
 
 
 @pytest.mark.parametrize("method", ["basic", "post"])

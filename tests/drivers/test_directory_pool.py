@@ -72,6 +72,6 @@ async def test_new_pool_gets_its_selinux_type(tmp_path: Path, monkeypatch: pytes
     """Without SELinux, the kernel stores this attribute like any other."""
     monkeypatch.setattr(selinux, "is_enabled", lambda: True)
     pool = tmp_path / "pool"
-    await DirectoryVolumes().ensure_pool(str(pool))
+    await DirectoryVolumes().write_marker(str(pool))
     assert os.getxattr(pool, "security.selinux") == b"system_u:object_r:virt_image_t:s0\0"
     assert selinux.wrong_labels([(pool, selinux.POOL_TYPE)]) == ()

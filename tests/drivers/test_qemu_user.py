@@ -34,7 +34,7 @@ async def test_disk_files_belong_to_configured_qemu_user(host: LabHost) -> None:
     pool = host.root / "pool"
     disk = str(pool / "v.qcow2")
     volumes = DirectoryVolumes()
-    await volumes.ensure_pool(str(pool))
+    await volumes.write_marker(str(pool))
     await volumes.ensure(VolumeSpec(path=disk, format="qcow2", size_bytes=MIB))
     disk_stat = os.stat(disk)
     assert (disk_stat.st_uid, disk_stat.st_gid, disk_stat.st_mode & 0o777) == (0, QEMU_USER_ID, 0o640)

@@ -6,8 +6,9 @@ from collections.abc import Awaitable
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
-from girginosvm.core.host.pool_paths import default_format, disk_path, lvm_names, lvm_pool
+from girginosvm.core.host.pool_paths import disk_path, lvm_names, lvm_pool
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.hypervisor.storage_drivers import Volumes
 
 VM = "0a1b2c3d-0000-4000-8000-000000000001"
@@ -16,7 +17,7 @@ EXTENT_BYTES = 4 * MIB
 
 def spec(pool: str, number: int = 0, size_bytes: int = 2 * EXTENT_BYTES, disk_format: str = "") -> VolumeSpec:
     """A disk of ``VM``, by default in the format that disks have in this pool."""
-    disk_format = disk_format or default_format(pool)
+    disk_format = disk_format or kind_of(pool).format
     path = disk_path(pool, f"{VM}-{number}", disk_format)
     return VolumeSpec(path=path, format=disk_format, size_bytes=size_bytes, pool=pool)
 

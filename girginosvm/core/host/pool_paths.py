@@ -1,18 +1,17 @@
 """Paths of storage pools and of the disks in them.
 
 A pool is a directory, an LVM volume group (``/dev/GROUP``), or a thin pool in one (``/dev/GROUP/THIN_POOL``). Its path
-tells which. A logical volume is ``/dev/GROUP/NAME``, also in a thin pool.
+tells which (``core/storage/kinds.py``). A logical volume is ``/dev/GROUP/NAME``, also in a thin pool.
 """
 
 from __future__ import annotations
 
 import os
-from typing import Final, Literal
+from typing import Final
 
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-
-PoolKind = Literal["directory", "lvm", "lvm-thin"]
 
 DATA_DIRECTORY: Final = "/var/lib/girginosvm"
 # The default pool. Users may create further pools below it.
@@ -47,13 +46,6 @@ _SYSTEM_DIRECTORIES: Final = (
 _SHARED_DIRECTORIES: Final = ("/", "/home", "/opt", "/var", "/var/lib")
 
 
-def pool_kind(pool: str) -> PoolKind:
-    """Return the kind of the pool at this path."""
-    if not pool.startswith(_DEVICES):
-        return "directory"
-    return "lvm-thin" if lvm_names(pool)[1] else "lvm"
-
-
 def lvm_pool(group: str, thin_pool: str) -> str:
     """Return the path of a pool on LVM. ``thin_pool`` may be empty."""
     return f"{_DEVICES}{group}/{thin_pool}".rstrip("/")
@@ -68,15 +60,15 @@ def lvm_names(path: str) -> tuple[str, str]:
     return group, name
 
 
-def default_format(pool: str) -> str:
-    """Return the format that new disks of VMs have in this pool."""
-    return "qcow2" if pool_kind(pool) == "directory" else "raw"
+def place_of(path: str) -> str:
+    """Return the directory or volume group of a pool."""
+    group, _ = lvm_names(path)
+    return lvm_pool(group, "") if group else path
 
 
 def disk_path(pool: str, name: str, disk_format: str) -> str:
     """Return the path of a disk in this pool. Files have the format as their suffix."""
-    group, _ = lvm_names(pool)
-    return f"{_DEVICES}{group}/{name}" if group else f"{pool}/{name}.{disk_format}"
+    return f"{pool}/{name}.{disk_format}" if kind_of(pool).holds_files else f"{place_of(pool)}/{name}"
 
 
 def format_of(disk: str) -> str:
@@ -85,9 +77,10 @@ def format_of(disk: str) -> str:
 
 
 def path_on_host(path: str, root: str) -> str:
-    """Return the path of a pool or disk on a host. In test environments, directories are below another root; devices
-    never are."""
-    return path if path.startswith(_DEVICES) else os.path.join(root, path.lstrip("/"))
+    """Return the path of a pool or disk on a host. In test environments, the directories of a node are below
+    another root."""
+    kind = kind_of(path)
+    return os.path.join(root, path.lstrip("/")) if kind.holds_files and kind.reach == "node" else path
 
 
 def reserved_reason(path: str) -> Message | str:

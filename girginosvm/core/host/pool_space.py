@@ -3,8 +3,8 @@
 from typing import Final
 
 from girginosvm.core.host.host_types import PoolFacts
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.storage.kinds import kind_of
 
 # With less free space, what a full pool has stopped would be stopped again at once.
 _MIN_FREE_BYTES: Final = 64 * MIB
@@ -12,4 +12,4 @@ _MIN_FREE_BYTES: Final = 64 * MIB
 
 def is_full(pool: PoolFacts) -> bool:
     """Return whether a pool is full. A thick LVM pool never is: its volumes have all their space from the beginning."""
-    return pool.free_bytes < min(_MIN_FREE_BYTES, pool.capacity_bytes // 20) and pool_kind(pool.path) != "lvm"
+    return pool.free_bytes < min(_MIN_FREE_BYTES, pool.capacity_bytes // 20) and kind_of(pool.path).is_thin

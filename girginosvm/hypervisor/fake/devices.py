@@ -14,9 +14,10 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, ObservedVolume, PoolFacts, VolumeSpec
 from girginosvm.core.host.network_types import BridgeSpec, HostNetwork, HostNetworkUsage, ObservedBridge, RoutingSpec
 from girginosvm.core.host.networks import bridge_conflict
-from girginosvm.core.host.pool_paths import lvm_names, pool_kind
+from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.pools import FakePlaces, is_hidden, require_visible
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -121,7 +122,7 @@ class FakeVolumes:
 
     def _copy_origin(self, spec: VolumeSpec) -> int:
         """Returns the size of the origin. Tests can name directories in the section ``without_reflinks``."""
-        if pool_kind(spec.pool) == "lvm" or spec.pool in self._state.section("without_reflinks"):
+        if kind_of(spec.pool).snapshots == "none" or spec.pool in self._state.section("without_reflinks"):
             raise HostError("snapshot-unsupported", f"{spec.origin} cannot have snapshots in {spec.pool}")
         size_bytes: int | None = self._state.section("volumes").get(spec.origin)
         if size_bytes is None:

@@ -1,5 +1,4 @@
-"""The driver ``Volumes``: disks are files in directories. Each is built under a temporary name, flushed, then
-linked."""
+"""The driver of pools in directories. Each disk is built under a temporary name, flushed, then linked."""
 
 from __future__ import annotations
 
@@ -28,19 +27,33 @@ _FICLONE: Final = 0x40049409  # ioctl_ficlone(2)
 
 
 class DirectoryVolumes:
-    """The interface ``Volumes``. All paths are below ``root``. Without it no path is refused because of its name."""
+    """The interface ``PoolDriver``. All paths are below ``root``. Without it no path is refused because of its name."""
 
     def __init__(self, root: Path | None = None) -> None:
         self._root = root
         self._building: set[Path] = set()
 
-    async def ensure_pool(self, path: str) -> None:
-        """Create the directory with owner root, QEMU's group and mode 0755. An existing one keeps owner and mode.
-        Raises HostError ``pool-unsuitable`` for one that cannot be a pool, and does not change it."""
+    async def read_marker(self, place: str) -> str | None:
+        """Return the text in the marker file of a directory, or None if it has none."""
         try:
-            await asyncio.to_thread(pool_directory.ensure, Path(path), self._root)
+            return await asyncio.to_thread(pool_directory.read_marker, Path(place))
         except OSError as error:
-            raise HostError("pool-unwritable", f"{path}: {error.strerror}") from error
+            raise HostError("pool-unreadable", f"{place}: {error.strerror}") from error
+
+    async def write_marker(self, place: str) -> str:
+        """Create the directory with owner root, QEMU's group and mode 0755, and return its marker. An existing one
+        keeps owner and mode. Raises HostError ``pool-unsuitable`` for one that cannot be a pool, and leaves it."""
+        try:
+            return await asyncio.to_thread(pool_directory.write_marker, Path(place), self._root)
+        except OSError as error:
+            raise HostError("pool-unwritable", f"{place}: {error.strerror}") from error
+
+    async def list_disks(self, place: str) -> frozenset[str]:
+        """Return the paths of all files in a directory."""
+        return await asyncio.to_thread(lambda: frozenset(map(str, Path(place).glob("*"))))
+
+    async def require_pool(self, path: str) -> None:
+        """Raise nothing: a directory with its marker is a whole pool."""
 
     async def facts(self, path: str) -> PoolFacts:
         """Return free space and capacity. ``problem`` says why a directory cannot be used."""

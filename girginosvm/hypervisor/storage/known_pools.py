@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final, Protocol
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.pool_paths import lvm_names, lvm_pool
+from girginosvm.core.host.pool_paths import lvm_names, place_of
 from girginosvm.core.host.pool_types import PoolHistory, accept_command
 from girginosvm.hypervisor.storage import lvm
 
@@ -51,7 +51,7 @@ class KnownPools:
 
     async def require(self, path: str) -> None:
         """Raise HostError ``pool-unavailable`` or ``volume-group-missing`` unless the disks of the pool can be seen."""
-        place = _place_of(path)
+        place = place_of(path)
         recorded = self._places.recorded_marker(place)
         group, _ = lvm_names(place)
         if recorded == _GONE or (recorded is None and not group):
@@ -64,7 +64,7 @@ class KnownPools:
 
     async def recognize(self, path: str, history: PoolHistory | None) -> None:
         """Create and record a new pool, or record one of an earlier release. Raises as ``require`` does."""
-        place = _place_of(path)
+        place = place_of(path)
         recorded = self._places.recorded_marker(place)
         if history is not None and history.is_accepted:
             await self._accept(place)
@@ -97,11 +97,6 @@ class KnownPools:
 
     async def _take(self, place: str) -> None:
         self._places.record_marker(place, await self._places.write_marker(place))
-
-
-def _place_of(path: str) -> str:
-    group, _ = lvm_names(path)
-    return lvm_pool(group, "") if group else path
 
 
 def _unavailable(place: str, found: str | None) -> HostError:

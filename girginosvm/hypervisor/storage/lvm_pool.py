@@ -1,4 +1,4 @@
-"""The driver ``Volumes`` for pools on LVM: disks are logical volumes, in a volume group or in a thin pool.
+"""The driver of pools on LVM: disks are logical volumes, in a volume group or in a thin pool.
 
 Ours are named after their VM and have the tag ``girginosvm``. All others are left alone. A volume that is being filled
 has a second tag, which one change of LVM's metadata removes when all data is on the disk.
@@ -29,12 +29,24 @@ _FULL_PHRASES: Final = ("insufficient free space", "reached threshold", "No spac
 
 
 class LvmVolumes:
-    """The interface ``Volumes`` for paths below /dev."""
+    """The interface ``PoolDriver`` for paths below /dev."""
 
     def __init__(self) -> None:
         self._building: set[str] = set()
 
-    async def ensure_pool(self, path: str) -> None:
+    async def read_marker(self, place: str) -> str | None:
+        """Return the UUID of a volume group, or None if the host does not have it."""
+        return await lvm.group_uuid(lvm_names(place)[0])
+
+    async def write_marker(self, place: str) -> str:
+        """Return the UUID of a volume group. Raises HostError ``volume-group-missing``."""
+        return (await lvm.find_pool(place)).filesystem
+
+    async def list_disks(self, place: str) -> frozenset[str]:
+        """Return the paths of all logical volumes of a volume group."""
+        return frozenset(volume.path for volume in await lvm.list_volumes(lvm_names(place)[0]))
+
+    async def require_pool(self, path: str) -> None:
         """Raise HostError ``volume-group-missing`` or ``thin-pool-missing``, unless the pool exists."""
         await lvm.find_pool(path)
 
@@ -90,7 +102,7 @@ class LvmVolumes:
                 await run("blkdiscard", path, timeout_s=lvm.time_limit_s(volume.size_bytes))
         await lvm.remove(volume)
 
-    async def remove_leftovers(self, path: str) -> tuple[str, ...]:
+    async def remove_leftovers(self, path: str, vms: Collection[str] | None = None) -> tuple[str, ...]:
         """Delete unfinished volumes, except those in progress. Only this process creates volumes.
 
         The host also gives up the arrays of guests that it has assembled before an upgrade, or early in its boot.

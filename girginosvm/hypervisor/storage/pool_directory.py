@@ -38,7 +38,7 @@ def ensure(path: Path, root: Path | None = None) -> None:
         os.close(os.open(path / MARKER, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o644))
 
 
-def write_marker(path: Path, root: Path) -> str:
+def write_marker(path: Path, root: Path | None) -> str:
     """Make a pool of the directory as ``ensure`` does, and return its marker. One that it has already stays."""
     ensure(path, root)
     if marker := read_marker(path):

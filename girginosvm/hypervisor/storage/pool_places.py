@@ -2,50 +2,38 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import hashlib
+from collections.abc import Callable
 from pathlib import Path
 
 from girginosvm.core.errors import HostError, disk_error
-from girginosvm.core.host.pool_paths import DATA_DIRECTORY, lvm_names
+from girginosvm.core.host.pool_paths import DATA_DIRECTORY
 from girginosvm.core.system.durable_files import fsync_path, write_file
-from girginosvm.hypervisor.storage import lvm, pool_directory
+from girginosvm.hypervisor.storage.pool_drivers import PoolDriver
 
 
 class HostPlaces:
-    """The interface ``Places``. The marker of a volume group is its UUID.
+    """The interface ``Places``.
 
     Each record is a file in ``pools/``. One that a crash has left empty makes the node identify the pool again.
     """
 
-    def __init__(self, root: Path) -> None:
-        self._root = root
+    def __init__(self, root: Path, driver: Callable[[str], PoolDriver]) -> None:
+        self._driver = driver
         self._records = root / DATA_DIRECTORY.lstrip("/") / "pools"
 
     async def read_marker(self, place: str) -> str | None:
         """See ``Places``."""
-        if group := lvm_names(place)[0]:
-            return await lvm.group_uuid(group)
-        try:
-            return await asyncio.to_thread(pool_directory.read_marker, Path(place))
-        except OSError as error:
-            raise HostError("pool-unreadable", f"{place}: {error.strerror}") from error
+        return await self._driver(place).read_marker(place)
 
     async def write_marker(self, place: str) -> str:
         """See ``Places``."""
-        if lvm_names(place)[0]:
-            return (await lvm.find_pool(place)).filesystem
-        try:
-            return await asyncio.to_thread(pool_directory.write_marker, Path(place), self._root)
-        except OSError as error:
-            raise HostError("pool-unwritable", f"{place}: {error.strerror}") from error
+        return await self._driver(place).write_marker(place)
 
     async def list_disks(self, place: str) -> frozenset[str]:
         """See ``Places``."""
-        if group := lvm_names(place)[0]:
-            return frozenset(volume.path for volume in await lvm.list_volumes(group))
-        return await asyncio.to_thread(lambda: frozenset(map(str, Path(place).glob("*"))))
+        return await self._driver(place).list_disks(place)
 
     def recorded_marker(self, place: str) -> str | None:
         """See ``Places``."""

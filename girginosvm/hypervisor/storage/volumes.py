@@ -1,4 +1,4 @@
-"""The driver ``Volumes`` of a real host: the path of a pool or disk decides whether it is on LVM or in a directory."""
+"""The driver ``Volumes`` of a real host, which passes each call on to the driver of its kind of pool."""
 
 from __future__ import annotations
 
@@ -10,13 +10,12 @@ from pathlib import Path
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, ObservedVolume, PoolFacts, VolumeSpec
-from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.pool_types import PoolHistory
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.hypervisor.storage import disk_reuse
 from girginosvm.hypervisor.storage.backing_chain import read_chain
-from girginosvm.hypervisor.storage.directory_pool import DirectoryVolumes
 from girginosvm.hypervisor.storage.known_pools import KnownPools
-from girginosvm.hypervisor.storage.lvm_pool import LvmVolumes
+from girginosvm.hypervisor.storage.pool_drivers import PoolDrivers
 from girginosvm.hypervisor.storage.pool_places import HostPlaces
 
 
@@ -27,18 +26,13 @@ class HostVolumes:
     """
 
     def __init__(self, root: Path) -> None:
-        self._directories = DirectoryVolumes(root)
-        self._lvm = LvmVolumes()
-        self._known = KnownPools(HostPlaces(root))
-
-    def _driver(self, path: str) -> DirectoryVolumes | LvmVolumes:
-        return self._lvm if lvm_names(path)[0] else self._directories
+        self._driver = PoolDrivers(root).for_path
+        self._known = KnownPools(HostPlaces(root, self._driver))
 
     async def ensure_pool(self, path: str, history: PoolHistory | None = None) -> None:
         """See ``Volumes``."""
         await self._known.recognize(path, history)
-        if lvm_names(path)[0]:
-            await self._lvm.ensure_pool(path)
+        await self._driver(path).require_pool(path)
 
     async def facts(self, path: str) -> PoolFacts:
         """See ``Volumes``."""
@@ -88,13 +82,11 @@ class HostVolumes:
         """See ``Volumes``."""
         chain = await asyncio.to_thread(read_chain, path)
         for file in (path, *chain):
-            if not lvm_names(file)[0]:  # the disks of pools on LVM are raw
+            if kind_of(file).has_linked_clones:
                 await self._known.require(os.path.dirname(file))
         return chain
 
     async def remove_leftovers(self, path: str, vms: Collection[str] | None = None) -> tuple[str, ...]:
         """See ``Volumes``."""
         await self._known.require(path)
-        if lvm_names(path)[0]:
-            return await self._lvm.remove_leftovers(path)
-        return await self._directories.remove_leftovers(path, vms)
+        return await self._driver(path).remove_leftovers(path, vms)

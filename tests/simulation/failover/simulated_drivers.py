@@ -26,6 +26,9 @@ class MemoryState:
     def section(self, name):
         return self._sections[name]
 
+    def replace_section(self, name, section):
+        self._sections[name] = section
+
     @contextmanager
     def edit(self, name):
         yield self._sections[name]

@@ -52,11 +52,11 @@ class LabCluster(Startable):
         self.switch.stop()
         shutil.rmtree(self.state, ignore_errors=True)
 
-    def start_nodes(self, tiny_image: Path) -> None:
+    def start_nodes(self, tiny_image: Path, **variables: str) -> None:
         """Start girginosvm on every host as a cluster of one, with the tiny image and the network ``lab``."""
         for node in self.nodes.values():
             node.write_settings({"tiny": tiny_image})
-            node.launch()
+            node.launch(**variables)
         for node in self.nodes.values():
             node.wait_ready()
             node("image", "pull", "tiny")

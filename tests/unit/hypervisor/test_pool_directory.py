@@ -23,7 +23,7 @@ async def refused(root: Path, path: Path) -> str:
     """The words of the refusal; nothing has changed."""
     before = looks(path)
     with pytest.raises(HostError) as fault:
-        await DirectoryVolumes(root).ensure_pool(str(path))
+        await DirectoryVolumes(root).write_marker(str(path))
     assert fault.value.code == "pool-unsuitable"
     assert looks(path) == before
     return fault.value.detail
@@ -57,7 +57,7 @@ async def test_pool_refuses_directory_writable_by_others(tmp_path: Path) -> None
     shared.chmod(0o777)
     assert "other users" in await refused(tmp_path, shared)
     with pytest.raises(HostError, match="other users"):
-        await DirectoryVolumes(tmp_path).ensure_pool(str(shared / "new"))
+        await DirectoryVolumes(tmp_path).write_marker(str(shared / "new"))
     assert looks(shared)[3] == []
 
 
@@ -66,21 +66,21 @@ async def test_empty_directory_becomes_pool_with_same_mode(tmp_path: Path) -> No
     (pool / "lost+found").mkdir(parents=True)
     pool.chmod(0o711)
     volumes = DirectoryVolumes(tmp_path)
-    await volumes.ensure_pool(str(pool))
+    await volumes.write_marker(str(pool))
     (pool / "notes.txt").touch()  # from now on it is a pool, whatever else somebody puts there
-    await volumes.ensure_pool(str(pool))
+    await volumes.write_marker(str(pool))
     assert pool.stat().st_mode & 0o777 == 0o711
     assert await volumes.observe(str(pool)) == ()
 
 
 async def test_pool_of_old_release_is_recognized_by_disks(tmp_path: Path) -> None:
     volumes, new, old = DirectoryVolumes(tmp_path), tmp_path / "srv/a/b", tmp_path / "old"
-    await volumes.ensure_pool(str(new))
+    await volumes.write_marker(str(new))
     assert new.stat().st_mode & 0o777 == 0o755
     old.mkdir(mode=0o700)
     for name in (DISK, "debian.iso"):
         (old / name).touch()
-    await volumes.ensure_pool(str(old))
+    await volumes.write_marker(str(old))
     assert old.stat().st_mode & 0o777 == 0o700
 
 
@@ -89,5 +89,5 @@ async def test_old_pool_in_reserved_directory_stays_usable(tmp_path: Path) -> No
     pool.mkdir()
     await refused(tmp_path, pool)
     (pool / DISK.upper().replace(DISK[:36].upper(), DISK[:36])).touch()
-    await DirectoryVolumes(tmp_path).ensure_pool(str(pool))
+    await DirectoryVolumes(tmp_path).write_marker(str(pool))
     assert [one.format for one in await DirectoryVolumes().observe(str(pool))] == ["qcow2"]

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.destination.records import all_destinations
 from girginosvm.features.cluster.node.records import all_nodes
@@ -43,7 +44,7 @@ def _names(db: Database) -> Iterator[tuple[str, list[tuple[str, ...]]]]:
     yield "destination", [(name, at.host, at.user, at.bucket, at.access_key, at.path) for name, at in places]
     yield "network", [(row.name, row.bridge, row.project) for row in all_networks(db) if row.kind != "vpc"]
     pools = db.mapping("SELECT name, path FROM pool ORDER BY name")
-    yield "pool", [(name, *(path.split("/")[2:] if path.startswith("/dev/") else ())) for name, path in pools.items()]
+    yield "pool", [(name, *(() if kind_of(path).holds_files else path.split("/")[2:])) for name, path in pools.items()]
     yield "node", [(node.name, node.hostname) for node in sorted(all_nodes(db), key=lambda node: node.name)]
 
 

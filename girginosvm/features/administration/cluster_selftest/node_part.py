@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from girginosvm.core.backup.vm_jobs import DeleteRepository
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.cluster_selftest import plan
@@ -155,7 +154,7 @@ class NodePart:
             return
         is_used = await context.read(lambda reader: plan.has_disks_in(reader, pool.id, context.node))
         is_elsewhere = await context.read(lambda reader: bool(plan.nodes_with_pool(reader, pool.id)))
-        if pool_kind(pool.path) != "directory" and not facts.capacity_bytes and is_elsewhere and not is_used:
+        if not pool.kind.holds_files and not facts.capacity_bytes and is_elsewhere and not is_used:
             raise StepError("left-out", facts.problem)
         advice = phrase("check how it is mounted, and look for errors of its disk: findmnt; dmesg")
         raise StepError("failed", phrase("the pool cannot take disks: {why}", why=facts.problem), advice)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.host.probes import PROBE_PORT, ProbePath
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.features.administration.cluster_selftest.records import (
@@ -64,7 +63,7 @@ def links(reader: Reader, node: str, peer: str) -> list[Link]:
 def pools(reader: Reader) -> list[Pool]:
     """Return all pools, directories first."""
     found = reader.load(Pool, "SELECT * FROM pool ORDER BY created_index, id")
-    return sorted(found, key=lambda pool: pool_kind(pool.path) != "directory")
+    return sorted(found, key=lambda pool: not pool.kind.holds_files)
 
 
 def nodes_with_pool(reader: Reader, pool: str) -> list[str]:

@@ -7,7 +7,6 @@ import secrets
 from typing import Final
 
 from girginosvm.core.errors import NotFound
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -105,7 +104,7 @@ class GuestSteps:
 
     async def revert_to_snapshot(self, pool: Pool) -> Message:
         """Take a snapshot, write another marker, and revert. A VM with a snapshot could not be replicated."""
-        if pool_kind(pool.path) == "lvm":
+        if pool.kind.snapshots == "none":
             raise StepError("left-out", phrase("a volume group without a thin pool has no snapshots"))
         await self._runner.carry_out(CreateSnapshot(vm=self._vm, name=_SNAPSHOT))
         saved = self._marker

@@ -14,7 +14,6 @@ from girginosvm.features.backup.cluster_restore import copies
 from girginosvm.features.backup.cluster_restore.contest import Claim, newcomer_wins
 from girginosvm.features.backup.cluster_restore.notes import member_name
 from girginosvm.features.replication.replica import returning_copies
-from girginosvm.features.replication.replica.service import is_device
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.storage.pool import service as storage
@@ -56,7 +55,7 @@ def replaces(tx: Tx, present: Vm, node: str, found: Return) -> bool:
     if not newcomer_wins(claim, Claim(generation=found.generation, has_guest=found.has_guest)):
         return False
     for disk in disks_of(tx, present.id):
-        if not is_device(disk.path):
+        if disk.is_volume:
             retain_disk(tx, present, disk)
     for holder, copy in returning_copies.retain_all(tx, present.id, present.name).items():
         copies.store_waiting(tx, holder, copy)
@@ -69,7 +68,7 @@ def replaces(tx: Tx, present: Vm, node: str, found: Return) -> bool:
 def give_way(tx: Tx, present: Vm, node: str, found: Return, disks: tuple[ImportedDisk, ...]) -> None:
     """Keep what ``node`` has of a VM that stays on another node. Its replicated disks follow as a returning copy."""
     for disk in disks:
-        if not is_device(disk.path):
+        if disk.is_volume:
             pool, image = row_copies.pool_id(tx, disk.pool), "" if disk.full_copy else disk.image
             storage.retain_disk(
                 tx,

@@ -7,7 +7,6 @@ from typing import Final, NoReturn
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PoolFacts
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
@@ -29,7 +28,7 @@ def scratch_pool(reader: Reader, vm: str) -> Pool:
     pools += filter(None, [find_pool_by_name(reader, "default")])
     pools += reader.load(Pool, "SELECT * FROM pool ORDER BY name")
     for pool in pools:
-        if pool_kind(pool.path) == "directory":
+        if pool.kind.holds_files:
             return pool
     raise HostError("pool-missing", phrase("a backup needs a storage pool that is a directory"))
 

@@ -127,17 +127,16 @@ def _take_user_data(tx: Tx, vm: str) -> str | None:
 def _release_old_disks(tx: Tx, vm: Vm, *, purge: bool) -> None:
     """Replicated disks are retained or deleted when their nodes have taken them out of DRBD."""
     snapshots.leave_in_disks(tx, vm, purge=purge)
-    is_replicated = replicas.uses_replicas(tx, vm.id)
-    if is_replicated:
-        standby = replicas.other_node(tx, vm.id, vm.node)
-        tx.execute("INSERT OR REPLACE INTO restore_replication VALUES (?, ?)", (vm.id, standby))
-        protections.end_protection(tx, vm.id)
-        replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=not purge)
-    for disk in disks_of(tx, vm.id):
-        if is_replicated:
-            rows.delete_disk(tx, vm.id, disk.n)
-        else:
+    if not replicas.uses_replicas(tx, vm.id):
+        for disk in disks_of(tx, vm.id):
             rows.release_disk(tx, vm, disk, purge=purge)
+        return
+    standby = replicas.other_node(tx, vm.id, vm.node)
+    tx.execute("INSERT OR REPLACE INTO restore_replication VALUES (?, ?)", (vm.id, standby))
+    protections.end_protection(tx, vm.id)
+    replicas.release_deleted_vm(tx, vm.id, vm.node, keeps_disks=not purge)
+    for disk in disks_of(tx, vm.id):
+        rows.delete_disk(tx, vm.id, disk.n)
 
 
 class InPlacePlan(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from girginosvm.core.errors import Conflict
-from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.storage.pool.records import Pool
@@ -17,7 +16,7 @@ def require_possible(backup: StoredBackup, pools: Iterable[Pool]) -> None:
         detail = phrase("the backup was found damaged: {reason}", reason=backup.damage)
         raise Conflict("live-restore-refused", detail, hint=phrase("leave out --live"))
     for pool in pools:
-        if default_format(pool.path) != "qcow2":
+        if not (pool.kind.holds_files and pool.kind.has_linked_clones):
             raise Conflict(
                 "live-restore-refused",
                 phrase("a live restore needs qcow2 files, which storage pool {name} cannot have", name=pool.name),

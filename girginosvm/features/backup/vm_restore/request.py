@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from girginosvm.core.errors import NotFound
-from girginosvm.core.host.pool_paths import default_format, disk_path
+from girginosvm.core.host.pool_paths import disk_path
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic
@@ -91,8 +91,8 @@ def new_disks(tx: Tx, vm: str, pools: Mapping[SavedDisk, Pool]) -> list[Disk]:
             vm=vm,
             n=disk.number,
             pool=pool.id,
-            path=disk_path(pool.path, f"{vm}-{disk.number}-{serial}", default_format(pool.path)),
-            format=default_format(pool.path),
+            path=disk_path(pool.path, f"{vm}-{disk.number}-{serial}", pool.kind.format),
+            format=pool.kind.format,
             size_bytes=disk.size_bytes,
             image="",
             image_format="",

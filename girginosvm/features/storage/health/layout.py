@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from girginosvm.core.host.disk_types import ScanOrder
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -65,7 +66,7 @@ def load_layout(reader: Reader, context: NodeContext) -> Layout:
     volumes = [
         Volume(
             vm=row.vm,
-            path=row.path if row.path.startswith("/dev/") else context.host_path(row.path.rpartition("/")[0]),
+            path=context.host_path(row.path.rpartition("/")[0]) if kind_of(row.path).holds_files else row.path,
             pool=row.pool and context.host_path(row.pool),
         )
         for row in reader.load(Volume, _VOLUMES, (context.node,))

@@ -10,8 +10,8 @@ from collections.abc import Collection
 from typing import Final
 
 from girginosvm.core.host.disk_types import ScannedArray, SmartValues, Space
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.parsing.units import GIB, MIB, format_size
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.storage.health.history import DAY_MS, KnownDisk
@@ -114,7 +114,7 @@ def check_array(array: ScannedArray) -> Findings:
 def check_pool(pool: LocalPool, space: Space, before: Collection[str]) -> Findings:
     """Return the findings of a pool's space. The volumes of a volume group have all their space from the beginning, so
     a full one stops no VM."""
-    full_bytes = 0 if pool_kind(pool.path) == "lvm" else space.capacity_bytes // 100
+    full_bytes = space.capacity_bytes // 100 if kind_of(pool.path).is_thin else 0
     return _check_space(space, full_bytes, space.capacity_bytes * pool.reserve_percent // 100, before)
 
 

@@ -5,6 +5,7 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, Query, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.storage.disks import is_drbd_device_sql
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -16,10 +17,10 @@ from girginosvm.state.tx import Tx
 
 MAX_LOST: Final = 5000  # as many as fit into a command
 # The disks that a node has in the pools at a path.
-_DISKS: Final = """
+_DISKS: Final = f"""
 SELECT d.vm, d.kind, d.path FROM (
   SELECT vm.name AS vm, 'disk' AS kind, path, pool FROM vm JOIN vm_disk ON vm_disk.vm = vm.id
-    WHERE node = ?1 AND path NOT LIKE '/dev/drbd%'
+    WHERE node = ?1 AND NOT {is_drbd_device_sql("path")}
   UNION SELECT name, 'copy', backing, pool FROM replica JOIN replica_disk USING (vm) JOIN replica_set USING (vm)
     WHERE node = ?1
   UNION SELECT vm_name, 'retained', path, pool FROM disk_kept WHERE node = ?1

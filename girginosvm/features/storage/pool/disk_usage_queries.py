@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.action import ListParameters
+from girginosvm.core.storage.disks import is_drbd_device_sql
 from girginosvm.features.storage.pool.disk_usage_requests import DiskKind, DiskUsage, DiskUsagePage
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -17,13 +18,13 @@ Measurements = dict[str, int]
 
 # The data of a replicated disk is in its backing volume, which has the same path on each of its nodes. SQLite reads
 # only the rows of a page from the union of these two queries if each column has the same type in both.
-_OF_VMS: Final = """
+_OF_VMS: Final = f"""
 SELECT CAST(vm.id || '/' || d.n || '/' || ifnull(copy.node, vm.node) AS TEXT) AS id, vm.created_index,
   vm.name AS vm_name, vm.id AS vm, vm.project, d.n, iif(copy.node <> vm.node, 'copy', 'disk') AS kind,
   CAST(ifnull(copy.node, vm.node) AS TEXT) AS node, CAST(ifnull(r.pool, d.pool) AS TEXT) AS pool,
   CAST(ifnull(r.backing, d.path) AS TEXT) AS path, d.size_bytes
 FROM vm CROSS JOIN vm_disk d ON d.vm = vm.id
-  LEFT JOIN replica_disk r ON r.vm = d.vm AND r.n = d.n AND d.path LIKE '/dev/drbd%'
+  LEFT JOIN replica_disk r ON r.vm = d.vm AND r.n = d.n AND {is_drbd_device_sql("d.path")}
   LEFT JOIN replica copy ON copy.vm = r.vm"""
 _RETAINED: Final = """
 SELECT k.id, k.created_index, k.vm_name, CAST('' AS TEXT), k.project, CAST(NULL AS INTEGER),

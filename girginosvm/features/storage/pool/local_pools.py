@@ -9,6 +9,7 @@ from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.pool_types import PoolHistory
+from girginosvm.core.storage.disks import is_drbd_device_sql
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -16,9 +17,9 @@ from girginosvm.state.records import Record
 # A pool on a server that does not answer delays the start of the agent by this time.
 _IDENTIFY_TIMEOUT_S: Final = 10.0
 # The disks that have been created on a node, with their pools.
-_CREATED_DISKS = """
+_CREATED_DISKS = f"""
 SELECT pool, path FROM vm JOIN vm_disk ON vm_disk.vm = vm.id JOIN vm_found f ON f.vm = vm.id
-  WHERE node = ?1 AND f.generation > 0 AND doomed = '' AND path NOT LIKE '/dev/drbd%'
+  WHERE node = ?1 AND f.generation > 0 AND doomed = '' AND NOT {is_drbd_device_sql("path")}
 UNION SELECT pool, backing FROM replica JOIN replica_disk USING (vm) WHERE node = ?1 AND created AND NOT removing
 UNION SELECT pool, path FROM disk_kept WHERE node = ?1"""
 

@@ -7,7 +7,6 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.service import get_node
@@ -67,7 +66,7 @@ class SetPoolOvercommit(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> Overcommit:
         pool = get_pool(tx, self.pool)
-        if self.percent > 100 and pool_kind(pool.path) == "lvm":
+        if self.percent > 100 and not pool.kind.is_thin:
             detail = phrase(
                 "cannot overcommit pool {name}: disks in a volume group take their full size; use a thin pool",
                 name=pool.name,

@@ -6,6 +6,7 @@ from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.storage.kinds import kind_name_sql
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.service import node_names, stale_nodes
 from girginosvm.features.shared.timestamps import rfc3339
@@ -17,8 +18,7 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
 _SQL: Final = """
-SELECT pool.*, CASE WHEN path LIKE '/dev/%/%' THEN 'lvm-thin' WHEN path LIKE '/dev/%' THEN 'lvm' ELSE 'directory' END
-    AS kind,
+SELECT pool.*, {kind} AS kind,
   ifnull((SELECT percent FROM pool_overcommit WHERE pool = pool.id), 100) AS overcommit_percent,
   ifnull((SELECT sum(capacity_bytes) FROM pool_found WHERE pool_found.pool = pool.id), 0) AS capacity_bytes,
   ifnull((SELECT sum(free_bytes) FROM pool_found WHERE pool_found.pool = pool.id), 0) AS free_bytes,
@@ -32,7 +32,6 @@ COLUMNS: Final = {name: name for name in ("id", "name", "kind", "path", "capacit
 class _ListedPool(records.Pool, frozen=True, kw_only=True):
     """A row of ``_SQL``: a pool with its sizes and problems on all nodes together."""
 
-    kind: str
     overcommit_percent: int
     capacity_bytes: int
     free_bytes: int
@@ -49,6 +48,10 @@ class _ReportedSpace(Record, frozen=True, kw_only=True):
     booked_bytes: int
     problem: str
     problem_code: str = ""
+
+
+def _sql() -> str:
+    return _SQL.format(kind=kind_name_sql("path"))
 
 
 def pools_by_node(reader: Reader, *pools: str) -> dict[str, list[PoolOnNode]]:
@@ -90,7 +93,7 @@ def to_response(row: _ListedPool, nodes: list[PoolOnNode], available: dict[str, 
     return Pool(
         id=row.id,
         name=row.name,
-        kind=row.kind,
+        kind=row.kind.name,
         path=row.path,
         reserve_percent=row.reserve_percent,
         overcommit_percent=row.overcommit_percent,
@@ -146,7 +149,7 @@ class ListPools(ListQuery, frozen=True, kw_only=True):
     """A storage pool is a place for disks on every node: a directory, an LVM volume group or a thin pool."""
 
     def fetch(self, reader: Reader) -> Pools:
-        rows, cursor = load_page(_ListedPool, reader, _SQL, COLUMNS, self)
+        rows, cursor = load_page(_ListedPool, reader, _sql(), COLUMNS, self)
         nodes = pools_by_node(reader, *(row.id for row in rows))
         return Pools(
             [to_response(row, nodes[row.id], available_bytes_by_node(reader, row.id)) for row in rows],
@@ -170,7 +173,7 @@ class ShowPool(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Pool:
         pool = get_pool(reader, self.pool).id
-        (row,) = reader.load(_ListedPool, f"{_SQL} WHERE id = ? ORDER BY id", (pool,))
+        (row,) = reader.load(_ListedPool, f"{_sql()} WHERE id = ? ORDER BY id", (pool,))
         return to_response(row, pools_by_node(reader, pool)[pool], available_bytes_by_node(reader, pool))
 
 

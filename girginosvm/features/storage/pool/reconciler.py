@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PoolFacts, PowerState
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.host.pool_types import POOL_AWAY_CODES, PoolHistory, accept_command
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.large_inputs import compute
@@ -175,11 +175,10 @@ class StorageReconciler:
 
         async def measure() -> tuple[int, PoolFacts]:
             await volumes.ensure_pool(path, history)
-            if is_directory := pool_kind(path) == "directory" and not self._context.settings.fake_host:
+            if self._announces_itself(path):
                 await asyncio.to_thread(pool_users.announce, Path(path), self._context.node, self._context.node_name)
             if path not in self._cleaned:
-                vms = await self._own_vms_if_shared(path) if is_directory else None
-                for leftover in await volumes.remove_leftovers(path, vms):
+                for leftover in await volumes.remove_leftovers(path, await self._own_vms_if_shared(path)):
                     self._context.log.info("storage.leftover-deleted", path=leftover)
                 self._cleaned.add(path)
             # Volumes are measured first, so that what a guest writes in between does not count as free.
@@ -204,12 +203,20 @@ class StorageReconciler:
             filesystem=facts.filesystem,
         )
 
+    def _announces_itself(self, path: str) -> bool:
+        """Return whether a pool is a directory that is meant for one node, but that others may have mounted, too."""
+        kind = kind_of(path)
+        return kind.holds_files and kind.reach == "node" and not self._context.settings.fake_host
+
     async def _own_vms_if_shared(self, path: str) -> frozenset[str] | None:
-        """Return the VMs whose unfinished files in a directory are this node's; None if no other node uses it."""
+        """Return the VMs whose unfinished volumes in a pool are this node's; None if no other node uses it."""
         context = self._context
-        if not await asyncio.to_thread(pool_users.other_users, Path(path), context.node, context.node_name):
-            return None
-        return frozenset(await context.read(lambda reader: reader.column(_ONLY_HERE, (context.node,))))
+        is_shared = kind_of(path).reach == "cluster"
+        if self._announces_itself(path):
+            is_shared = bool(
+                await asyncio.to_thread(pool_users.other_users, Path(path), context.node, context.node_name)
+            )
+        return frozenset(await context.read(lambda db: db.column(_ONLY_HERE, (context.node,)))) if is_shared else None
 
     async def _report(self, pool: LocalPool, report: ReportPool, bookings: Bookings) -> None:
         """Send a report that has news, and end an acceptance."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from girginosvm.core.storage.kinds import StorageKind, kind_of
 from girginosvm.state.records import Database, Record
 
 
@@ -12,6 +13,11 @@ class Pool(Record, frozen=True, kw_only=True):
     name: str
     path: str
     reserve_percent: int
+
+    @property
+    def kind(self) -> StorageKind:
+        """What the pool can do."""
+        return kind_of(self.path)
 
 
 class RetainedDisk(Record, frozen=True, kw_only=True, rename={"retained_at_ms": "at_ms"}):

@@ -3,7 +3,7 @@
 import msgspec
 
 from girginosvm.core.errors import InUse, NotFound
-from girginosvm.core.host.pool_paths import pool_kind
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.placement_types import PoolSpace
 from girginosvm.features.storage.pool import legacy
@@ -146,7 +146,7 @@ def pool_directories(reader: Reader, node: str) -> tuple[str, ...]:
     paths = reader.column(
         "SELECT path FROM pool_found f JOIN pool ON pool.id = f.pool WHERE f.node = ? ORDER BY path", (node,)
     )
-    return tuple(path for path in paths if pool_kind(path) == "directory")
+    return tuple(path for path in paths if kind_of(path).holds_files)
 
 
 def reported_pools(reader: Reader, node: str) -> tuple[PoolReport, ...]:

@@ -9,7 +9,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
 from girginosvm.core.host.host_types import DiskBus, GuestOs, NicModel, ObservedNic
-from girginosvm.core.host.pool_paths import default_format, format_of
+from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.processor import service as processors
@@ -103,7 +103,7 @@ class BookConversion(_Report, frozen=True, kw_only=True):
         pool, paths = storage.get_pool(tx, task.pool), []
         require_space(tx, vm.node, pool.id, sum(disk.copy_bytes for disk in self.hardware.disks))
         for number, disk in enumerate(self.hardware.disks):
-            path = target_path(pool.path, vm.id, number, vm.generation + 1, default_format(pool.path))
+            path = target_path(pool.path, vm.id, number, vm.generation + 1, pool.kind.format)
             storage.insert_retained_disk(
                 tx, vm.node, path, pool=pool.id, size_bytes=disk.copy_bytes, image="", vm_name=vm.name, vm=vm.id
             )

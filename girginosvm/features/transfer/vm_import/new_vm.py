@@ -6,7 +6,8 @@ from msgspec.structs import replace
 
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import Problem
-from girginosvm.core.host.pool_paths import default_format, disk_path
+from girginosvm.core.host.pool_paths import disk_path
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -82,8 +83,8 @@ def _insert_disk(tx: Tx, vm: str, number: int, pool: str, size_bytes: int) -> No
         vm=vm,
         n=number,
         pool=pool,
-        path=disk_path(place, f"{vm}-{number}", default_format(place)),
-        format=default_format(place),
+        path=disk_path(place, f"{vm}-{number}", kind_of(place).format),
+        format=kind_of(place).format,
         size_bytes=size_bytes,
         image="",
         image_format="",

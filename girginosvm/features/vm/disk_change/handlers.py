@@ -9,9 +9,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -67,7 +67,7 @@ def _is_filling(parts: list[DiskChange]) -> bool:
     """Return whether the nodes write a new volume, or the zeros with which a logical volume is extended."""
     steps = {part.step for part in parts}
     if "extend" in steps:
-        return bool(lvm_names(parts[0].backing)[0])
+        return not kind_of(parts[0].backing).holds_files
     return "creating" in steps and "create" not in steps
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import Conflict, Unavailable
-from girginosvm.core.host.pool_paths import disk_path, lvm_names
+from girginosvm.core.host.pool_paths import disk_path
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.replication.protection import service as protections
@@ -79,7 +80,7 @@ def begin_growth(tx: Tx, vm: Vm, number: int, size_bytes: int) -> None:
     added_bytes, larger = size_bytes - disk.size_bytes, msgspec.structs.replace(disk, size_bytes=size_bytes)
     for node in replicas.replica_nodes(tx, vm.id) if added_bytes else ():
         require_space(tx, node, disk.pool, added_bytes)
-        step = "extend" if node != vm.node or lvm_names(disk.backing)[0] else "extended"
+        step = "extend" if node != vm.node or not kind_of(disk.backing).holds_files else "extended"
         _insert(tx, vm, node, larger, step=step, booked_bytes=added_bytes)
 
 

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse, SafetyCheckFailed
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.host.pool_paths import default_format, format_of
+from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import customer_of_project
@@ -123,7 +123,7 @@ class AttachDisk(Command, frozen=True, kw_only=True):
             backing = changes.begin_new_disk(tx, row, number, pool=pool.id, size_bytes=retained.size_bytes)
             return tasks.start_task(tx, row, ReplicateRetainedDiskTask(number=number, backing=backing, held_disks=held))
         image = find_image(tx, retained.image)
-        if self.pool or format_of(retained.path) != default_format(pool.path) or (retained.image and not image):
+        if self.pool or format_of(retained.path) != pool.kind.format or (retained.image and not image):
             disks.insert_empty_disk(tx, row, number, pool, retained.size_bytes)
             return tasks.start_task(tx, row, CopyRetainedDiskTask(number=number, held_disks=held))
         disk = Disk(

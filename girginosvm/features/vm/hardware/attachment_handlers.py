@@ -65,7 +65,7 @@ async def _reuse(work: TaskContext, task: ReuseDiskTask) -> None:
             path=disk.path,
         )
         raise HostError("disk-unsupported", detail)
-    if disk.format == "qcow2":
+    if disk.keeps_snapshots:
         await work.node.host.volumes.remove_snapshots(disk.path)
     await _update_guest(work)
 

@@ -8,7 +8,6 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.parsing.units import GIB, format_size
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
@@ -85,7 +84,7 @@ def free_number(tx: Tx, row: Vm) -> int:
 def insert_empty_disk(tx: Tx, row: Vm, number: int, pool: Pool, size_bytes: int) -> None:
     """Book a further disk, whose volume a task has to create."""
     require_space(tx, row.node, pool.id, size_bytes)
-    disk_format = default_format(pool.path)
+    disk_format = pool.kind.format
     disk = Disk(
         vm=row.id,
         n=number,

@@ -6,14 +6,15 @@ import re
 
 import msgspec
 
-from girginosvm.core.host.pool_paths import default_format, disk_path
+from girginosvm.core.host.pool_paths import disk_path
+from girginosvm.core.storage.disks import DiskAbilities
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.vm.migration.records import Migration
 from girginosvm.features.vm.snapshot.changed_disks import disks_inside
 from girginosvm.features.vm.snapshot.records import StoredSnapshot
 from girginosvm.features.vm.snapshot.service import snapshots_of
-from girginosvm.features.vm.vm.records import disks_of
+from girginosvm.features.vm.vm.records import Disk, disks_of
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
@@ -27,8 +28,8 @@ class LeftoverDisk(msgspec.Struct, frozen=True):
     image: str
 
 
-class NewDisk(msgspec.Struct, frozen=True):
-    """A disk after the migration, which replaces the one at ``old_path``. ``is_replicated``: DRBD has its data."""
+class NewDisk(msgspec.Struct, DiskAbilities, frozen=True):
+    """A disk after the migration, which replaces the one at ``old_path``."""
 
     number: int
     old_path: str
@@ -37,7 +38,21 @@ class NewDisk(msgspec.Struct, frozen=True):
     size_bytes: int
     pool: str  # ID of its storage pool
     pool_path: str
-    is_replicated: bool = False
+
+    @property
+    def is_copied(self) -> bool:
+        """Whether the migration copies data into it. Otherwise the target reaches the disk that the VM has now."""
+        return self.path != self.old_path
+
+    @property
+    def is_created(self) -> bool:
+        """Whether the migration creates a volume for it, which has to be deleted after a failure."""
+        return self.is_copied and self.is_volume
+
+
+def stays_in_place(disk: Disk, pool: str) -> bool:
+    """Return whether a disk needs no copy when its VM moves to another node, and has it in ``pool`` there."""
+    return disk.is_shared and disk.pool == pool
 
 
 def target_path(pool_path: str, vm: str, number: int, generation: int, disk_format: str) -> str:
@@ -57,8 +72,8 @@ def is_target_path(path: str, vm: str, generation: int) -> bool:
 def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[NewDisk, ...]:
     """Return the disks that a VM gets by its migration, in order of number. ``generation`` is the present one.
 
-    Between nodes, a VM keeps its replicated disks. On one node, ordinary disks become replicated ones, or the reverse,
-    or they move to another pool, all of them or a single one.
+    Between nodes, a VM keeps its replicated and its shared disks. On one node, ordinary disks become replicated ones,
+    or the reverse, or they move to another pool, all of them or a single one.
     """
     vm = migration.vm
     changes_node = migration.source != migration.target
@@ -69,9 +84,11 @@ def new_disks(db: Reader | Tx, migration: Migration, generation: int) -> tuple[N
         if pools and disk.n not in pools:
             continue
         pool = storage.get_pool(db, pools.get(disk.n, migration.pool))
-        disk_format = "raw" if devices else default_format(pool.path)
+        disk_format: str = "raw" if devices else pool.kind.format
         path = devices.get(disk.n) or target_path(pool.path, vm, disk.n, generation + 1, disk_format)
-        disks.append(NewDisk(disk.n, disk.path, path, disk_format, disk.size_bytes, pool.id, pool.path, bool(devices)))
+        if changes_node and stays_in_place(disk, pool.id):
+            path, disk_format = disk.path, disk.format
+        disks.append(NewDisk(disk.n, disk.path, path, disk_format, disk.size_bytes, pool.id, pool.path))
     return tuple(disks)
 
 
@@ -82,8 +99,8 @@ def takes_snapshots_along(db: Reader | Tx, migration: Migration) -> bool:
     """
     if migration.source == migration.target:
         return False
-    formats = {disk.number: disk.format for disk in new_disks(db, migration, 0)}
-    return all(formats[disk.n] == "qcow2" for disk in disks_of(db, migration.vm) if disk.format == "qcow2")
+    new = {disk.number: disk for disk in new_disks(db, migration, 0)}
+    return all(new[disk.n].keeps_snapshots for disk in disks_of(db, migration.vm) if disk.keeps_snapshots)
 
 
 def moving_snapshots(db: Reader | Tx, migration: Migration) -> list[StoredSnapshot]:

@@ -80,11 +80,9 @@ async def _require_present_disks(context: NodeContext, vm: str) -> None:
     """Raise HostError if a disk of a VM on this node is missing. The report on a stopped VM does not prove them."""
 
     def load(reader: Reader) -> tuple[DesiredDisk, ...]:
-        return desired_vm(reader, context, vm).disks if desired_generation(reader, vm, context.node) else ()
+        return desired_vm(reader, context, vm).volumes if desired_generation(reader, vm, context.node) else ()
 
     for disk in await context.read(load):
-        if disk.is_replicated:
-            continue
         if disk.path not in {volume.path for volume in await context.host.volumes.observe(disk.pool)}:
             detail = phrase(
                 "the disk {path} is missing, or its storage pool is not mounted; the VM cannot start until it is back",

@@ -1,5 +1,7 @@
 """What migrations do differently below feature level 3. Old log entries must give the same rows."""
 
+from collections.abc import Collection
+
 from girginosvm.core.errors import Conflict
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.texts.phrases import phrase
@@ -23,9 +25,9 @@ def has_disks(db: Reader | Tx, row: Vm, node: str) -> bool:
     return False
 
 
-def insert_disks(tx: Tx, row: Vm, node: str, pools: dict[int, str], *, needs_space: bool) -> int:
+def insert_disks(tx: Tx, row: Vm, node: str, pools: dict[int, str], booked: Collection[int]) -> int:
     """Insert nothing, and leave the size of all disks to the row of the migration."""
-    return sum(disk.size_bytes for disk in disks_of(tx, row.id)) if needs_space else 0
+    return sum(disk.size_bytes for disk in disks_of(tx, row.id) if disk.n in booked)
 
 
 def keep_guest_off(tx: Tx, row: Vm) -> Vm:

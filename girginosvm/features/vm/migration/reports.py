@@ -159,7 +159,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         rows.next_generation(tx, self.vm, node=target)
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))  # releases its cores on the other node
         for disk in new:
-            is_whole = target == self.node or disk.format == "raw"
+            is_whole = target == self.node or not disk.can_be_linked
             rows.move_disk(tx, self.vm, disk.number, disk.pool, disk.path, disk.format, is_whole=is_whole)
         removals.follow_vm(tx, self.vm)
         tx.execute("DELETE FROM vm_home WHERE vm = ? AND node = ?", (self.vm, target))
@@ -295,7 +295,7 @@ def fail_migration(tx: Tx, migration: Migration, code: str, problem: str, proble
 
 def _present_disks(tx: Tx, vm: str, new: tuple[NewDisk, ...]) -> tuple[LeftoverDisk, ...]:
     """Return the disks that ``new`` replaces and the files with saved memory, as leftovers of a completed migration."""
-    replaced = {disk.number for disk in new}
+    replaced = {disk.number for disk in new if disk.is_copied}
     disks = tuple(
         LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "" if disk.full_copy else disk.image)
         for disk in disks_of(tx, vm)
@@ -308,11 +308,11 @@ def _present_disks(tx: Tx, vm: str, new: tuple[NewDisk, ...]) -> tuple[LeftoverD
 def _incomplete_disks(tx: Tx, migration: Migration, disks: tuple[NewDisk, ...]) -> tuple[LeftoverDisk, ...]:
     """Return the new disks of a failed migration as leftovers.
 
-    Replicated disks are left out, because their nodes delete them by themselves.
+    Replicated disks are left out, because their nodes delete them by themselves, and so are those that the VM keeps.
     """
     image = tx.one("SELECT image FROM vm_disk WHERE vm = ? AND full_copy = 0 ORDER BY n LIMIT 1", (migration.vm,))
     base = image["image"] if image and migration.source != migration.target else ""
-    return tuple(LeftoverDisk(disk.path, disk.pool, disk.size_bytes, base) for disk in disks if not disk.is_replicated)
+    return tuple(LeftoverDisk(disk.path, disk.pool, disk.size_bytes, base) for disk in disks if disk.is_created)
 
 
 def _leave(tx: Tx, row: Vm, node: str, disks: tuple[LeftoverDisk, ...], kind: LeftoverKind) -> None:

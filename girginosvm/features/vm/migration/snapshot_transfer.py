@@ -32,22 +32,25 @@ Store = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 
 
 def snapshot_files(reader: Reader, row: Migration, vm: DesiredVm, memory_paths: Iterable[str]) -> SnapshotFiles:
-    """Describe the files that hold the snapshots of a VM. The disks of ``vm`` must have their paths on this node."""
+    """Describe the files that a migration copies, with their snapshots. The disks of ``vm`` must have their paths on
+    this node."""
+    new = {disk.number: disk for disk in new_disks(reader, row, row.generation) if disk.is_copied}
+    copied = [disk for disk in vm.disks if disk.number in new]
     disks = tuple(
         VolumeSpec(path=d.path, format=d.format, size_bytes=d.size_bytes, base=d.base, base_format=d.base_format)
-        for d in vm.disks
+        for d in copied
     )
     ids = tuple(snapshot.id for snapshot in moving_snapshots(reader, row))
     inside = {each: disks_inside(reader, vm.id, each) for each in ids}
-    absent = frozenset((each, disk.path) for each in ids for disk in vm.disks if disk.number not in inside[each])
-    formats = {disk.number: disk.format for disk in new_disks(reader, row, row.generation)}
+    absent = frozenset((each, disk.path) for each in ids for disk in copied if disk.number not in inside[each])
+    old = {disk.n: disk.format for disk in disks_of(reader, vm.id)}
     return SnapshotFiles(
         ids=ids,
         absent=absent,
         disks=disks,
         memory_paths=tuple(memory_paths),
         bandwidth_mib_s=row.bandwidth_mib_s,
-        converted=frozenset(vm.disk(old.n).path for old in disks_of(reader, vm.id) if old.format != formats[old.n]),
+        converted=frozenset(disk.path for disk in copied if old[disk.number] != new[disk.number].format),
     )
 
 

@@ -25,7 +25,7 @@ from girginosvm.features.cluster.membership.service import api_address_of
 from girginosvm.features.cluster.processor.pinning_service import tunings_on
 from girginosvm.features.replication.firmware.tpm_transfer import report_last_tpm
 from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
-from girginosvm.features.replication.replica.readiness import is_in_sync, wait_until_ready, why_not_released
+from girginosvm.features.replication.replica.readiness import why_not_released
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.settled_domain import settled_domain
 from girginosvm.features.vm.migration.channel_process import Channels
@@ -61,6 +61,7 @@ from girginosvm.features.vm.migration.waits import (
 )
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
+from girginosvm.features.vm.vm.on_host.disk_access import DiskAccess, disk_access
 from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.vm.on_host.shared_state import disk_readers
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
@@ -200,10 +201,9 @@ class MigrationSource:
         """Whether the replicated disks on the target have the last writes of the VM, which is paused now. A short
         interruption of the connection is waited for."""
         disks = await self._context.read(lambda reader: new_disks(reader, row, row.generation))
-        if not any(disk.is_replicated for disk in disks):
-            return True
+        access = disk_access(self._context, row.vm, disks)
         for _ in range(_MAX_SYNC_CHECKS):
-            if await is_in_sync(self._context, row.vm):
+            if await access.is_in_sync():
                 return True
             await asyncio.sleep(CHECK_INTERVAL_S)
         return False
@@ -247,10 +247,9 @@ class MigrationSource:
         # A process that was killed may have left it paused.
         if vm.power == "on" and (domain is None or domain.power not in (PowerState.RUNNING, PowerState.PAUSED)):
             raise HostError("domain-off", phrase("VM {vm} stopped while its disks were copied", vm=vm.name))
-        if any(disk.is_replicated for disk in disks):
-            await wait_until_ready(self._context, vm_id, steps.show)
-        else:
-            await until_first_ends(self._create_volumes(vm, disks), self._raise_when_unwanted(row))
+        await disk_access(self._context, vm_id, disks).wait_until_ready(steps.show)
+        if created := tuple(disk for disk in disks if disk.is_created):
+            await until_first_ends(self._create_volumes(vm, created), self._raise_when_unwanted(row))
         spec = DiskCopySpec(
             vm=vm_id,
             generation=row.generation,
@@ -311,11 +310,10 @@ class MigrationSource:
         spec = MigrationSpec(
             vm=vm_id,
             generation=row.generation,
-            # Replicated disks are on the target already.
             disks={
                 self._context.host_path(disk.old_path): path_on_host(disk.path, row.root)
                 for disk in disks
-                if not disk.is_replicated
+                if disk.is_copied
             },
             bandwidth_mib_s=row.bandwidth_mib_s,
             detect_zeroes=row.detect_zeroes,
@@ -332,7 +330,7 @@ class MigrationSource:
                 if row.is_offline:
                     copy = self._send_stopped(row, files, sockets[SNAPSHOTS_SOCKET])
                 else:
-                    copy = self._send_until_left(row, spec, files, sockets)
+                    copy = self._send_until_left(row, spec, files, sockets, disk_access(self._context, vm_id, disks))
                 await self._supervise(row, disks, steps, copy)
                 if reason := await log.finish():
                     self._context.log.warning("serial.incomplete", vm=vm_id, detail=reason)
@@ -340,28 +338,28 @@ class MigrationSource:
                 await log.cancel()
 
     async def _send_until_left(
-        self, row: Migration, spec: MigrationSpec, files: SnapshotFiles, sockets: dict[str, str]
+        self, row: Migration, spec: MigrationSpec, files: SnapshotFiles, sockets: dict[str, str], access: DiskAccess
     ) -> None:
         """Send the snapshots and the VM, and return as soon as it has left. libvirt then still closes its connection to
         the target, which takes half a minute if the link has just failed.
 
         The paused VM does not wait for that.
         """
-        context, is_replicated, detached = self._context, not spec.disks, set[str]()
+        context, detached = self._context, set[str]()
 
         async def send_files() -> None:
             await self._send_former_files(row, sockets[SNAPSHOTS_SOCKET])
             if files.ids:
                 show = partial(context.progress.__setitem__, row.vm)
                 await send_snapshots(sockets[SNAPSHOTS_SOCKET], context.host.snapshots, files, show)
-            if not is_replicated:
+            if files.disks:
                 detached.update(await send_detached_disks(context, row.vm, files, sockets[DETACHED_SOCKET]))
 
         await until_first_ends(send_files(), self._raise_when_unwanted(row))
         attached = {old: new for old, new in spec.disks.items() if old not in detached}
         await until_first_ends(
             context.host.migrations.send(msgspec.structs.replace(spec, disks=attached)),
-            self._wait_until_left(spec.vm, is_replicated=is_replicated),
+            self._wait_until_left(spec.vm, access),
         )
 
     def _load_files(self, reader: Reader, row: Migration) -> SnapshotFiles:
@@ -381,7 +379,7 @@ class MigrationSource:
         await until_first_ends(self._send_former_files(row, socket), self._raise_when_unwanted(row))
         await until_first_ends(send_stopped_vm(self._context, row.vm, files, socket), self._raise_when_unwanted(row))
 
-    async def _wait_until_left(self, vm: str, *, is_replicated: bool) -> None:
+    async def _wait_until_left(self, vm: str, access: DiskAccess) -> None:
         while True:
             await asyncio.sleep(_PROGRESS_INTERVAL_S)
             with contextlib.suppress(HostError):
@@ -389,7 +387,7 @@ class MigrationSource:
                     return
             # Without the connection the target could not use its copy. If that were noticed only at the end, the VM
             # would have to boot again.
-            if is_replicated and not await is_in_sync(self._context, vm):
+            if not await access.is_in_sync():
                 raise HostError("replica-not-ready", phrase("the copies of its disks have lost their connection"))
 
     async def _supervise(

@@ -8,7 +8,6 @@ from collections.abc import Collection
 import msgspec
 
 from girginosvm.core.errors import Conflict, Problem, SafetyCheckFailed, Unavailable
-from girginosvm.core.host.pool_paths import default_format
 from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -29,6 +28,7 @@ from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.space import bytes_on_file_system, with_space
 from girginosvm.features.vm.migration import legacy
+from girginosvm.features.vm.migration.disks import stays_in_place
 from girginosvm.features.vm.migration.former_files.rows import book_files
 from girginosvm.features.vm.migration.handover import (
     begin_handover,
@@ -113,7 +113,7 @@ def _require_movable(db: Reader | Tx, row: Vm, pool: str = "") -> None:
             ),
             hint=f"girginosvm vm convert {row.name}",
         )
-    if pool and default_format(storage.get_pool(db, pool).path) != "qcow2":
+    if pool and storage.get_pool(db, pool).kind.snapshots != "inside":
         require_keepable_snapshots(db, row, phrase("move to LVM"))
     _accept_new_devices(db, row)
 
@@ -128,10 +128,19 @@ def space_needed(db: Reader | Tx, row: Vm, *, target: str = "", pool: str = "") 
 
     ``pool`` is the one for all disks; without it, each keeps its own.
     """
-    needs, pools = Counter[str](), _new_pools(db, row, pool)
-    has_disks, in_snapshots = _has_disks(db, row, target), bytes_by_disk(db, row.id)
+    pools = _new_pools(db, row, pool)
+    return _space_for(db, row, pools, () if _has_disks(db, row, target) else _copied_disks(db, row, pools))
+
+
+def _copied_disks(db: Reader | Tx, row: Vm, pools: dict[int, str]) -> list[int]:
+    """Return the numbers of the disks that need a new volume if a VM moves to another node, into these pools."""
+    return [disk.n for disk in disks_of(db, row.id) if not stays_in_place(disk, pools[disk.n])]
+
+
+def _space_for(db: Reader | Tx, row: Vm, pools: dict[int, str], copied: Collection[int]) -> Counter[str]:
+    needs, in_snapshots = Counter[str](), bytes_by_disk(db, row.id)
     for disk in disks_of(db, row.id):
-        needs[pools[disk.n]] += 0 if has_disks else disk.size_bytes + in_snapshots[disk.n]
+        needs[pools[disk.n]] += disk.size_bytes + in_snapshots[disk.n] if disk.n in copied else 0
     needs[next(iter(needs))] += snapshot_bytes(db, row) - in_snapshots.total()
     return needs
 
@@ -174,8 +183,7 @@ def migration_request(
 
     Raises the reason if it cannot move at all.
     """
-    if replicas.uses_replicas(reader, row.id):
-        target = _other_replica(reader, row, target=target, pool=pool)
+    target = _only_target(reader, row, target=target, pool=pool) or target
     is_off = can_hand_over(reader, row) or moves_offline(reader, row)
     request = placement_request(reader, row, target=target, pool=pool, live=not is_off)
     if not uses_reserve:
@@ -251,9 +259,8 @@ def start_migration(
         raise Conflict(
             "same-node", phrase("VM {name} already runs on node {other_name}", name=row.name, other_name=name)
         )
-    is_replicated = replicas.uses_replicas(tx, vm)
-    if is_replicated:
-        target = _other_replica(tx, row, target=target, pool=pool)
+    standby = _only_target(tx, row, target=target, pool=pool)
+    target = standby or target
     reserved = _reserved(tx, row, target, uses_reserve=uses_reserve)
     placement = place(
         tx,
@@ -280,7 +287,7 @@ def start_migration(
         row,
         target,
         pools,
-        needs_space=not is_replicated,
+        () if standby else _copied_disks(tx, row, pools),
         state="copying" if is_handover else "preparing",
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
@@ -299,8 +306,7 @@ def start_migration(
 
 def _request_images(tx: Tx, vm: str, target: str, pools: dict[int, str]) -> None:
     for disk in disks_of(tx, vm):
-        stays_linked = default_format(storage.get_pool(tx, pools[disk.n]).path) == "qcow2"  # on LVM it is a full copy
-        if disk.image and not disk.full_copy and stays_linked:
+        if disk.image and not disk.full_copy and storage.get_pool(tx, pools[disk.n]).kind.has_linked_clones:
             images.request_copy(tx, disk.image, target)
     for iso in get_options(tx, vm).isos:
         images.request_copy(tx, iso, target)
@@ -332,15 +338,16 @@ def start_disk_copy(
         _require_reachable(tx, row)
     _require_no_leftover(tx, row, row.node)
     _require_movable(tx, row)
-    needs = Counter({pool: only.size_bytes}) if only else space_needed(tx, row, pool=pool)
+    pools = {only.n: pool} if only else _new_pools(tx, row, pool)
+    needs = Counter({pool: only.size_bytes}) if only else _space_for(tx, row, pools, pools)
     for needed in needs:
         require_space(tx, row.node, needed, bytes_on_file_system(tx, row.node, needed, needs))
     _insert_migration(
         tx,
         row,
         row.node,
-        {only.n: pool} if only else _new_pools(tx, row, pool),
-        needs_space=True,
+        pools,
+        pools,
         state="copying",
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
@@ -362,11 +369,13 @@ def _keep_guest_off(tx: Tx, row: Vm) -> Vm:
     return get_vm(tx, row.id)
 
 
-def _other_replica(db: Reader | Tx, row: Vm, *, target: str, pool: str) -> str:
-    """Return the standby node, to which alone a VM with replicated disks can move.
+def _only_target(db: Reader | Tx, row: Vm, *, target: str, pool: str) -> str:
+    """Return the standby node, to which alone a VM with replicated disks can move; for other VMs an empty text.
 
     Raises an error if the request names another node or a pool, or if the copy there is not up to date.
     """
+    if not replicas.uses_replicas(db, row.id):
+        return ""
     others = [node for node in replicas.replica_nodes(db, row.id) if node != row.node]
     found = (
         db.load_one(ObservedCopy, "SELECT * FROM replica_found WHERE vm = ? AND node = ?", (row.id, others[0]))
@@ -439,13 +448,14 @@ def _require_no_leftover(db: Reader | Tx, row: Vm, *node_ids: str) -> None:
 
 
 def _insert_migration(
-    tx: Tx, row: Vm, target: str, pools: dict[int, str], *, needs_space: bool, **columns: str | int
+    tx: Tx, row: Vm, target: str, pools: dict[int, str], booked: Collection[int], **columns: str | int
 ) -> None:
-    """Insert the rows of a migration. ``pools`` has the pool of each new disk, by its number."""
+    """Insert the rows of a migration. ``pools`` has the pool of each new disk, by its number, and ``booked`` the
+    numbers of those that need space."""
     require_no_task(tx, row)
     removals.make_way(tx, row.id, "vm.migrate")
     protections.end_protection(tx, row.id)
-    disk_bytes = _insert_disks(tx, row, target, pools, needs_space=needs_space)
+    disk_bytes = _insert_disks(tx, row, target, pools, booked)
     tx.insert(
         "vm_migration",
         vm=row.id,
@@ -463,13 +473,13 @@ def _insert_migration(
 
 
 @since(level=3, before=legacy.insert_disks)
-def _insert_disks(tx: Tx, row: Vm, node: str, pools: dict[int, str], *, needs_space: bool) -> int:
+def _insert_disks(tx: Tx, row: Vm, node: str, pools: dict[int, str], booked: Collection[int]) -> int:
     """Record the pool of each new disk, and book it there. Returns the bytes that are left to book, which are none."""
     in_snapshots = bytes_by_disk(tx, row.id)
     for disk in disks_of(tx, row.id):
         if disk.n not in pools:
             continue
-        booked_bytes = disk.size_bytes + in_snapshots[disk.n] if needs_space else 0
+        booked_bytes = disk.size_bytes + in_snapshots[disk.n] if disk.n in booked else 0
         tx.insert("vm_migration_disk", vm=row.id, n=disk.n, node=node, pool=pools[disk.n], booked_bytes=booked_bytes)
     return 0
 

@@ -43,7 +43,7 @@ def _leave_copies(tx: Tx, row: Vm) -> None:
         Migration, "SELECT m.*, vm.generation FROM vm_migration m JOIN vm ON vm.id = m.vm WHERE m.vm = ?", (row.id,)
     )
     if migration is not None and migration.source == migration.target:
-        new = (disk for disk in new_disks(tx, migration, row.generation) if not disk.is_replicated)
+        new = (disk for disk in new_disks(tx, migration, row.generation) if disk.is_created)
         disks = msgspec.json.encode([LeftoverDisk(disk.path, disk.pool, disk.size_bytes, "") for disk in new]).decode()
         kind = LeftoverKind.TAKEN_OVER.value
         tx.insert(

@@ -15,11 +15,10 @@ from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.kvm import kvm_status
-from girginosvm.features.replication.replica.readiness import wait_until_ready
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image.service import get_image, has_arrived
 from girginosvm.features.vm.migration.channel_process import Channels
-from girginosvm.features.vm.migration.disks import new_disks, new_memory_paths
+from girginosvm.features.vm.migration.disks import NewDisk, new_disks, new_memory_paths
 from girginosvm.features.vm.migration.former_files.rows import moving_files
 from girginosvm.features.vm.migration.offline_transfer import receive_detached_disks, receive_stopped_vm
 from girginosvm.features.vm.migration.outcome import (
@@ -49,6 +48,7 @@ from girginosvm.features.vm.migration.waits import (
 )
 from girginosvm.features.vm.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
+from girginosvm.features.vm.vm.on_host.disk_access import disk_access
 from girginosvm.features.vm.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.vm.on_host.load_desired import desired_generation, desired_vm, moving_vms
 from girginosvm.features.vm.vm.on_host.shared_state import warm_standbys
@@ -100,10 +100,7 @@ class Arrival:
         if not await self._context.read(self._has_arrived):
             return
         with contextlib.suppress(Problem):
-            may_write = not any(disk.is_replicated for disk in vm.disks) or any(
-                replica.vm == vm.id and replica.primary for replica in await host.replicas.observe()
-            )
-            if may_write:
+            if await disk_access(self._context, vm.id, vm.disks).may_write():
                 await host.domains.start(vm.id, generation=self.row.generation, may_boot=False)
                 self._context.log.info("migration.resumed", vm=vm.name)
         self._context.hurry("vm")  # its report ends the operation
@@ -171,20 +168,22 @@ class Arrival:
             await asyncio.sleep(pause_s)
             pause_s = min(_PAUSE_GROWTH * pause_s, CHECK_INTERVAL_S)
 
+    def _load_new_disks(self, reader: Reader) -> tuple[NewDisk, ...]:
+        if is_over(reader, self.row):
+            raise CANCELLED
+        return new_disks(reader, self.row, self.row.generation)
+
     def _load_vm(self, reader: Reader) -> DesiredVm:
         """Return the VM with the disks that it gets here. Raises HostError if this node has failed to fetch an image.
 
         A full copy of an image arrives as a whole, so such a disk does not need the image here.
         """
         context, row = self._context, self.row
-        if is_over(reader, row):
-            raise CANCELLED
+        arriving = self._load_new_disks(reader)
         vm, disks = desired_vm(reader, context, row.vm), []
         images = list(get_options(reader, row.vm).isos)
-        for stored, disk, new in zip(
-            disks_of(reader, row.vm), vm.disks, new_disks(reader, row, row.generation), strict=True
-        ):
-            is_whole = disk.full_copy or new.format == "raw"
+        for stored, disk, new in zip(disks_of(reader, row.vm), vm.disks, arriving, strict=True):
+            is_whole = disk.full_copy or not new.can_be_linked
             images.append("" if is_whole else stored.image)
             disks.append(
                 msgspec.structs.replace(
@@ -239,11 +238,10 @@ class Arrival:
         context, row = self._context, self.row
         async with warm_standbys(context).lock(vm.id):  # a warm standby that is starting has to end, too
             await context.host.migrations.prepare_target(self._step_executor.domain_spec(vm))
-        if any(disk.is_replicated for disk in vm.disks):
-            await wait_until_ready(context, vm.id)
-        else:
-            for disk in vm.disks:
-                await self._step_executor.run(vm, plans.EnsureVolume(disk))
+        await disk_access(context, vm.id, vm.disks).wait_until_ready()
+        for disk in await context.read(self._load_new_disks):
+            if disk.is_created:
+                await self._step_executor.run(vm, plans.EnsureVolume(vm.disk(disk.number)))
         await self._step_executor.run(vm, plans.EnsureSeed())
         port = await self._listen(vm, await self._create_former_files(vm), listeners)
         self._prepared, root = vm, str(context.settings.root)
@@ -284,7 +282,7 @@ class Arrival:
             snapshots = SnapshotReceiver(sockets[SNAPSHOTS_SOCKET], *stores)
             listeners.push_async_callback(snapshots.close)
             await snapshots.start()
-        if not row.is_offline and not any(disk.is_replicated for disk in vm.disks):
+        if not row.is_offline and files.disks:
             detached = SnapshotReceiver(sockets[DETACHED_SOCKET], partial(receive_detached_disks, context, files))
             listeners.push_async_callback(detached.close)
             await detached.start()

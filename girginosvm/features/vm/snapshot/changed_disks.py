@@ -19,7 +19,7 @@ def later_disks(db: Reader | Tx, vm: str, snapshot: str) -> frozenset[int]:
 
 def disks_inside(db: Reader | Tx, vm: str, snapshot: str) -> frozenset[int]:
     """Return the numbers of the present disks of a VM whose files have a snapshot inside."""
-    files = frozenset(disk.n for disk in disks_of(db, vm) if disk.format == "qcow2")
+    files = frozenset(disk.n for disk in disks_of(db, vm) if disk.keeps_snapshots)
     return files - later_disks(db, vm, snapshot) - frozenset(volumes_of(db, vm, snapshot))
 
 

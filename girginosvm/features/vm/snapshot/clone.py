@@ -13,7 +13,8 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, ResourceExhausted
 from girginosvm.core.fields import Name, VmRef, field
-from girginosvm.core.host.pool_paths import default_format, disk_path
+from girginosvm.core.host.pool_paths import disk_path
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -128,8 +129,8 @@ class CloneVm(Command, frozen=True, kw_only=True):
         rows.check_name_free(tx, source.project, self.name)
         runs = source.power == "on" or tasks.has_guest(tx, self.vm)
         # Raw disks are read directly if that is possible, since their file system may have no reflinks.
-        has_only_files = all(disk.format == "qcow2" for disk in disks_of(tx, self.vm))
-        is_temporary = not self.snapshot and (runs or has_only_files) and supports_snapshots(tx, self.vm)
+        keep_snapshots = all(disk.keeps_snapshots for disk in disks_of(tx, self.vm))
+        is_temporary = not self.snapshot and (runs or keep_snapshots) and supports_snapshots(tx, self.vm)
         if not (self.snapshot or is_temporary) and runs:
             detail = phrase(
                 "VM {source} can only be cloned while it is off: its disks cannot have snapshots", source=source.name
@@ -198,7 +199,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
         )
         for number, disk in enumerate(disks):
             pool = storage.get_pool(tx, pools[disk.n])
-            disk_format = default_format(pool.path)
+            disk_format = pool.kind.format
             copy = Disk(
                 vm=clone,
                 n=number,
@@ -227,7 +228,7 @@ def _pool_before_move(tx: Tx, node: str, final: str, size_bytes: int) -> str:
     """Return a pool on the node of the source for disks that go on to the pool ``final``, in the same format."""
     wanted = storage.get_pool(tx, final)
     for pool, path in tx.mapping("SELECT id, path FROM pool ORDER BY id <> ?, name", (final,)).items():
-        if default_format(path) == default_format(wanted.path):
+        if kind_of(path).format == wanted.kind.format:
             with contextlib.suppress(ResourceExhausted):
                 require_space(tx, node, pool, size_bytes)
                 return str(pool)

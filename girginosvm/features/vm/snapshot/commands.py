@@ -7,7 +7,6 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import IMAGE_NAME_PATTERN, VmRef, field
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -40,8 +39,8 @@ MAX_SNAPSHOTS: Final = 64
 
 @since(level=3, before=legacy.supports_snapshots)
 def supports_snapshots(db: Database, vm: str) -> bool:
-    """Return whether all disks of a VM are in directories or thin pools."""
-    return all(disk.pool and pool_kind(storage.get_pool(db, disk.pool).path) != "lvm" for disk in disks_of(db, vm))
+    """Return whether the pools of all disks of a VM have snapshots."""
+    return all(disk.pool and storage.get_pool(db, disk.pool).kind.snapshots != "none" for disk in disks_of(db, vm))
 
 
 @since(level=3, before=legacy.require_suitable_disks)
@@ -57,7 +56,7 @@ def _pool_for_memory(tx: Tx, vm: Vm) -> Pool:
         *(disk.pool for disk in disks_of(tx, vm.id)),
         *tx.column("SELECT id FROM pool ORDER BY created_index, id"),
     ):
-        if pool_kind((found := storage.get_pool(tx, pool)).path) == "directory":
+        if (found := storage.get_pool(tx, pool)).kind.holds_files:
             return found
     detail = phrase("cannot save the memory of VM {vm}: no storage pool is a directory", vm=vm.name)
     raise Conflict("snapshot-unsupported", detail, hint=phrase("leave out --memory"))
@@ -184,7 +183,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
         shares = [
             parts.SnapshotPart(vm=vm.id, snapshot=self.id, n=disk.n, pool=disk.pool, booked_bytes=int(size))
             for disk in disks_of(tx, vm.id)
-            if disk.format == "qcow2" and (size := result.get(parts.result_key(disk.n)))
+            if disk.keeps_snapshots and (size := result.get(parts.result_key(disk.n)))
         ]
         parts.insert_parts(tx, shares)
         if self.memory_path:

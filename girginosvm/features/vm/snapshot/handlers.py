@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -24,11 +23,12 @@ from girginosvm.features.vm.snapshot.changed_disks import later_disks
 from girginosvm.features.vm.snapshot.clone import CopyDisksTask
 from girginosvm.features.vm.snapshot.commands import CreateSnapshotTask, DeleteSnapshotsTask, RevertSnapshotTask
 from girginosvm.features.vm.snapshot.parts import result_key
-from girginosvm.features.vm.snapshot.raw_disks import Capture, observe_replica, remove_copies
+from girginosvm.features.vm.snapshot.raw_disks import Capture, remove_copies
 from girginosvm.features.vm.snapshot.volumes import MEMORY, InstantCopy, SnapshotVolume, instant_copies, volumes_of
 from girginosvm.features.vm.vm.capacity import require_space
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
+from girginosvm.features.vm.vm.on_host.disk_access import disk_access
 from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.vm.on_host.step_executor import disk_spec
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler, wait_until
@@ -39,7 +39,7 @@ from girginosvm.state.reader import Reader
 
 def _spec(work: TaskContext, snapshot: str, memory_path: str = "") -> SnapshotSpec:
     """Describe what a snapshot has inside the qcow2 files of the VM."""
-    disks = tuple(disk_spec(work.vm, disk) for disk in work.vm.disks if disk.format == "qcow2")
+    disks = tuple(disk_spec(work.vm, disk) for disk in work.vm.disks if disk.keeps_snapshots)
     memory_path = memory_path and work.node.host_path(memory_path)
     return SnapshotSpec(vm=work.vm.id, id=snapshot, disks=disks, memory_path=memory_path)
 
@@ -146,7 +146,7 @@ def _has_room_on_standby(reader: Reader, work: TaskContext, used: dict[int, int]
 async def create_snapshot(work: TaskContext, task: CreateSnapshotTask) -> TaskResult:
     """Create a snapshot, and return its consistency and the space to book."""
     used = await _measure_disks(work, task)
-    inside = {disk.number for disk in work.vm.disks if disk.format == "qcow2"}
+    inside = {disk.number for disk in work.vm.disks if disk.keeps_snapshots}
     shares = {result_key(number): size for number, size in used.items() if size and (number or number not in inside)}
     asks_standby = await work.node.read(lambda reader: _has_room_on_standby(reader, work, used))
     if task.memory_path:
@@ -161,18 +161,12 @@ async def remove_new_snapshot(work: TaskContext, task: CreateSnapshotTask) -> No
     await work.node.host.snapshots.delete(_spec(work, task.id, task.memory_path))
 
 
-async def _may_write(work: TaskContext) -> bool:
-    if not work.vm.disks[0].is_replicated:
-        return True
-    replica = await observe_replica(work.node, work.vm.id)
-    return replica is not None and replica.primary
-
-
 async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
-    if not await _may_write(work):  # the host has booted, perhaps in the middle of this revert
+    access = disk_access(work.node, work.vm.id, work.vm.disks)
+    if not await access.may_write():  # the host has booted, perhaps in the middle of this revert
         await work.show(message("step.replica"))
         try:
-            await asyncio.wait_for(wait_until(partial(_may_write, work)), plans.WAIT_LIMIT_MS / 1000)
+            await asyncio.wait_for(wait_until(access.may_write), plans.WAIT_LIMIT_MS / 1000)
         except TimeoutError as error:
             minutes, why = plans.WAIT_LIMIT_MS // 60_000, message("step.replica")
             detail = phrase("no progress for {minutes} minutes: {why}", minutes=minutes, why=why)

@@ -97,10 +97,10 @@ def append_id_to_name(tx: Tx, vm: str, name: str) -> None:
 def list_leftover(tx: Tx, vm: Vm, snapshot: str, memory_path: str = "") -> None:
     """List a snapshot that a node could not delete after a task, so that a user can. Its memory is never loaded."""
     disks = disks_of(tx, vm.id)
-    if all(disk.format == "raw" for disk in disks):
+    if not any(disk.keeps_snapshots for disk in disks):
         return
     for disk in disks:
-        if disk.format == "raw":  # its copy is deleted like a retained disk
+        if not disk.keeps_snapshots:  # its copy is deleted like a retained disk
             tx.insert("snapshot_later_disk", vm=vm.id, snapshot=snapshot, n=disk.n)
     leftover = ImportedSnapshot(
         id=snapshot,

@@ -5,8 +5,9 @@ from typing import Annotated
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, InUse, Invalid, SafetyCheckFailed, field_error
 from girginosvm.core.fields import VmRef, field
-from girginosvm.core.host.pool_paths import default_format, disk_path
+from girginosvm.core.host.pool_paths import disk_path
 from girginosvm.core.parsing.ssh_keys import has_options, parse_authorized_keys
+from girginosvm.core.storage.kinds import DIRECTORY, kind_of
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.vm_external_ids import require_free_external_id
@@ -78,7 +79,7 @@ class CreateVm(NewVmFields, frozen=True, kw_only=True):
         pool = storage.pool_capacity(tx, self.pool)
         placement = self._place(tx, pool, hardware)
         node, vm = placement.node, tx.new_id()
-        disk_format = default_format(pool.path) if tx.version > 1 else "qcow2"
+        kind = kind_of(pool.path) if tx.version > 1 else DIRECTORY
         mac = self.mac and macs.check_chosen(tx, self.mac)
         nic = networks.lease(
             tx, self.network, vm=vm, nic=0, project=self.project, address=self.address, address6=self.address6, mac=mac
@@ -116,12 +117,12 @@ class CreateVm(NewVmFields, frozen=True, kw_only=True):
             vm=vm,
             n=0,
             pool=self.pool,
-            path=disk_path(pool.path, f"{vm}-0", disk_format),
-            format=disk_format,
+            path=disk_path(pool.path, f"{vm}-0", kind.format),
+            format=kind.format,
             size_bytes=hardware.disk_bytes,
             image="" if is_iso else self.image,
             image_format="" if is_iso else image.format,
-            full_copy=int(self.full_copy or disk_format == "raw" or is_iso),
+            full_copy=int(self.full_copy or not kind.has_linked_clones or is_iso),
         )
         if hardware.options != VmOptions():
             store_options(tx, vm, hardware.options)

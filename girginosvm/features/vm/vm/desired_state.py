@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.host.host_types import SEED_SERIAL
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.tuning_types import Tuning
+from girginosvm.core.storage.disks import DiskAbilities
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.cluster.processor.compatibility import ProcessorSettings
 from girginosvm.features.vm.vm.options import VmOptions
@@ -44,10 +45,9 @@ def decode_running_guest(text: str) -> RunningGuest | None:
     return msgspec.json.decode(text, type=RunningGuest) if text else None
 
 
-class DesiredDisk(msgspec.Struct, frozen=True):
+class DesiredDisk(msgspec.Struct, DiskAbilities, frozen=True):
     """A disk. ``pool`` is the path of its pool. ``base`` is the image's path on this node; empty for a blank or adopted
-    disk. ``waiting_for`` is the reason why the image is not on this node yet, or None. ``is_replicated``: DRBD has the
-    data on two nodes."""
+    disk. ``waiting_for`` is the reason why the image is not on this node yet, or None."""
 
     path: str
     format: str
@@ -57,7 +57,6 @@ class DesiredDisk(msgspec.Struct, frozen=True):
     base_format: str = ""
     full_copy: bool = False
     waiting_for: Message | None = None
-    is_replicated: bool = False
     number: int = 0
 
 
@@ -137,6 +136,11 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
         """The disk with this number."""
         return next(disk for disk in self.disks if disk.number == number)
 
+    @property
+    def volumes(self) -> tuple[DesiredDisk, ...]:
+        """The disks that the reconciler of VMs creates and deletes. Those below DRBD have their own reconciler."""
+        return tuple(disk for disk in self.disks if disk.is_volume)
+
     def disk_serial(self, disk: DesiredDisk) -> str:
         """Return the serial number of a disk, which the guest sees in /dev/disk/by-id."""
         return f"{self.id[:8]}-{disk.number}"
@@ -147,7 +151,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
         return f"{SEED_SERIAL}-{self.options.instance}" if self.options.instance else SEED_SERIAL
 
 
-class ImportedDisk(msgspec.Struct, frozen=True, omit_defaults=True):
+class ImportedDisk(msgspec.Struct, DiskAbilities, frozen=True, omit_defaults=True):
     """A disk of a VM that joins the cluster with its node. ``pool``: name of its pool; empty: it is in none."""
 
     pool: str

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 
+from girginosvm.core.storage.disks import DiskAbilities
 from girginosvm.state.records import Database, Record
 
 
@@ -38,7 +39,7 @@ class Vm(Record, frozen=True, kw_only=True, rename={"deletion": "doomed"}):
     anti_affinity_soft: bool
 
 
-class Disk(Record, frozen=True, kw_only=True):
+class Disk(Record, DiskAbilities, frozen=True, kw_only=True):
     """One disk of a VM. ``pool`` is empty if the disk of an adopted VM is in no pool."""
 
     vm: str

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 
-from girginosvm.core.host.pool_paths import format_of, pool_kind
+from girginosvm.core.host.pool_paths import format_of
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import find_retained_disk_at
@@ -32,7 +33,12 @@ class MovingFile(Record, frozen=True, kw_only=True):
     @property
     def is_disk(self) -> bool:
         """Return whether this is a former disk, and not saved memory."""
-        return format_of(self.path) == "qcow2"
+        return _is_copied_as_file(self.path)
+
+
+def _is_copied_as_file(path: str) -> bool:
+    """Return whether a snapshot volume is a former disk. Thin snapshots and reflinks stay on their node."""
+    return format_of(path) == "qcow2"
 
 
 def snapshot_paths(db: Reader | Tx, vm: str, *, with_inside: bool) -> dict[str, dict[int, str]]:
@@ -59,7 +65,7 @@ def plan_files(db: Reader | Tx, vm: Vm, target: str, *, pool: str = "", taken: M
     if replicas.uses_replicas(db, vm.id):
         return []
     pools = db.mapping("SELECT id, path FROM pool ORDER BY created_index, id")
-    directories = [each for each, path in pools.items() if pool_kind(path) == "directory"]
+    directories = [each for each, path in pools.items() if kind_of(path).holds_files]
     needs, planned = Counter(taken), []
     for position, file in enumerate(_movable(db, vm, with_inside=bool(pool) and pool not in directories)):
         size_bytes = file.size_bytes or vm.memory_bytes
@@ -88,7 +94,7 @@ def _movable(db: Reader | Tx, vm: Vm, *, with_inside: bool) -> list[LeftoverDisk
     for paths in snapshot_paths(db, vm.id, with_inside=with_inside).values():
         disks = {path for number, path in paths.items() if number != volumes.MEMORY}
         if disks <= here.keys():
-            staying |= {path for path in disks if format_of(path) == "raw"}
+            staying |= {path for path in disks if not _is_copied_as_file(path)}
             groups.append(here.keys() & paths.values())
     while tied := [group for group in groups if group & staying and group - staying]:
         staying.update(*tied)

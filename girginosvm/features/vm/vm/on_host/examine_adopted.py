@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, SEED_SERIAL, DiskSpec, drive_serial
-from girginosvm.core.host.pool_paths import disk_path, pool_kind
+from girginosvm.core.host.pool_paths import disk_path
 from girginosvm.core.host.vm_types import Definition
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.records import Pool
@@ -64,8 +64,8 @@ async def _examine_disk(
     match = re.fullmatch(rf"{disk.vm[:8]}-(\d+)", defined.serial if defined else "")
     if not match or not _VOLUME_NAME.fullmatch(name) or len(chain) != bool(image):
         return found
-    # A volume group also lists the volumes of its thin pools, so those come first.
-    for pool in sorted(pools, key=lambda pool: pool_kind(pool.path) != "lvm-thin"):
+    # A volume group also lists the volumes of its thin pools, so those come first. Their paths are longer.
+    for pool in sorted(pools, key=lambda pool: -len(pool.path)):
         path = disk_path(pool.path, name, disk.format)
         if context.host_path(path) == disk.path and await _has_volume(context, pool, disk.path):
             return replace(found, pool=pool.id, path=path, own_number=int(match[1]))

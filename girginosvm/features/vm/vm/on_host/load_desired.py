@@ -18,7 +18,6 @@ from girginosvm.features.network.firewall import service as firewalls
 from girginosvm.features.network.network.definition import guest_gateway, guest_prefix
 from girginosvm.features.network.network.ipv6 import guest_address
 from girginosvm.features.network.network.records import Interface, interfaces
-from girginosvm.features.replication.replica.service import is_device
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.vm.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm, VmSize, decode_running_guest
@@ -257,7 +256,6 @@ def _disk(row: _DiskWithImage, context: NodeContext, image_directory: str) -> De
         base_format=row.image_format,
         full_copy=row.full_copy,
         waiting_for=_image_wait(row),
-        is_replicated=is_device(row.path),
         number=row.n,
     )
 

@@ -261,7 +261,7 @@ def _plan_files(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     If a VM was ready before and a disk is missing now (its pool is not mounted, or the file was deleted), the VM cannot
     start, but it can always be stopped.
     """
-    missing = [disk for disk in desired.disks if disk.path not in observed.volumes and not disk.is_replicated]
+    missing = [disk for disk in desired.volumes if disk.path not in observed.volumes]
     steps: list[Step] = []
     if not desired.reported_generation:
         steps += [EnsureVolume(disk) for disk in missing]
@@ -274,7 +274,7 @@ def _plan_files(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
 
 def _unreadable_pool(desired: DesiredVm, observed: ObservedVm) -> RequirePool | None:
     """Return the step for a pool in which a disk that is not observed may still exist, or None."""
-    directories = (disk.path.rpartition("/")[0] for disk in desired.disks if not disk.is_replicated)
+    directories = (disk.path.rpartition("/")[0] for disk in desired.volumes)
     return next((RequirePool(directory) for directory in directories if directory in observed.unreadable), None)
 
 
@@ -372,12 +372,13 @@ def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomai
     """Resume a paused guest. One that a full disk paused is resumed when there is space again. One that was paused by
     hand, or has suspended itself, is resumed by the next request, or when the host shuts down."""
     if domain.reason == "ioerror":
-        is_replicated = any(disk.is_replicated for disk in desired.disks)  # then the other node's copy is enough
-        if observed.full_pool and not is_replicated:
+        # With replicated disks, the other node's copy is enough.
+        checks = (RequireCopy(),) if any(disk.is_replicated for disk in desired.disks) else ()
+        if observed.full_pool and not checks:
             return (FullDisk(observed.full_pool),)
         if observed.now_ms - observed.resumed_ms < RESUME_INTERVAL_MS:
             return (Wait(message("step.full-again"), observed.resumed_ms + RESUME_INTERVAL_MS),)
-        return (*((RequireCopy(),) if is_replicated else ()), Start("its disks have free space again"))
+        return (*checks, Start("its disks have free space again"))
     if desired.reported_generation >= desired.generation and not observed.host_shuts_down:
         return ()
     if domain.reason in _TRANSIENT_PAUSES:
@@ -469,8 +470,7 @@ def _plan_deletion(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]
     if needs_disks and (pool := _unreadable_pool(desired, observed)):
         power_off = (PowerOff("it is being deleted"),) if domain and domain.managed and has_guest(domain) else ()
         return (*power_off, pool, Done())
-    purged = desired.disks if desired.deletion == "purge" else ()
-    paths = tuple(disk.path for disk in purged if not disk.is_replicated)  # the replica reconciler deletes the others
+    paths = tuple(disk.path for disk in desired.volumes) if desired.deletion == "purge" else ()
     # The files may have been removed while the disks were still to be kept.
     if domain is None and observed.files_removed and not observed.volumes & set(paths):
         return (Done(),)

@@ -1,0 +1,63 @@
+"""What each kind of storage pool can do. Features ask for these abilities, and never for the name of a kind.
+
+A further kind needs a record in ``KINDS``, and a ``PoolDriver`` (``docs/adr/0086-kinds-of-storage.md``).
+"""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from typing import Final, Literal
+
+import msgspec
+
+
+class StorageKind(msgspec.Struct, frozen=True, kw_only=True):
+    """The abilities of the pools whose paths match the pattern ``paths``."""
+
+    name: str
+    paths: str  # with * for any text; it also has to match the paths of the disks, unless another kind does
+    reach: Literal["node", "cluster"]  # which nodes can open a disk
+    format: Literal["qcow2", "raw"]  # of new disks
+    snapshots: Literal["inside", "volume", "none"]  # where a snapshot has the data of a disk
+    is_thin: bool  # a disk takes only the space of its data, so a full pool stops guests
+    holds_files: bool  # it is a directory, which can also take saved memory and the scratch files of backups
+    has_linked_clones: bool
+
+
+LVM_THIN: Final = StorageKind(
+    name="lvm-thin",
+    paths="/dev/*/*",
+    reach="node",
+    format="raw",
+    snapshots="volume",
+    is_thin=True,
+    holds_files=False,
+    has_linked_clones=False,
+)
+LVM: Final = msgspec.structs.replace(LVM_THIN, name="lvm", paths="/dev/*", snapshots="none", is_thin=False)
+DIRECTORY: Final = StorageKind(
+    name="directory",
+    paths="*",
+    reach="node",
+    format="qcow2",
+    snapshots="inside",
+    is_thin=True,
+    holds_files=True,
+    has_linked_clones=True,
+)
+# The first kind whose pattern matches a path has it.
+KINDS: Final = [LVM_THIN, LVM, DIRECTORY]
+
+
+def kind_of(path: str) -> StorageKind:
+    """Return the kind of the pool at ``path``.
+
+    For the path of a disk, the answer does not say whether a logical volume is in a thin pool.
+    """
+    return next(kind for kind in KINDS if fnmatchcase(path, kind.paths))
+
+
+def kind_name_sql(column: str) -> str:
+    """Return an SQL expression for the name of the kind of the pool whose path is in ``column``."""
+    cases = " ".join(f"WHEN {column} GLOB '{kind.paths}' THEN '{kind.name}'" for kind in KINDS)
+    return f"CASE {cases} END"

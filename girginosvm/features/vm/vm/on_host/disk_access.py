@@ -1,0 +1,50 @@
+"""What a node has to wait for before a guest writes to the disks of a VM, or before that guest leaves the node."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable
+
+from girginosvm.core.storage.disks import DiskAbilities
+from girginosvm.core.texts.messages import Message
+from girginosvm.features.replication.replica import readiness
+from girginosvm.features.shared.context import NodeContext
+
+ShowStep = Callable[[Message | None], Awaitable[None]]
+
+
+class DiskAccess:
+    """The access to volumes of pools, which need no wait."""
+
+    async def may_write(self) -> bool:
+        """Return whether this node may write to the disks now."""
+        return True
+
+    async def is_in_sync(self) -> bool:
+        """Return whether the target of a migration sees each write to the disks that are not copied to it."""
+        return True
+
+    async def wait_until_ready(self, show: ShowStep | None = None) -> None:
+        """Return when a migration can use the disks. ``show`` gets what it waits for. Raises HostError."""
+
+
+class _ReplicaAccess(DiskAccess):
+    """Only DRBD's primary may write, and the other node gets the writes only while the copies are connected."""
+
+    def __init__(self, context: NodeContext, vm: str) -> None:
+        self._context, self._vm = context, vm
+
+    async def may_write(self) -> bool:
+        return any(
+            replica.vm == self._vm and replica.primary for replica in await self._context.host.replicas.observe()
+        )
+
+    async def is_in_sync(self) -> bool:
+        return await readiness.is_in_sync(self._context, self._vm)
+
+    async def wait_until_ready(self, show: ShowStep | None = None) -> None:
+        await readiness.wait_until_ready(self._context, self._vm, show)
+
+
+def disk_access(context: NodeContext, vm: str, disks: Iterable[DiskAbilities]) -> DiskAccess:
+    """Return this node's access to these disks of a VM."""
+    return _ReplicaAccess(context, vm) if any(disk.is_replicated for disk in disks) else DiskAccess()

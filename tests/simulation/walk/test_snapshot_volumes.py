@@ -1,11 +1,14 @@
 """Snapshots in thin pools and of replicated VMs, and snapshots whose disks are replaced."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
+from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.fake.pools import FakePlaces
 from tests.simulation.walk.sequences import run_sequence, step
+from tests.simulation.walk.test_migrations import held, until
 from tests.simulation.walk.test_snapshots_and_disks import disks, succeed
 
 
@@ -212,3 +215,32 @@ def test_snapshot_in_a_pool_whose_disk_was_replaced_is_on_no_node():
         await succeed(run, "DeleteSnapshot", snapshot="one")
 
     run_sequence(sequence)
+
+
+def test_volume_of_a_deleted_snapshot_is_deleted_although_the_first_attempt_fails():
+    async def sequence(run):
+        await move_to_thin_pool(run)
+        await take_snapshot(run, "first")
+        with held(run, "h1", "volumes.remove", HostError("program-failed", "the volume is in use")) as calls:
+            assert await run.do("DeleteSnapshot", vm="web", snapshot="first") == ""
+            await until(run, lambda: calls)
+        await run.settle()
+        assert retained(run) == []
+
+    run_sequence(sequence)
+
+
+@pytest.mark.soak
+def test_volume_that_cannot_be_deleted_for_an_hour_is_retained_and_can_be_forgotten():
+    async def sequence(run):
+        await move_to_thin_pool(run)
+        await take_snapshot(run, "first")
+        with patch.object(run.cluster.node("h1").host.volumes, "remove", side_effect=HostError("volume-failed", "no")):
+            assert await run.do("DeleteSnapshot", vm="web", snapshot="first") == ""
+            await asyncio.sleep(55 * 60)
+            assert retained(run) == [("h1", "deleting")]
+            await asyncio.sleep(15 * 60)
+        assert retained(run) == [("h1", "retained")]
+        assert await run.do("ForgetDisk", disk=run.cluster.list("ListDisks")[0].id) == ""
+
+    run_sequence(sequence, settles=False)

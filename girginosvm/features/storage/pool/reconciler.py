@@ -33,6 +33,9 @@ _REPORT_STEP_BYTES: Final = 256 * MIB
 _RETRY_S: Final = 1.0
 # A pool that is not mounted is checked at this interval.
 _AWAY_RETRY_S: Final = 5.0
+# A deletion for which no operation waits is repeated for this time. After that the disk is retained, so that a user can
+# forget it.
+_DELETION_LIMIT_MS: Final = 60 * 60_000
 _SNAPSHOT_VOLUMES: Final = """SELECT d.id, d.path FROM disk_kept d JOIN pool ON pool.id = d.pool
   WHERE node = ? AND pool.path = ? AND d.path IN (SELECT path FROM snapshot_volume WHERE n >= 0) ORDER BY d.id"""
 # The VMs for which no other node creates files.
@@ -73,6 +76,7 @@ class StorageReconciler:
         self._cleaned: set[str] = set()
         self._last_pools: set[str] | None = None  # the IDs of the pools in the last round
         self._last_bookings: Bookings | None = None
+        self._failing_since_ms: dict[str, int] = {}  # by the ID of a disk that could not be deleted
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round: first every pool, then the disks to delete."""
@@ -116,6 +120,8 @@ class StorageReconciler:
             ]
 
         rows: list[RetainedDisk] = await self._context.read(disks_to_delete)
+        for disk in self._failing_since_ms.keys() - active - {row.id for row in rows}:
+            del self._failing_since_ms[disk]
         if not rows:
             return True
         domains = await self._context.host.domains.observe()
@@ -147,7 +153,7 @@ class StorageReconciler:
             try:
                 await self._context.host.volumes.remove(path)
             except HostError as error:
-                if error.code in POOL_AWAY_CODES and not await self._context.read(partial(_is_awaited, disk=row.id)):
+                if self._is_repeated(row, error) and not await self._context.read(partial(_is_awaited, disk=row.id)):
                     raise
                 problem = error
         detail = problem.detail if problem else ""
@@ -160,6 +166,14 @@ class StorageReconciler:
                 problem_code=problem.code if problem else "",
                 problem=detail[:1000],
             )
+        )
+
+    def _is_repeated(self, row: RetainedDisk, error: HostError) -> bool:
+        """Return whether a deletion that has failed is tried again, if no user waits for it."""
+        now_ms = self._context.clock.monotonic_ms()
+        return (
+            error.code in POOL_AWAY_CODES
+            or now_ms - self._failing_since_ms.setdefault(row.id, now_ms) < _DELETION_LIMIT_MS
         )
 
     def _with_names(self, problem: str, pool: str) -> str:

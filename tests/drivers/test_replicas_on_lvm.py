@@ -17,7 +17,7 @@ from tests.drivers.test_replica_disks import repeat_until_true
 from tests.drivers.test_replicas import code_of, is_connected
 from tests.support.lab.kernel_host import KernelHosts
 
-pytestmark = [pytest.mark.lab, pytest.mark.soak]
+pytestmark = pytest.mark.lab
 
 LARGER_BYTES = DISK_BYTES + 16 * MIB
 GROUP = "yes deleted | head -c 72M >/dev/vdb; modprobe dm-thin-pool; vgcreate vg0 /dev/vdb"

@@ -24,7 +24,7 @@ from tests.support.lab.namespaces import run_command, wait_until
 from tests.support.lab.serial_guest import Guest
 from tests.support.node_processes import REPO, LocalApi
 
-pytestmark = [pytest.mark.lab, pytest.mark.soak]
+pytestmark = pytest.mark.lab
 
 _PAGE = REPO / "docs/backups/disaster-recovery.md"
 _S3_ADDRESS = ("10.77.0.1", 9000)  # on the switch

@@ -12,23 +12,10 @@ import pytest
 from tests.support.lab.namespaces import start_ticks, wait_until
 from tests.support.selection import LIST
 from tests.support.soak.results import RESULTS, Result, read_results, write_results
+from tests.unit.support.soak_samples import ENDLESS, FAILING, HEAD, PASSING, SKIPPED
 
 ROOT = Path(__file__).parents[3]
 COMMAND = (sys.executable, "-m", "tests.support.soak")
-HEAD = "import os, pathlib, time, pytest\nNOTES = pathlib.Path(os.environ['NOTES'])\n"
-PASSING = "@pytest.mark.soak\ndef test_it():\n    assert True\n"
-FAILING = "@pytest.mark.soak\ndef test_it():\n    assert 1 == 2\n"
-ENDLESS = """
-@pytest.fixture
-def disk():
-    (NOTES / "disk").touch()
-    yield
-    (NOTES / "disk").unlink()
-
-@pytest.mark.soak
-def test_it(disk):
-    time.sleep(120)
-"""
 
 
 class Repository:
@@ -71,10 +58,9 @@ def repository(tmp_path):
 
 
 def test_run_goes_on_after_failures_and_records_each_file_for_its_commit(repository):
-    skipped = "@pytest.mark.soak\ndef test_it():\n    pytest.skip()\n"
     unfinished = {"f": "pytest.importorskip('missing_module')", "g": PASSING.replace("assert True", "os._exit(0)")}
     leaving = PASSING + "    (NOTES / 'pid').write_text(str(os.spawnlp(os.P_NOWAIT, 'sleep', 'sleep', '120')))\n"
-    commit = repository.commit(a=FAILING, b="import missing_module", c=skipped, d=leaving, e=FAILING, **unfinished)
+    commit = repository.commit(a=FAILING, b="import missing_module", c=SKIPPED, d=leaving, e=FAILING, **unfinished)
     before = Result("0" * 8, True, 1, "2020-01-02T03:04Z")
     write_results(repository.root / RESULTS, {"tests/test_a.py": before, "tests/test_deleted.py": before})
     (repository.root / "tests/test_d.py").write_text(HEAD + FAILING)

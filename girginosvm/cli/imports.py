@@ -155,7 +155,7 @@ def _preview(invocation: Invocation, client: Client, console: Console) -> int:
 
 
 def _follow(invocation: Invocation, started: dict[str, Any], client: Client, console: Console) -> dict[str, Any]:
-    """Return the import when it has ended or stopped. Its operation goes on while it waits."""
+    """Return the import when it has ended or stopped. Its operation continues while it waits."""
     path = f"/v1/imports/{started['vm']}"
 
     def has_stopped() -> bool:

@@ -1,7 +1,7 @@
 """Takes part in the comparisons of the databases, and starts them while this node leads.
 
 Only the thread that applies entries knows the moment at which the database is exactly at the entry that starts a
-comparison. It opens a read transaction then, and goes on. Another thread computes the digests in that transaction.
+comparison. It opens a read transaction then, and continues. Another thread computes the digests in that transaction.
 """
 
 from __future__ import annotations

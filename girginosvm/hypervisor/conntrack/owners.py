@@ -54,7 +54,7 @@ class Cleanup:
     def fate(self, entry: Entry) -> Literal["keep", "delete", "block"]:
         """Return what becomes of an entry.
 
-        A connection between a VM that moves and one that stays goes on, and the firewall of the second needs its entry.
+        A connection between a VM that moves and one that stays lasts, and the firewall of the second needs its entry.
         An open TCP connection is blocked, because its next packet from the guest would get a new entry.
         """
         ends = {Side(zone, own[:size]) for zone, own in (entry.client, entry.server) for size in (8, 16)}

@@ -39,7 +39,7 @@ def _read_records() -> Iterator[str]:
         for _ in range(_MAX_RECORDS):
             try:
                 yield os.read(descriptor, _MAX_RECORD_BYTES).decode(errors="replace")
-            except BrokenPipeError:  # the next record was overwritten; reading goes on with the oldest one
+            except BrokenPipeError:  # the next record was overwritten; reading continues with the oldest one
                 continue
             except BlockingIOError:
                 return

@@ -86,7 +86,7 @@ def _makers_figure(report: _Report) -> int | None:
     attribute = next((by_number[number] for number in numbers if number in by_number), None)
     if attribute is None or attribute.value is None:
         return None
-    # Crucial counts the used life in the raw value. The other value goes on below 0: 195 is 161 % used.
+    # Crucial counts the used life in the raw value. The other value continues below 0: 195 is 161 % used.
     if attribute.id == _WRAPPING_ATTRIBUTE and (100 - attribute.raw.value) % (_MAX_BYTE + 1) == attribute.value:
         return attribute.raw.value
     return 100 - attribute.value if attribute.value <= 100 else None

@@ -27,7 +27,7 @@ from girginosvm.state.tx import Tx
 
 # Twice as long as a step may take.
 SILENCE_MS: Final = 10 * 60_000
-# After this time a run gets its result although something is left. The cluster goes on deleting that.
+# After this time a run gets its result although something is left. The cluster continues to delete that.
 CLEANING_MS: Final = 5 * 60_000
 _LOST_PARTS: Final = f"""SELECT node FROM selftest_part p WHERE heard_ms < ?
 OR NOT EXISTS (SELECT 1 FROM node WHERE node.id = p.node AND NOT {UNRESPONSIVE_SQL}) ORDER BY node"""

@@ -52,7 +52,7 @@ class Topology:
         return _reachable({device, *self._switches[device]}, self._supplies) - {device}
 
     def _cut_off(self, dead: set[str]) -> set[str]:
-        """Return the devices that lose their network. Of one that falls apart, the part with the most nodes goes on."""
+        """Return the devices that lose their network. Of one that is split, the part with the most nodes keeps it."""
         lost: set[str] = set()
         for network in self._networks:
             if not network.isdisjoint(dead):

@@ -177,7 +177,7 @@ def attribute_events(tx: Tx, subject_id: str, generation: int) -> None:
 
 def attribute_events_to_last(tx: Tx, subject_id: str, kind: str) -> None:
     """Let the events of this report about an object name the user of its newest operation of a kind, even if that has
-    failed. This is for work that a node goes on with after an error."""
+    failed. This is for work that a node continues after an error."""
     operation = tx.value(
         "SELECT id FROM operation WHERE subject_id = ? AND kind = ? ORDER BY created_index DESC, id LIMIT 1",
         (subject_id, kind),

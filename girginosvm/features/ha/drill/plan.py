@@ -65,7 +65,7 @@ def due_comparison(db: Reader | Tx, node: str) -> str:
 
 
 def is_obsolete(db: Reader | Tx, run: DrillRun) -> bool:
-    """Return whether a drill is no longer about the VM as it is. A comparison goes on wherever the VM is."""
+    """Return whether a drill is no longer about the VM as it is. A comparison continues wherever the VM is."""
     vm = get_vm(db, run.vm)
     if vm.deletion or set(replicas.replica_nodes(db, run.vm)) != {run.home, run.standby} - {""}:
         return True

@@ -52,7 +52,7 @@ def begin(tx: Tx, vm: Vm, *, is_own: bool, reason: str) -> str:
     tx.insert("vm_suspension", vm=vm.id, is_own=int(is_own), reason=reason, at_ms=tx.log_time_ms, resumes=int(resumes))
     if vm.deletion or (vm.power == "off" and (vm.stop_mode == "force" or not tasks.has_guest(tx, vm.id))):
         return ""
-    if vm.created_index == tx.index:  # the operation of its creation goes on
+    if vm.created_index == tx.index:  # the operation of its creation continues
         _keep_off(tx, vm, tx.log_time_ms)
         return ""
     with tx.as_version(_POWER_COMMAND_VERSION):

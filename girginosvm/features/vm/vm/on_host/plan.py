@@ -21,7 +21,7 @@ class Wait(msgspec.Struct, frozen=True):
     """Do nothing until something changes, or until ``until_ms``.
 
     A request fails with the message when it has waited for ``WAIT_LIMIT_MS``. A wait that ``is_expected`` has no such
-    limit: it is for a download that goes on, or for the guest, which a user can power off.
+    limit: it is for a download that continues, or for the guest, which a user can power off.
     """
 
     message: Message

@@ -1,4 +1,4 @@
-"""Decides what happens to a VM while it has a task, and whether the task goes on. Pure."""
+"""Decides what happens to a VM while it has a task, and whether the task continues. Pure."""
 
 from __future__ import annotations
 

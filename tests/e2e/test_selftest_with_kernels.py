@@ -32,6 +32,9 @@ class NodeWithoutUefi(PatientNode):
         PatientNode.start_script
     )
 
+    def __init__(self, *arguments) -> None:
+        super().__init__(*arguments, memory_mib=1536)  # while two VMs change places, a host has both
+
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[KernelCluster]:
@@ -39,8 +42,8 @@ def cluster() -> Iterator[KernelCluster]:
     with KernelCluster(NodeWithoutUefi) as cluster, patch.object(kernel_cluster, "_TIMEOUT_S", 1200):
         for node in cluster.nodes.values():
             node.host.run("sh", "-ec", POOLS, timeout=240)
-        cluster.api.call("POST", "/v1/pools", {"name": "thick", "volume_group": "vg0"})
         cluster.api.call("POST", "/v1/pools", {"name": "thin", "volume_group": "vg1", "thin_pool": "tp0"})
+        cluster.api.call("POST", "/v1/pools", {"name": "thick", "volume_group": "vg0"})
         for pool in ("thick", "thin"):
             cluster.wait_for(
                 f"/v1/pools/{pool}",
@@ -58,7 +61,7 @@ def passed_steps(result, pool: str) -> set[tuple[str, str]]:
     }
 
 
-@pytest.mark.parametrize("pool", ["thick", "thin"])
+@pytest.mark.parametrize("pool", ["thin", "thick"])
 def test_each_step_passes_in_a_pool(cluster: KernelCluster, pool: str) -> None:
     def is_done(found) -> bool:
         return found["ended_at"] or {(node, "delete") for node in cluster.nodes} <= passed_steps(found, pool)

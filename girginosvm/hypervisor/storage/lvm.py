@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from typing import Final
+from weakref import WeakValueDictionary
 
 import msgspec
 
@@ -30,6 +31,7 @@ _VOLUME_FIELDS: Final = (
     "vg_name,lv_name,lv_uuid,lv_size,lv_tags,lv_layout,lv_role,lv_device_open,"
     "pool_lv,data_percent,metadata_percent,zero"
 )
+_locks: Final[WeakValueDictionary[str, asyncio.Lock]] = WeakValueDictionary()  # by volume group
 
 
 class LogicalVolume(msgspec.Struct, frozen=True):
@@ -204,12 +206,19 @@ def _thin_pool_problem(pool: LogicalVolume) -> str:
     return ""
 
 
+def free_extents_lock(group: str) -> asyncio.Lock:
+    """Return the lock that keeps this process from giving the free extents of a volume group to a new volume."""
+    return _locks.setdefault(group, asyncio.Lock())
+
+
 async def create(path: str, thin_pool: str, size_bytes: int) -> None:
     """Create an incomplete volume of at least this size. Raises HostError when its name is taken."""
     group, name = lvm_names(path)
     kind = ("--virtualsize", f"{size_bytes}b", "--thinpool", thin_pool) if thin_pool else ("--size", f"{size_bytes}b")
     # It answers yes when LVM finds signatures of an old file system and asks whether to erase them.
-    await _change("lvcreate", "--yes", "--addtag", TAG, "--addtag", INCOMPLETE_TAG, "--name", name, *kind, group)
+    options = ("--yes", "--addtag", TAG, "--addtag", INCOMPLETE_TAG, "--name", name, *kind)
+    async with free_extents_lock(group):
+        await _change("lvcreate", *options, group)
 
 
 async def create_snapshot(path: str, origin: str) -> None:

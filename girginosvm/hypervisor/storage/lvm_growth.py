@@ -26,26 +26,33 @@ async def grow(path: str, size_bytes: int) -> None:
     lvm.require_ours(volume)
     if volume.size_bytes >= size_bytes:
         return
-    extents = [] if volume.thin_pool else await _zero_free_extents(f"{path}-growth", size_bytes - volume.size_bytes)
-    await lvm.extend(path, size_bytes, extents)
+    if volume.thin_pool:
+        await lvm.extend(path, size_bytes, [])
+        return
+    scratch = f"{path}-growth"
+    SCRATCH_IN_USE.add(scratch)
+    try:
+        extents = await _zero_free_extents(scratch, size_bytes - volume.size_bytes)
+        async with lvm.free_extents_lock(volume.vg_name):  # the extents are free in between
+            await _remove_scratch(scratch)
+            await lvm.extend(path, size_bytes, extents)
+    except BaseException:
+        await _remove_scratch(scratch)
+        raise
+    finally:
+        SCRATCH_IN_USE.discard(scratch)
 
 
 async def _zero_free_extents(scratch: str, size_bytes: int) -> list[str]:
-    """Fill this much free space with zeros, and return its extents."""
-    SCRATCH_IN_USE.add(scratch)
+    """Create a scratch volume that is full of zeros, and return its extents."""
+    await _remove_scratch(scratch)
+    await lvm.create(scratch, "", size_bytes)
+    await lvm.fill_with_zeros(scratch, size_bytes)
     try:
-        await _remove_scratch(scratch)
-        await lvm.create(scratch, "", size_bytes)
-        await lvm.fill_with_zeros(scratch, size_bytes)
         await asyncio.to_thread(fsync_path, Path(scratch))
-        return await lvm.extents_of(scratch)
     except OSError as error:
         raise disk_error("volume-failed", scratch, error) from error
-    finally:
-        try:
-            await _remove_scratch(scratch)
-        finally:
-            SCRATCH_IN_USE.discard(scratch)
+    return await lvm.extents_of(scratch)
 
 
 async def _remove_scratch(path: str) -> None:

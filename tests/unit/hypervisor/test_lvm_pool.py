@@ -11,7 +11,7 @@ import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import GIB, MIB
-from girginosvm.hypervisor.storage import lvm, lvm_pool
+from girginosvm.hypervisor.storage import lvm, lvm_growth, lvm_pool
 from girginosvm.hypervisor.storage.lvm_pool import LvmVolumes
 from tests.support.volume_scenarios import spec
 
@@ -139,3 +139,48 @@ async def test_volume_outside_its_pool_is_refused(host: FakeLvm) -> None:
     for wrong in ({"pool": ""}, {"pool": "/dev/vg1"}, {"format": "qcow2"}):
         with pytest.raises(HostError, match="cannot be a"):
             await LvmVolumes().ensure(msgspec.structs.replace(DISK, **wrong))
+
+
+class Extents:
+    """A volume group with four places, of which each volume takes the first free one. Each change takes a moment."""
+
+    def __init__(self) -> None:
+        self.owners: dict[str, str] = {}
+
+    async def change(self, program: str, *arguments: str) -> None:
+        await asyncio.sleep(0.01)
+        if program == "lvcreate":
+            place = next(place for place in "abcd" if place not in self.owners)
+            self.owners[place] = f"/dev/vg0/{arguments[arguments.index('--name') + 1]}"
+        elif arguments[-1] in self.owners:
+            raise HostError("program-failed", "Insufficient free space")
+        else:
+            self.owners[arguments[-1]] = arguments[-2]
+
+    async def remove_scratch(self, path: str) -> None:
+        await asyncio.sleep(0.01)
+        self.owners = {place: owner for place, owner in self.owners.items() if owner != path}
+
+    async def of(self, path: str) -> list[str]:
+        return [place for place, owner in self.owners.items() if owner == path]
+
+
+async def test_no_new_volume_takes_the_extents_that_were_zeroed_for_a_growing_disk(host, monkeypatch) -> None:
+    extents = Extents()
+    host.add(NAME)
+    host.volumes[NAME] |= {"pool_lv": "", "lv_layout": "linear"}
+    monkeypatch.setattr(lvm, "_change", extents.change)
+    monkeypatch.setattr(lvm, "extents_of", extents.of)
+    monkeypatch.setattr(lvm, "fill_with_zeros", lambda *_: asyncio.sleep(0))
+    monkeypatch.setattr(lvm_growth, "fsync_path", lambda path: None)
+    created = []
+
+    async def remove_scratch(path: str) -> None:
+        if await extents.of(path):
+            created.append(asyncio.create_task(lvm.create("/dev/vg0/other", "", GIB)))
+        await extents.remove_scratch(path)
+
+    monkeypatch.setattr(lvm_growth, "_remove_scratch", remove_scratch)
+    await lvm_growth.grow(DISK.path, 2 * GIB)
+    await asyncio.gather(*created)
+    assert extents.owners == {"a": DISK.path, "b": "/dev/vg0/other"}

@@ -43,6 +43,11 @@ def drop_rights(*, may_keep_network: bool = False) -> None:
     _LIBC.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)  # a change of the user clears it
 
 
+def without_network() -> tuple[str, ...]:
+    """Return the beginning of a command that keeps its rights, but has an empty network namespace. That needs root."""
+    return ("unshare", "--net", "--") if os.geteuid() == 0 else ()
+
+
 def confine_own_process(memory_bytes: int) -> None:
     """Drop all rights; the process can no longer write files or start others.
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import errno
 import hashlib
-import os
 from collections.abc import Iterator
 from typing import Final
 
@@ -13,7 +12,7 @@ from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import disk_error
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.backup.nbd import NbdConnection
-from girginosvm.hypervisor.backup.writer import REUSING_MEMORY
+from girginosvm.hypervisor.storage import qemu_nbd
 
 _ALLOCATION: Final = "base:allocation"
 _READS_AS_ZEROS: Final = 2
@@ -30,10 +29,8 @@ class LocalCopy(NbdConnection):
     def open(self, size_bytes: int) -> None:
         """Open the disk, which must have at least this size."""
         with self._reporting():
-            os.stat(self._target.path)  # libnbd would only say that the server has gone
             self._call("nbd_add_meta_context", _ALLOCATION.encode())
-            options = (f"--format={self._target.format}", "--cache=writeback", "--", self._target.path)
-            self.connect_to_program(*REUSING_MEMORY, "qemu-nbd", *options)
+            qemu_nbd.connect_for_writing(self, self._target.path, self._target.format)
             if self.size_bytes() < size_bytes:
                 raise OSError(errno.EINVAL, f"it has {self.size_bytes()} bytes instead of {size_bytes}")
 

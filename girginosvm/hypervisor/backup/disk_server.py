@@ -14,8 +14,7 @@ from typing import BinaryIO, Final
 from girginosvm.core.backup.exports import ExportedDisk, NbdExport, unreadable_disk
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec
-from girginosvm.hypervisor.process import run
-from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage import qemu_img, qemu_nbd
 
 _START_TIMEOUT_S: Final = 60
 _POLL_S: Final = 0.02
@@ -30,7 +29,6 @@ class DiskServer:
 
     def __init__(self, name: str, disk: DiskSpec, socket: Path) -> None:
         self._name, self._disk, self._socket = name, disk, socket
-        self._ready_file = socket.with_suffix(".pid")  # qemu-nbd writes it when it has opened the disk
         self._task = asyncio.create_task(self._serve())
 
     @property
@@ -40,21 +38,17 @@ class DiskServer:
 
     async def wait_until_ready(self) -> ExportedDisk:
         """Return how to read the disk. Raises HostError."""
-        for _ in range(int(_START_TIMEOUT_S / _POLL_S)):
-            await asyncio.wait([self._task], timeout=_POLL_S)
-            if self._task.done():
-                raise unreadable_disk(self._disk.path, "cancelled" if self._task.cancelled() else self._task.result())
-            if self._ready_file.exists():
-                size_bytes = (await qemu_img.describe(self._disk.path, self._disk.format))["virtual-size"]
-                source = NbdExport(socket=str(self._socket), name=self._name)
-                return ExportedDisk(name=self._name, size_bytes=size_bytes, source=source)
+        if await qemu_nbd.wait_until_ready(self._task, self._socket, poll_s=_POLL_S, timeout_s=_START_TIMEOUT_S):
+            size_bytes = (await qemu_img.describe(self._disk.path, self._disk.format))["virtual-size"]
+            source = NbdExport(socket=str(self._socket), name=self._name)
+            return ExportedDisk(name=self._name, size_bytes=size_bytes, source=source)
+        if self._task.done():
+            raise unreadable_disk(self._disk.path, "cancelled" if self._task.cancelled() else self._task.result())
         raise HostError("program-timeout", f"qemu-nbd has not opened {self._disk.path} within {_START_TIMEOUT_S} s")
 
     async def stop(self) -> None:
         """Kill it, and return when the disk is free."""
-        if self.is_running:
-            self._task.cancel()
-        await asyncio.wait([self._task])
+        await qemu_nbd.stop(self._task)
 
     async def _serve(self) -> str:
         """Run the server, and return why it has ended."""
@@ -64,13 +58,12 @@ class DiskServer:
             return str(error.strerror)
         with locked:
             # The cache of a block device does not see what was written below it, as by DRBD.
-            cache = ("--cache=none",) if stat.S_ISBLK(os.fstat(locked.fileno()).st_mode) else ()
-            options = ("--read-only", "--persistent", "--shared=0", f"--format={self._disk.format}", *cache)
-            names = (f"--socket={self._socket}", f"--pid-file={self._ready_file}", f"--export-name={self._name}")
-            no_network = ("unshare", "--net", "--") if os.geteuid() == 0 else ()  # a backing file can be a URL
-            command = (*no_network, "qemu-nbd", *options, *names, self._disk.path)
-            try:
-                result = await run(*command, timeout_s=qemu_img.COPY_TIMEOUT_S, ends_with_us=True)
+            is_device = stat.S_ISBLK(os.fstat(locked.fileno()).st_mode)
+            disk = qemu_nbd.ServedDisk(
+                self._disk.path, self._disk.format, is_read_only=True, cache="none" if is_device else None
+            )
+            try:  # a backing file can be a URL
+                result = await qemu_nbd.serve(disk, self._socket, sandbox="no-network", name=self._name)
             except HostError as error:
                 return error.detail
         return result.err.strip()[-1000:]

@@ -7,12 +7,11 @@ import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
-from urllib.parse import quote
 
 from girginosvm.core.backup.exports import ExportedDisk, NbdExport
 from girginosvm.core.errors import HostError
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage import qemu_img, qemu_nbd
 
 _RESERVED_PERCENT: Final = 5  # the database and the journal usually are on the same file system
 _POLL_S: Final = 0.2
@@ -36,9 +35,7 @@ def require_space(directory: Path, size_bytes: int = 0) -> int:
 async def write_file(disk: ExportedDisk, target: Path, disk_format: str, on_progress: Callable[[float], None]) -> None:
     """Write the file, which only root can read. Raises HostError or OSError, and then leaves a part of it."""
     source = disk.source
-    location = (
-        f"nbd+unix:///{source.name}?socket={quote(source.socket)}" if isinstance(source, NbdExport) else source.path
-    )
+    location = qemu_nbd.uri(source.socket, source.name) if isinstance(source, NbdExport) else source.path
     require_space(target.parent)
     target.touch(mode=0o600)
     writing = asyncio.create_task(

@@ -5,9 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-import shutil
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final
 
 from girginosvm.core.backup.disks import ByteRange
 from girginosvm.core.backup.restores import TargetDisk
@@ -15,11 +13,9 @@ from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.backup.direct_writer import DirectWriter
 from girginosvm.hypervisor.backup.nbd import NbdConnection
+from girginosvm.hypervisor.storage import qemu_nbd
 
 Write = Callable[[int, bytes], None]  # gets offset and data
-
-# Otherwise qemu-nbd gets new memory from the kernel for each request, which doubles its processor time. See mallopt(3).
-REUSING_MEMORY: Final = ("/usr/bin/env", f"MALLOC_MMAP_THRESHOLD_={16 << 20}", f"MALLOC_TRIM_THRESHOLD_={64 << 20}")
 
 
 @contextlib.contextmanager
@@ -67,13 +63,10 @@ def _open_with_qemu(disk: TargetDisk) -> Iterator[Write]:
 
 @contextlib.contextmanager
 def _connect_to_qemu(disk: TargetDisk) -> Iterator[NbdConnection]:
-    program = shutil.which("qemu-nbd")
-    if program is None:
+    if not qemu_nbd.is_installed():
         raise HostError("program-missing", phrase("a restore needs qemu-nbd; install the package qemu-img"))
-    os.stat(disk.path)  # libnbd would only say that the server has gone
     with NbdConnection() as connection:
-        options = (f"--format={disk.format}", "--cache=writeback")
-        connection.connect_to_program(*REUSING_MEMORY, program, *options, "--", disk.path)
+        qemu_nbd.connect_for_writing(connection, disk.path, disk.format)
         _require_size(disk, connection.size_bytes())
         yield connection
         connection.flush()

@@ -15,9 +15,10 @@ from typing import Final
 
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError
-from girginosvm.hypervisor.process import ProcessResult, run
+from girginosvm.hypervisor.process import ProcessResult
 from girginosvm.hypervisor.sandbox import SANDBOX_ID
-from girginosvm.hypervisor.storage.qemu_img import COPY_TIMEOUT_S
+from girginosvm.hypervisor.storage import qemu_nbd
+from girginosvm.hypervisor.storage.qemu_img import CacheMode
 
 _POLL_S: Final = 0.005
 
@@ -45,7 +46,7 @@ def flushing(disk: TargetDisk) -> Iterator[None]:
         os.fsync(file.fileno())
 
 
-def cache_mode(disk: TargetDisk) -> str:
+def cache_mode(disk: TargetDisk) -> CacheMode:
     """Return the mode that leaves the page cache to the guests, if the file system has it."""
     try:
         os.close(os.open(disk.path, os.O_RDONLY | os.O_DIRECT))
@@ -64,26 +65,17 @@ def write_error(disk: TargetDisk, result: ProcessResult) -> HostError:
 async def serve(disk: TargetDisk, *, is_writable: bool) -> AsyncIterator[Path]:
     """Yield the socket. A writable disk takes exactly one connection."""
     with shared_directory() as directory:
-        socket, ready = directory / "disk", directory / "pid"
-        access = () if is_writable else ("--read-only", "--persistent", "--shared=0")
-        options = (
-            f"--format={disk.format}",
-            f"--cache={cache_mode(disk)}",
-            *(("--aio=native",) if cache_mode(disk) == "none" else ()),
-            f"--socket={socket}",
-            f"--pid-file={ready}",
+        socket, cache = directory / "disk", cache_mode(disk)
+        served = qemu_nbd.ServedDisk(
+            disk.path, disk.format, is_read_only=not is_writable, cache=cache, has_native_aio=cache == "none"
         )
-        server = asyncio.create_task(
-            run("qemu-nbd", *access, *options, "--", disk.path, timeout_s=COPY_TIMEOUT_S, ends_with_us=True)
-        )
+        server = asyncio.create_task(qemu_nbd.serve(served, socket, sandbox="none"))
         try:
-            while not ready.exists():
-                if (await asyncio.wait([server], timeout=_POLL_S))[0]:
-                    raise write_error(disk, server.result())
+            if not await qemu_nbd.wait_until_ready(server, socket, poll_s=_POLL_S):
+                raise write_error(disk, server.result())
             share(socket, 0o660)
             yield socket
             if is_writable and ((result := await server).code or "Failed to flush" in result.err):
                 raise write_error(disk, result)
         finally:
-            server.cancel()
-            await asyncio.wait([server])
+            await qemu_nbd.stop(server)

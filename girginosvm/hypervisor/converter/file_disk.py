@@ -11,18 +11,16 @@ import msgspec
 
 from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError
-from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.converter.disk_server import cache_mode, flushing, serve, write_error
 from girginosvm.hypervisor.converter.source_file import SourceFile, ask
-from girginosvm.hypervisor.process import NOT_SANDBOXED, ProcessResult, run
 from girginosvm.hypervisor.sandbox import descriptor_path, lend
-from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage import qemu_img, qemu_nbd
 from girginosvm.hypervisor.storage.image_files.formats import HAS_PARENT, SPLIT_VMDK
 
 _SECTOR: Final = 512
 _CHECK_S: Final = 1800
-_STALL_S: Final = 1800
 _USABLE: Final = (0, 3, 63)  # exit codes of `qemu-img check`: no errors, only leaks, a format without a check
 
 
@@ -45,29 +43,6 @@ class FileDisk(msgspec.Struct, frozen=True):
         return ",".join(prefix + option for option in options)
 
 
-async def run_qemu_img(
-    *arguments: str,
-    source: int,
-    timeout_s: int = qemu_img.COPY_TIMEOUT_S,
-    sandboxed: bool = True,
-    on_output: Callable[[bytes], None] | None = None,
-) -> ProcessResult:
-    """Run qemu-img with limits. ``source`` is a descriptor that it inherits."""
-    result = await run(
-        *("prlimit", f"--as={2 * GIB}", "--core=0", "--", "qemu-img", *arguments),
-        timeout_s=timeout_s,
-        stall_s=_STALL_S,
-        on_output=on_output,
-        ends_with_us=True,
-        sandboxed=sandboxed,
-        descriptors=(source,),
-        environment={"MALLOC_ARENA_MAX": "2"},  # otherwise each thread takes 64 MiB of the address space
-    )
-    if result.code == NOT_SANDBOXED:
-        raise HostError("image-unreadable", f"qemu-img was not started: {result.err}")
-    return result
-
-
 def _damaged(disk: FileDisk, output: str) -> Exception:
     reason = re.sub(r"'(driver=|json:)[^']*'", "it", output).strip().partition("\n")[0][:300]
     return disk.file.refusal(phrase("the disk is damaged or incomplete; export it again ({reason})", reason=reason))
@@ -79,7 +54,7 @@ async def check(disk: FileDisk) -> None:
         return
     with lend(Path(disk.file.path)) as source:
         image = ("--image-opts", disk.options(descriptor_path(source)))
-        result = await run_qemu_img("info", "--output=json", *image, source=source, timeout_s=_CHECK_S)
+        result = await qemu_img.run_for_import("info", "--output=json", *image, source=source, timeout_s=_CHECK_S)
         if result.code:
             raise _damaged(disk, result.err)
         facts = msgspec.json.decode(result.out)
@@ -90,7 +65,7 @@ async def check(disk: FileDisk) -> None:
             raise disk.file.refusal(f"the VMDK refers to other files; {SPLIT_VMDK}")
         if not 0 <= facts["virtual-size"] - disk.size_bytes < _SECTOR:
             raise _damaged(disk, f"{facts['virtual-size']:,} bytes instead of {disk.size_bytes:,}")
-        result = await run_qemu_img("check", "-q", *image, source=source, timeout_s=_CHECK_S)
+        result = await qemu_img.run_for_import("check", "-q", *image, source=source, timeout_s=_CHECK_S)
     if result.code not in _USABLE:
         raise _damaged(disk, result.err)
 
@@ -113,25 +88,28 @@ async def copy(disk: FileDisk, target: TargetDisk, on_progress: Callable[[int], 
 
     As with images, root reads only raw disks and qcow2 files."""
 
-    def report(output: bytes) -> None:
-        if percentages := re.findall(rb"\((\d{1,3}\.\d+)/100%\)", output):
-            on_progress(int(float(percentages[-1]) * disk.size_bytes / 100))
-
-    async def convert(*destination: str, sandboxed: bool) -> None:
+    async def convert(destination: qemu_img.Image, sandbox: qemu_img.Sandbox) -> None:
         with lend(Path(disk.file.path)) as source:
-            result = await run_qemu_img(
-                *("convert", "-p", "-n", "--target-is-zero", "-W", "-m16", "-t", cache_mode(target)),
-                *("--image-opts", disk.options(descriptor_path(source)), *destination),
+            conversion = qemu_img.Conversion(
+                source=qemu_img.ImageOptions(disk.options(descriptor_path(source))),
+                target=destination,
+                into="zeros",
+                cache=cache_mode(target),
+                output="progress",
+                is_parallel=True,
+            )
+            result = await qemu_img.run_for_import(
+                *conversion.arguments(),
                 source=source,
-                sandboxed=sandboxed,
-                on_output=report,
+                sandbox=sandbox,
+                on_progress=lambda percent: on_progress(int(percent * disk.size_bytes / 100)),
             )
         if result.code:
             raise _damaged(disk, result.err) if "while reading" in result.err else write_error(target, result)
 
     with flushing(target):
         if disk.format in ("raw", "qcow2"):
-            await convert("-O", target.format, target.path, sandboxed=False)
+            await convert(qemu_img.disk_image(target.path, target.format), "none")
         else:
             async with serve(target, is_writable=True) as socket:
-                await convert("-O", "raw", f"nbd+unix:///?socket={socket}", sandboxed=True)
+                await convert(qemu_img.Image(qemu_nbd.uri(socket), "raw"), "no-rights")

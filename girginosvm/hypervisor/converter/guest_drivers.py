@@ -18,9 +18,8 @@ from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.converter import virt_v2v
 from girginosvm.hypervisor.converter.disk_server import flushing, serve, share, write_error
-from girginosvm.hypervisor.converter.file_disk import run_qemu_img
 from girginosvm.hypervisor.sandbox import descriptor_path, lend
-from girginosvm.hypervisor.storage import qemu_img
+from girginosvm.hypervisor.storage import qemu_img, qemu_nbd
 
 
 async def install(job: InstallDrivers) -> DriverResult:
@@ -58,7 +57,7 @@ async def _convert(job: InstallDrivers, overlays: dict[Path, TargetDisk]) -> Dri
             overlay.unlink(missing_ok=True)
             descriptors.append(opened.enter_context(lend(overlay, create=True)))
             # This version ignores that virt-v2v trims all free space. Writing those zeros would fill a thin pool.
-            options = ("-f", "qcow2", "-o", "compat=0.10", "-F", "raw", "-b", f"nbd+unix:///?socket={socket}")
+            options = ("-f", "qcow2", "-o", "compat=0.10", "-F", "raw", "-b", qemu_nbd.uri(socket))
             await qemu_img.change_disk("create", *options, str(overlay))
         result = await virt_v2v.convert(
             program, descriptors, Path(job.scratch), is_uefi=job.vm.firmware == "uefi", uses_kvm=job.uses_kvm
@@ -74,8 +73,8 @@ async def _commit(overlay: Path, target: TargetDisk) -> None:
     share(overlay, 0o660)
     with overlay.open("rb") as file, flushing(target):
         async with serve(target, is_writable=True) as socket:
-            to_this_server = ("rebase", "-u", "-F", "raw", "-b", f"nbd+unix:///?socket={socket}")
+            to_this_server = ("rebase", "-u", "-F", "raw", "-b", qemu_nbd.uri(socket))
             image = ("-t", "writeback", "-f", "qcow2", descriptor_path(file.fileno()))
             for command in (to_this_server, ("commit", "-d")):
-                if (result := await run_qemu_img(*command, *image, source=file.fileno())).code:
+                if (result := await qemu_img.run_for_import(*command, *image, source=file.fileno())).code:
                     raise write_error(target, result)

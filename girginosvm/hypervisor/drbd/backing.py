@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError, disk_error
+from girginosvm.core.host.disk_sources import File, source_of
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaDisk
@@ -52,7 +53,7 @@ async def attach(disk: ReplicaDisk) -> str:
 
 async def detach(disk: ReplicaDisk) -> None:
     """Remove the loop device of a volume, if there is one."""
-    device = "" if disk.backing.startswith("/dev/") else await _find_loop_device(disk.backing)
+    device = await _loop_device_of(disk)
     if device:
         await run_checked("losetup", "--detach", device)
 
@@ -62,7 +63,7 @@ async def extend(disk: ReplicaDisk) -> None:
     if lvm_names(disk.backing)[0]:
         await logical_volumes.extend(disk.backing, backing_bytes(disk.size_bytes))
         return
-    device = "" if disk.backing.startswith("/dev/") else await _find_loop_device(disk.backing)
+    device = await _loop_device_of(disk)
     if not device:
         return
     try:
@@ -79,7 +80,7 @@ async def find_end(disk: ReplicaDisk) -> None:
     if lvm_names(disk.backing)[0]:
         await _restore_end_on_lvm(disk.backing)
         return
-    device = "" if disk.backing.startswith("/dev/") else await _find_loop_device(disk.backing)
+    device = await _loop_device_of(disk)
     if not device:
         return
     try:
@@ -146,6 +147,11 @@ def has_metadata(volume: str) -> bool:
         size_bytes = file.seek(0, os.SEEK_END) // _SUPERBLOCK_BYTES * _SUPERBLOCK_BYTES
         file.seek(size_bytes - _SUPERBLOCK_BYTES)
         return any(file.read(_SUPERBLOCK_BYTES))
+
+
+async def _loop_device_of(disk: ReplicaDisk) -> str:
+    """Return the loop device of a volume that is a file and has one, or else an empty string."""
+    return await _find_loop_device(disk.backing) if isinstance(source_of(disk.backing), File) else ""
 
 
 async def _find_loop_device(path: str) -> str:

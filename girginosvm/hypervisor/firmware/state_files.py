@@ -12,7 +12,7 @@ from typing import Final
 
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.system.durable_files import fsync_path, write_file
-from girginosvm.hypervisor.storage.qemu_img import qemu_img
+from girginosvm.hypervisor.storage.qemu_img import Conversion, Image, qemu_img
 
 VARIABLES_DIRECTORY: Final = Path("/var/lib/libvirt/qemu/nvram")
 TPM_DIRECTORY: Final = Path("/var/lib/libvirt/swtpm")
@@ -52,8 +52,14 @@ async def encode_image(image: bytes, path: Path) -> bytes:
 
 
 async def _convert(source: Path, target: Path) -> None:
-    formats = ("-f", _format_of(source), "-O", _format_of(target))
-    await qemu_img("convert", "-U", *formats, str(source), str(target), writes_bytes=_MAX_IMAGE_BYTES)
+    conversion = Conversion(
+        source=Image(str(source), _format_of(source)),
+        target=Image(str(target), _format_of(target)),
+        into="new",
+        cache=None,
+        shares_source=True,
+    )
+    await qemu_img(*conversion.arguments(), writes_bytes=_MAX_IMAGE_BYTES)
 
 
 def write_variable_file(path: Path, content: bytes) -> None:

@@ -99,7 +99,8 @@ async def grow_file(disk: DiskSpec, size_bytes: int) -> None:
     except OSError as error:
         raise HostError("volume-lost", f"cannot read the disk {disk.path}: {error.strerror}") from error
     if present_bytes < size_bytes:
-        await qemu_img.change_disk("resize", "-q", "-f", disk.format, disk.path, str(size_bytes))
+        image = qemu_img.disk_image(disk.path, disk.format)
+        await qemu_img.change_disk("resize", "-q", "-f", image.format, image.name, str(size_bytes))
 
 
 def _read_definition(domain: Any) -> Definition:

@@ -27,6 +27,7 @@ import libvirt
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem
+from girginosvm.core.host.disk_sources import File, source_of
 from girginosvm.core.host.host_types import DiskCopySpec, DiskSpec, PowerState
 from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.hypervisor.disk_switch import require_attached_disks
@@ -294,7 +295,7 @@ def _used_bytes(domain: Any, disk: DiskSpec, new: DiskSpec) -> int:
 def _describe_failure(domain: Any, disk: DiskSpec, new: DiskSpec) -> str:
     """QEMU does not say why a copy has failed. The usual reason is a full disk."""
     text = f"copying {disk.path} of {domain.name()} to {new.path} failed"
-    if new.path.startswith("/dev/"):
+    if not isinstance(source_of(new.path), File):
         return text
     with contextlib.suppress(OSError):
         space = os.statvfs(os.path.dirname(new.path))

@@ -15,6 +15,7 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.disk_sources import LIBVIRT_ADDRESS_ATTRIBUTES, Device, libvirt_source, source_of
 from girginosvm.core.host.host_types import (
     Acceleration,
     DiskSpec,
@@ -41,14 +42,9 @@ _SPARE_PORTS: Final = 4  # for devices that are added while the VM runs; each on
 _FIXED_DEVICES: Final = 4  # USB, the channel of the guest agent, balloon, random numbers
 _WATCHDOG_MODEL: Final = "i6300esb"
 _MAX_TAP_BYTES: Final = 15  # IFNAMSIZ - 1
-# Options of a disk by the beginning of its path. DRBD fails only while no copy is usable, and a guest that saw the
-# error would make its file system read-only.
-_DRIVER_OPTIONS: Final = (
-    ("cache", "none", "/dev/"),
-    ("io", "native", "/dev/"),
-    ("error_policy", "stop", "/dev/drbd"),
-    ("rerror_policy", "stop", "/dev/drbd"),
-)
+_DEVICE_OPTIONS: Final = {"cache": "none", "io": "native"}
+# DRBD fails only while no copy is usable, and a guest that saw the error would make its file system read-only.
+_DRBD_OPTIONS: Final = {"error_policy": "stop", "rerror_policy": "stop"}
 
 ET.register_namespace(METADATA_KEY, METADATA_URI)
 
@@ -240,30 +236,39 @@ def disk_xml(spec: DiskSpec, *, used_bytes: int = 0) -> str:
 
 
 def set_disk_path(disk: ET.Element, path: str) -> None:
-    """Let the element ``disk`` name another volume: a file, or a block device (below ``/dev/``).
+    """Let the element ``disk`` name another volume: a file, or a block device.
 
     The cache mode of a file is the default, write-back with flushes. ``none`` needs O_DIRECT, which some file systems
     lack. A block device needs it, because another host may use the same one after a migration."""
-    is_device = path.startswith("/dev/")
-    disk.set("type", "block" if is_device else "file")
-    for source in disk.iterfind("source"):
-        source.attrib.pop("dev" if not is_device else "file", None)
-        source.set("dev" if is_device else "file", path)
+    source = source_of(path)
+    address = libvirt_source(source)
+    disk.set("type", address.type)
+    for element in disk.iterfind("source"):
+        for name in LIBVIRT_ADDRESS_ATTRIBUTES:
+            if name not in address.attributes:
+                element.attrib.pop(name, None)
+        element.attrib.update(address.attributes)
     for driver in disk.iterfind("driver"):
-        for name, value, prefix in _DRIVER_OPTIONS:
-            if path.startswith(prefix):
-                driver.set(name, value)
-            elif driver.get(name) == value:
-                del driver.attrib[name]
+        _set_options(driver, _DEVICE_OPTIONS, are_wanted=isinstance(source, Device))
+        _set_options(driver, _DRBD_OPTIONS, are_wanted=path.startswith("/dev/drbd"))
+
+
+def _set_options(driver: ET.Element, options: dict[str, str], *, are_wanted: bool) -> None:
+    for name, value in options.items():
+        if are_wanted:
+            driver.set(name, value)
+        elif driver.get(name) == value:
+            del driver.attrib[name]
 
 
 def _add_disk(devices: ET.Element, spec: DiskSpec) -> ET.Element:
-    disk = _add(devices, "disk", type="file", device="disk")
+    address = libvirt_source(source_of(spec.path))
+    disk = _add(devices, "disk", type=address.type, device="disk")
     driver = _add(disk, "driver", name="qemu", type=spec.format)
     if not spec.read_only:
         driver.set("discard", "unmap")
         driver.set("detect_zeroes", "unmap")
-    _add(disk, "source", file=spec.path)
+    _add(disk, "source", None, **address.attributes)
     set_disk_path(disk, spec.path)
     _add(disk, "target", dev=spec.target, bus=spec.bus)
     if spec.read_only:

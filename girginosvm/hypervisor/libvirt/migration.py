@@ -19,6 +19,7 @@ from xml.etree import ElementTree as ET
 import libvirt
 
 from girginosvm.core.errors import HostError, PreconditionFailed
+from girginosvm.core.host.disk_sources import Device, source_of
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, PowerState
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotFiles
@@ -40,7 +41,6 @@ from girginosvm.hypervisor.qemu_monitor import job_socket
 SOCKET_DIRECTORY: Final = Path("/run/girginosvm/vm")
 # Only root may use the socket that leads to the target's libvirt, or replace it. The other directory is QEMU's.
 CONTROL_DIRECTORY: Final = Path("/run/girginosvm/migration")
-_DEVICES: Final = "/dev/"
 _LIBVIRT_SOCKETS: Final = ("/run/libvirt/virtqemud-sock", "/run/libvirt/libvirt-sock")
 _FLAGS: Final = (
     libvirt.VIR_MIGRATE_LIVE
@@ -220,7 +220,7 @@ def target_xml(definition: str, spec: MigrationSpec) -> str:
         for chain in disk.findall("backingStore"):  # the target reads it from the file
             disk.remove(chain)
         path = "" if source is None else source.get("file") or source.get("dev") or ""
-        if path.startswith(_DEVICES) and path not in spec.disks:  # replicated: the same device on the target
+        if isinstance(source_of(path), Device) and path not in spec.disks:  # replicated: the same device on the target
             set_disk_path(disk, path)
         if path in spec.disks:
             set_disk_path(disk, spec.disks[path])

@@ -6,7 +6,6 @@ qemu-nbd reads or writes the file, so neither node needs space for a copy in bet
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import errno
 import tempfile
 from collections.abc import Callable, Iterator
@@ -17,6 +16,7 @@ from girginosvm.core.host.host_types import DiskSpec, VolumeSpec
 from girginosvm.hypervisor.backup.disk_server import DiskServer
 from girginosvm.hypervisor.backup.nbd import NbdConnection
 from girginosvm.hypervisor.migration.file_transfer import BLOCK_BYTES, receive_blocks, send_blocks
+from girginosvm.hypervisor.storage import qemu_nbd
 
 _EXPORT: Final = "disk"
 _ALLOCATION: Final = "base:allocation"
@@ -47,12 +47,6 @@ async def receive_from_volume(disk: VolumeSpec, reader: asyncio.StreamReader) ->
     """Write a raw volume into an empty qcow2 file, and flush it. Raises HostError, OSError or EOFError."""
     if disk.base:  # the image would show where the volume has zeros
         raise OSError(errno.EINVAL, "a volume cannot become a linked clone", disk.path)
-    opened = contextlib.ExitStack()
-    connection = opened.enter_context(NbdConnection())
-    try:
-        server = ("qemu-nbd", "--format=qcow2", "--cache=writeback", "--", disk.path)
-        await asyncio.to_thread(connection.connect_to_program, *server)
+    async with qemu_nbd.connected(qemu_nbd.ServedDisk(disk.path, "qcow2", cache="writeback")) as connection:
         await receive_blocks(reader, connection.write, connection.size_bytes())
         await asyncio.to_thread(connection.flush)
-    finally:
-        await asyncio.to_thread(opened.close)  # this waits for qemu-nbd

@@ -6,13 +6,13 @@ So a thin volume stays thin, and DRBD sends only what has changed. qemu-nbd open
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.parsing.units import MIB
 from girginosvm.hypervisor.backup.nbd import NbdConnection
+from girginosvm.hypervisor.storage.qemu_nbd import ServedDisk, connected
 
 _READ_BYTES: Final = 4 * MIB
 _WRITE_BYTES: Final = MIB // 4
@@ -20,25 +20,20 @@ _WRITE_BYTES: Final = MIB // 4
 
 async def write_differences(volume: VolumeSpec, snapshot: str, device: str) -> None:
     """Give a device the content of a snapshot, with zeros behind it, and flush it. Raises HostError."""
-    opened = contextlib.ExitStack()
-    state = () if volume.format == "raw" else (f"--load-snapshot=snapshot.name={snapshot}",)
-    reading = ("--read-only", f"--format={volume.format}", *state, "--", volume.path)
+    inside = None if volume.format == "raw" else snapshot
+    reading = ServedDisk(volume.path, volume.format, is_read_only=True, snapshot=inside)
     try:
-        source, target = opened.enter_context(NbdConnection()), opened.enter_context(NbdConnection())
-        await asyncio.to_thread(source.connect_to_program, "qemu-nbd", *reading)
-        await asyncio.to_thread(target.connect_to_program, "qemu-nbd", "--format=raw", "--cache=none", "--", device)
-        size_bytes = target.size_bytes()
-        data_bytes = min(volume.size_bytes, source.size_bytes())  # DRBD's metadata may follow the data
-        if size_bytes < data_bytes:
-            raise HostError("disk-copy-failed", f"the disk {device} is smaller than its snapshot")
-        for offset in range(0, size_bytes, _READ_BYTES):
-            length = min(_READ_BYTES, size_bytes - offset)
-            await asyncio.to_thread(_revert_range, source, target, offset, length, data_bytes)
-        await asyncio.to_thread(target.flush)
+        async with connected(reading) as source, connected(ServedDisk(device, "raw", cache="none")) as target:
+            size_bytes = target.size_bytes()
+            data_bytes = min(volume.size_bytes, source.size_bytes())  # DRBD's metadata may follow the data
+            if size_bytes < data_bytes:
+                raise HostError("disk-copy-failed", f"the disk {device} is smaller than its snapshot")
+            for offset in range(0, size_bytes, _READ_BYTES):
+                length = min(_READ_BYTES, size_bytes - offset)
+                await asyncio.to_thread(_revert_range, source, target, offset, length, data_bytes)
+            await asyncio.to_thread(target.flush)
     except OSError as error:
         raise HostError("disk-copy-failed", f"cannot revert the disk {device}: {error}") from error
-    finally:
-        await asyncio.to_thread(opened.close)  # this waits for qemu-nbd
 
 
 def _revert_range(source: NbdConnection, target: NbdConnection, offset: int, length: int, data_bytes: int) -> None:

@@ -20,7 +20,7 @@ from girginosvm.core.parsing.units import MIB, format_size
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.storage import pool_directory
-from girginosvm.hypervisor.storage.qemu_img import COPY_TIMEOUT_S, qemu_img
+from girginosvm.hypervisor.storage.qemu_img import COPY_TIMEOUT_S, Conversion, disk_image, qemu_img
 
 _PARTIAL_SUFFIX: Final = ".part"
 _FICLONE: Final = 0x40049409  # ioctl_ficlone(2)
@@ -183,18 +183,9 @@ async def _build(partial: Path, spec: VolumeSpec) -> None:
     if spec.origin:
         await asyncio.to_thread(_reflink, spec.origin, partial)
     elif spec.base and spec.full_copy:
-        await qemu_img(
-            "convert",
-            "-q",
-            "-f",
-            spec.base_format,
-            "-O",
-            spec.format,
-            spec.base,
-            str(partial),
-            writes_bytes=maximum,
-            timeout_s=COPY_TIMEOUT_S,
-        )
+        image, disk = disk_image(spec.base, spec.base_format), disk_image(str(partial), spec.format)
+        conversion = Conversion(source=image, target=disk, into="new", cache=None, output="quiet")
+        await qemu_img(*conversion.arguments(), writes_bytes=maximum, timeout_s=COPY_TIMEOUT_S)
         await qemu_img("resize", "-q", "-f", spec.format, str(partial), str(spec.size_bytes), writes_bytes=maximum)
     elif spec.base:
         await qemu_img(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from pathlib import Path
 
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.hypervisor.storage import qemu_img
@@ -15,14 +14,16 @@ async def copy(source: DiskSpec, target: DiskSpec, size_bytes: int) -> None:
     The raw driver on top cuts off what follows, such as the metadata of DRBD. qemu-img opens the source read-only, and
     fails if a QEMU has it open for writing.
     """
-    protocol = "host_device" if await asyncio.to_thread(Path(source.path).is_block_device) else "file"
-    options = (
-        f"driver=raw,size={size_bytes},file.driver={source.format},"
-        f"file.file.driver={protocol},file.file.filename={source.path.replace(',', ',,')}"
+    node = await asyncio.to_thread(qemu_img.node_options, source.path)
+    below = ",".join(f"file.file.{name}={value.replace(',', ',,')}" for name, value in node.items())
+    conversion = qemu_img.Conversion(
+        source=qemu_img.ImageOptions(f"driver=raw,size={size_bytes},file.driver={source.format},{below}"),
+        target=qemu_img.disk_image(target.path, target.format),
+        into="zeros",
+        cache="writeback",
+        output="progress",  # it shows that the copy has not stalled
     )
-    # The progress (-p) shows that the copy has not stalled.
-    flags = ("-p", "-n", "--target-is-zero", "-t", "writeback", "-O", target.format)
-    await qemu_img.change_disk("convert", *flags, "--image-opts", options, target.path)
+    await qemu_img.change_disk(*conversion.arguments())
 
 
 async def remove_snapshots(path: str) -> None:

@@ -21,7 +21,7 @@ from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.process import run
 from girginosvm.hypervisor.storage import lvm
 from girginosvm.hypervisor.storage.lvm_growth import SCRATCH_IN_USE
-from girginosvm.hypervisor.storage.qemu_img import qemu_img
+from girginosvm.hypervisor.storage.qemu_img import Conversion, disk_image, qemu_img
 
 _SECTOR_BYTES: Final = 512
 # How lvcreate and qemu-img say that there is no space.
@@ -168,8 +168,9 @@ async def _fill(spec: VolumeSpec, *, is_zero: bool) -> None:
     if not is_zero:
         await lvm.fill_with_zeros(spec.path, spec.size_bytes)
     if spec.base:
+        image, disk = disk_image(spec.base, spec.base_format), disk_image(spec.path, "raw")
         await qemu_img(
-            *("convert", "-q", "-n", "--target-is-zero", "-f", spec.base_format, "-O", "raw", spec.base, spec.path),
+            *Conversion(source=image, target=disk, into="zeros", cache=None, output="quiet").arguments(),
             writes_bytes=spec.size_bytes + GIB,
             timeout_s=lvm.time_limit_s(spec.size_bytes),
         )

@@ -1,4 +1,4 @@
-"""Runs qemu-img(1) with limits and without network.
+"""Runs qemu-img(1) with limits and without network, and makes the command line of each of its conversions.
 
 A crafted image can make its reader use any amount of time, memory or disk. So prlimit(1) bounds address space,
 processor time and the size of written files, and as root each call has an empty network namespace. Until an image
@@ -7,20 +7,20 @@ has passed ``check``, qemu-img reads it without root.
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import msgspec
 
 from girginosvm.core.errors import HostError, Invalid
+from girginosvm.core.host.disk_sources import Device, File, qemu_address, source_of
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.hypervisor.process import NOT_SANDBOXED, ProcessResult, run
-from girginosvm.hypervisor.sandbox import descriptor_path, lend
+from girginosvm.hypervisor.sandbox import descriptor_path, lend, without_network
 
 _MEMORY_BYTES: Final = 2 * GIB
 _DEFAULT_TIMEOUT_S: Final = 30
@@ -28,28 +28,125 @@ _CHECK_TIMEOUT_S: Final = 300
 _LARGEST_FILE_BYTES: Final = 2**63 - 1  # for a disk that exists, its own size is the limit
 COPY_TIMEOUT_S: Final = 30 * 86_400  # many terabytes; it can be cancelled
 _STALL_S: Final = 1800  # without any progress; the final flush of a slow disk shows none
-_PROGRESS: Final = re.compile(rb"\((\d+\.\d+)/100%\)")
+_PROGRESS: Final = re.compile(rb"\((\d{1,3}\.\d+)/100%\)")
 # Exit codes of `qemu-img check`: 0 no errors, 2 corrupt, 3 leaked clusters only, 1 and 63 not checked.
 _USABLE: Final = (0, 3)
 _CORRUPT: Final = 2
 
+CacheMode = Literal["none", "writeback"]
+# What qemu-img loses when this process is root. Without rights it has no network either, and only inherited files.
+Sandbox = Literal["none", "no-network", "no-rights"]
 
-def _limits(timeout_s: float, writes_bytes: int) -> tuple[str, ...]:
-    return f"--as={_MEMORY_BYTES}", f"--cpu={int(timeout_s)}", f"--fsize={writes_bytes}", "--core=0"
+
+class Image(msgspec.Struct, frozen=True):
+    """What qemu-img opens by a name, such as a path or a URI. It never guesses the format."""
+
+    name: str
+    format: str
 
 
-async def _run_limited(
-    *arguments: str, timeout_s: float, writes_bytes: int, on_output: Callable[[bytes], None] | None = None
+class ImageOptions(msgspec.Struct, frozen=True):
+    """What qemu-img opens by a list of options, as ``driver=vmdk,file.filename=PATH``."""
+
+    text: str
+
+
+def disk_image(path: str, disk_format: str) -> Image:
+    """Return the disk that has this path."""
+    return Image(qemu_address(source_of(path)).name, disk_format)
+
+
+def node_options(path: str) -> dict[str, str]:
+    """Return the options of the lowest block node of a disk.
+
+    QEMU refuses a driver that does not fit, so this asks the host: an adopted VM can have a link to a device anywhere,
+    or a file below /dev."""
+    source = source_of(path)
+    if isinstance(source, File | Device):
+        source = Device(source.path) if Path(source.path).is_block_device() else File(source.path)
+    return qemu_address(source).options
+
+
+class Conversion(msgspec.Struct, frozen=True, kw_only=True):
+    """One ``qemu-img convert``.
+
+    The target is a ``new`` file with ``create_options``, an ``existing`` disk, or one that reads as ``zeros``, which
+    are then not written. Without a ``cache`` mode, qemu-img does not flush it. With ``shares_source``, a QEMU may have
+    the source open for writing. ``snapshot`` is one inside the source, to copy in its place. With ``is_parallel``, many
+    requests are written at once and in any order.
+    """
+
+    source: Image | ImageOptions
+    target: Image
+    into: Literal["new", "existing", "zeros"]
+    cache: CacheMode | None
+    output: Literal["default", "quiet", "progress"] = "default"
+    shares_source: bool = False
+    snapshot: str = ""
+    bandwidth_mib_s: int = 0
+    is_parallel: bool = False
+    create_options: str = ""
+
+    def arguments(self) -> tuple[str, ...]:
+        """Return the arguments of qemu-img."""
+        source = self.source
+        return (
+            "convert",
+            *{"default": (), "quiet": ("-q",), "progress": ("-p",)}[self.output],
+            *{"new": (), "existing": ("-n",), "zeros": ("-n", "--target-is-zero")}[self.into],
+            *(("-W", "-m16") if self.is_parallel else ()),
+            *(("-t", self.cache) if self.cache else ()),
+            *(("-r", f"{self.bandwidth_mib_s}M") if self.bandwidth_mib_s else ()),
+            *(("-U",) if self.shares_source else ()),
+            *(("-l", f"snapshot.name={self.snapshot}") if self.snapshot else ()),
+            *(("-f", source.format) if isinstance(source, Image) else ()),
+            *("-O", self.target.format),
+            *(("-o", self.create_options) if self.create_options else ()),
+            *((source.name,) if isinstance(source, Image) else ("--image-opts", source.text)),
+            self.target.name,
+        )
+
+
+async def _run(
+    *arguments: str,
+    sandbox: Sandbox,
+    timeout_s: float,
+    writes_bytes: int | None,
+    stall_s: float = _STALL_S,
+    files: tuple[int, ...] = (),
+    on_progress: Callable[[float], None] | None = None,
+    environment: dict[str, str] | None = None,
 ) -> ProcessResult:
-    no_network = ("unshare", "--net", "--") if os.geteuid() == 0 else ()
-    command = ("prlimit", *_limits(timeout_s, writes_bytes), "--", *no_network, "qemu-img", *arguments)
-    return await run(*command, timeout_s=timeout_s, on_output=on_output, ends_with_us=True, stall_s=_STALL_S)
+    """Run qemu-img, which inherits ``files``. Without ``writes_bytes``, file sizes and processor time have no limit."""
+    work = () if writes_bytes is None else (f"--cpu={int(timeout_s)}", f"--fsize={writes_bytes}")
+    prefix = without_network() if sandbox == "no-network" else ()
+    result = await run(
+        *("prlimit", f"--as={_MEMORY_BYTES}", *work, "--core=0", "--", *prefix, "qemu-img", *arguments),
+        timeout_s=timeout_s,
+        stall_s=stall_s,
+        on_output=None if on_progress is None else partial(_report_progress, on_progress),
+        ends_with_us=True,
+        sandboxed=sandbox == "no-rights",
+        descriptors=files,
+        environment=environment,
+    )
+    if sandbox == "no-rights" and result.code == NOT_SANDBOXED:
+        raise HostError("image-unreadable", f"qemu-img was not started: {result.err}")
+    return result
 
 
-async def qemu_img(*arguments: str, writes_bytes: int, timeout_s: float = _DEFAULT_TIMEOUT_S) -> None:
-    """Run qemu-img to its end. ``writes_bytes`` is the largest file that it may write. Raises HostError
-    ``program-failed`` with its output, or ``program-timeout``."""
-    _require_success(await _run_limited(*arguments, timeout_s=timeout_s, writes_bytes=writes_bytes))
+async def qemu_img(
+    *arguments: str,
+    writes_bytes: int,
+    timeout_s: float = _DEFAULT_TIMEOUT_S,
+    on_progress: Callable[[float], None] | None = None,
+) -> None:
+    """Run qemu-img to its end. ``writes_bytes`` is the largest file that it may write. Calls ``on_progress`` with each
+    percentage that it prints. Raises HostError ``program-failed`` with its output, or ``program-timeout``."""
+    result = await _run(
+        *arguments, sandbox="no-network", timeout_s=timeout_s, writes_bytes=writes_bytes, on_progress=on_progress
+    )
+    _require_success(result)
 
 
 def _require_success(result: ProcessResult) -> None:
@@ -61,39 +158,45 @@ def _require_success(result: ProcessResult) -> None:
 
 
 async def convert(
-    source: DiskSpec,
-    target: DiskSpec,
+    source: DiskSpec | Image,
+    target: DiskSpec | Image,
     *,
     snapshot: str = "",
     bandwidth_mib_s: int = 0,
-    on_progress: Callable[[float], None] = lambda percent: None,
+    on_progress: Callable[[float], None] | None = None,
 ) -> None:
     """Copy a disk, with all that it has from a backing file, over an existing one, and flush it. Calls ``on_progress``
     with the percentage. Raises HostError ``program-failed``, for example when the target is missing or too small."""
-    limit = ("-r", f"{bandwidth_mib_s}M") if bandwidth_mib_s else ()
-    state = ("-U", "-l", f"snapshot.name={snapshot}") if snapshot else ()  # a running VM does not change a snapshot
-    # -n: the target exists; -t writeback: with flushes, unlike the default
-    options = ("-p", "-n", "-t", "writeback", *limit, *state, "-f", source.format, "-O", target.format)
-    result = await _run_limited(
-        *("convert", *options, source.path, target.path),
-        timeout_s=COPY_TIMEOUT_S,
-        writes_bytes=_LARGEST_FILE_BYTES,
-        on_output=partial(_report_progress, on_progress),
+    conversion = Conversion(
+        source=_as_image(source),
+        target=_as_image(target),
+        into="existing",
+        cache="writeback",
+        output="progress",
+        shares_source=bool(snapshot),  # a running VM does not change a snapshot
+        snapshot=snapshot,
+        bandwidth_mib_s=bandwidth_mib_s,
     )
-    _require_success(result)
+    await change_disk(*conversion.arguments(), on_progress=on_progress)
+
+
+def _as_image(disk: DiskSpec | Image) -> Image:
+    return disk if isinstance(disk, Image) else disk_image(disk.path, disk.format)
 
 
 async def convert_raw(
     source: str, target: Path, disk_format: str, options: str, on_progress: Callable[[float], None]
 ) -> None:
     """Write a raw disk, given by its path or NBD URI, to a file of a format. Raises HostError ``program-failed``."""
-    result = await _run_limited(
-        *("convert", "-p", "-t", "writeback", "-f", "raw", "-O", disk_format, "-o", options, source, str(target)),
-        timeout_s=COPY_TIMEOUT_S,
-        writes_bytes=_LARGEST_FILE_BYTES,
-        on_output=partial(_report_progress, on_progress),
+    conversion = Conversion(
+        source=Image(source, "raw"),
+        target=Image(str(target), disk_format),
+        into="new",
+        cache="writeback",
+        output="progress",
+        create_options=options,
     )
-    _require_success(result)
+    await change_disk(*conversion.arguments(), on_progress=on_progress)
 
 
 def _report_progress(on_progress: Callable[[float], None], output: bytes) -> None:
@@ -104,18 +207,12 @@ def _report_progress(on_progress: Callable[[float], None], output: bytes) -> Non
 async def take_in_backing_file(path: str, on_progress: Callable[[float], None]) -> None:
     """Copy what a qcow2 file still has from its backing file, and let it stand alone. Calls ``on_progress`` with the
     percentage. Each write is flushed, so that a kill loses no work and the header changes last."""
-    result = await _run_limited(
-        *("rebase", "-p", "-t", "writethrough", "-f", "qcow2", "-b", "", path),
-        timeout_s=COPY_TIMEOUT_S,
-        writes_bytes=_LARGEST_FILE_BYTES,
-        on_output=partial(_report_progress, on_progress),
-    )
-    _require_success(result)
+    await change_disk("rebase", "-p", "-t", "writethrough", "-f", "qcow2", "-b", "", path, on_progress=on_progress)
 
 
-async def change_disk(*arguments: str) -> None:
-    """Run a command that changes the tables of a VM's disk."""
-    await qemu_img(*arguments, writes_bytes=_LARGEST_FILE_BYTES, timeout_s=COPY_TIMEOUT_S)
+async def change_disk(*arguments: str, on_progress: Callable[[float], None] | None = None) -> None:
+    """Run a command that changes a VM's disk, and may take as long as a copy."""
+    await qemu_img(*arguments, writes_bytes=_LARGEST_FILE_BYTES, timeout_s=COPY_TIMEOUT_S, on_progress=on_progress)
 
 
 def qcow2_options(path: str) -> tuple[str, ...]:
@@ -125,8 +222,8 @@ def qcow2_options(path: str) -> tuple[str, ...]:
 
 async def describe(path: str, disk_format: str) -> dict[str, Any]:
     """Return what ``qemu-img info`` says. It does not open a backing file."""
-    arguments = ("info", "-U", "--output=json", "-f", disk_format, path)
-    result = await _run_limited(*arguments, timeout_s=_DEFAULT_TIMEOUT_S, writes_bytes=MIB)
+    arguments = ("info", "-U", "--output=json", "-f", disk_format, disk_image(path, disk_format).name)
+    result = await _run(*arguments, sandbox="no-network", timeout_s=_DEFAULT_TIMEOUT_S, writes_bytes=MIB)
     _require_success(result)
     return msgspec.json.decode(result.out, type=dict[str, Any])
 
@@ -140,10 +237,9 @@ async def _run_untrusted(
     *arguments: str, files: tuple[int, ...], timeout_s: float, writes_bytes: int = MIB
 ) -> ProcessResult:
     """Run qemu-img without root. ``files`` are from ``sandbox.lend``; errors call them "the image"."""
-    command = ("prlimit", *_limits(timeout_s, writes_bytes), "--", "qemu-img", *arguments)
-    result = await run(*command, timeout_s=timeout_s, sandboxed=True, descriptors=files)
-    if result.code == NOT_SANDBOXED:
-        raise HostError("image-unreadable", f"qemu-img was not started: {result.err}")
+    result = await _run(
+        *arguments, sandbox="no-rights", timeout_s=timeout_s, writes_bytes=writes_bytes, stall_s=0, files=files
+    )
     return msgspec.structs.replace(result, err=re.sub(r"[^\s']*/proc/self/fd/\d+", "the image", result.err))
 
 
@@ -159,14 +255,35 @@ async def describe_untrusted(path: Path, options: str) -> dict[str, Any]:
 async def convert_untrusted(path: Path, options: str, target: Path, *, writes_bytes: int, timeout_s: float) -> None:
     """Write the disk of an upload to a new qcow2 file. Raises HostError ``program-failed``."""
     with lend(path) as source, lend(target, create=True) as result_file:
+        conversion = Conversion(
+            source=ImageOptions(options.format(descriptor_path(source))),
+            target=Image(descriptor_path(result_file), "qcow2"),
+            into="new",
+            cache="writeback",
+        )
         result = await _run_untrusted(
-            *("convert", "-t", "writeback", "-O", "qcow2", "--image-opts"),
-            *(options.format(descriptor_path(source)), descriptor_path(result_file)),
-            files=(source, result_file),
-            timeout_s=timeout_s,
-            writes_bytes=writes_bytes,
+            *conversion.arguments(), files=(source, result_file), timeout_s=timeout_s, writes_bytes=writes_bytes
         )
     _require_success(result)
+
+
+async def run_for_import(
+    *arguments: str,
+    source: int,
+    timeout_s: int = COPY_TIMEOUT_S,
+    sandbox: Sandbox = "no-rights",
+    on_progress: Callable[[float], None] | None = None,
+) -> ProcessResult:
+    """Run qemu-img for the import of a VM, whatever its exit code. ``source`` is a descriptor that it inherits."""
+    return await _run(
+        *arguments,
+        sandbox=sandbox,
+        timeout_s=timeout_s,
+        writes_bytes=None,
+        files=(source,),
+        on_progress=on_progress,
+        environment={"MALLOC_ARENA_MAX": "2"},  # otherwise each thread takes 64 MiB of the address space
+    )
 
 
 async def check(path: Path, disk_format: str = "qcow2") -> None:

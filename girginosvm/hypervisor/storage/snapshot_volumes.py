@@ -79,11 +79,11 @@ async def write_snapshot(volume: VolumeSpec, snapshot: str, disk: DiskSpec) -> N
         await qemu_img.convert(zeros, _range_of(disk, volume.size_bytes, gained_bytes))
 
 
-def _range_of(disk: DiskSpec | VolumeSpec, offset: int, size_bytes: int) -> DiskSpec:
-    file = {"driver": "host_device" if Path(disk.path).is_block_device() else "file", "filename": disk.path}
+def _range_of(disk: DiskSpec | VolumeSpec, offset: int, size_bytes: int) -> qemu_img.Image:
+    file = qemu_img.node_options(disk.path)
     return _described({"offset": offset, "size": size_bytes, "file": {"driver": disk.format, "file": file}})
 
 
-def _described(options: dict[str, object]) -> DiskSpec:
+def _described(options: dict[str, object]) -> qemu_img.Image:
     """Return a raw disk whose name is a description in QEMU's JSON syntax."""
-    return DiskSpec(f"json:{msgspec.json.encode(options).decode()}", "raw", "")
+    return qemu_img.Image(f"json:{msgspec.json.encode(options).decode()}", "raw")

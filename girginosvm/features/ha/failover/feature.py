@@ -6,7 +6,7 @@ from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding, Keep, Save
 from girginosvm.core.registry import Feature
 from girginosvm.features.ha.failover import commands, failed_starts, failover, policy_commands, queries, schema
 from girginosvm.features.ha.failover.policy import SavedFailover, name_saved_settings, store_brought_settings
-from girginosvm.features.replication.replica.failover_policy import Policy
+from girginosvm.features.replication.protection.failover_policy import Policy
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ObservedDomain, PoolFacts, PowerState
-from girginosvm.core.host.pool_paths import pool_kind
 from girginosvm.core.host.pool_types import POOL_AWAY_CODES, PoolHistory, accept_command
 from girginosvm.core.parsing.units import MIB
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.large_inputs import compute
@@ -33,6 +33,9 @@ _REPORT_STEP_BYTES: Final = 256 * MIB
 _RETRY_S: Final = 1.0
 # A pool that is not mounted is checked at this interval.
 _AWAY_RETRY_S: Final = 5.0
+# A deletion for which no operation waits is repeated for this time. After that the disk is retained, so that a user can
+# forget it.
+_DELETION_LIMIT_MS: Final = 60 * 60_000
 _SNAPSHOT_VOLUMES: Final = """SELECT d.id, d.path FROM disk_kept d JOIN pool ON pool.id = d.pool
   WHERE node = ? AND pool.path = ? AND d.path IN (SELECT path FROM snapshot_volume WHERE n >= 0) ORDER BY d.id"""
 # The VMs for which no other node creates files.
@@ -73,6 +76,7 @@ class StorageReconciler:
         self._cleaned: set[str] = set()
         self._last_pools: set[str] | None = None  # the IDs of the pools in the last round
         self._last_bookings: Bookings | None = None
+        self._failing_since_ms: dict[str, int] = {}  # by the ID of a disk that could not be deleted
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round: first every pool, then the disks to delete."""
@@ -116,6 +120,8 @@ class StorageReconciler:
             ]
 
         rows: list[RetainedDisk] = await self._context.read(disks_to_delete)
+        for disk in self._failing_since_ms.keys() - active - {row.id for row in rows}:
+            del self._failing_since_ms[disk]
         if not rows:
             return True
         domains = await self._context.host.domains.observe()
@@ -147,7 +153,7 @@ class StorageReconciler:
             try:
                 await self._context.host.volumes.remove(path)
             except HostError as error:
-                if error.code in POOL_AWAY_CODES and not await self._context.read(partial(_is_awaited, disk=row.id)):
+                if self._is_repeated(row, error) and not await self._context.read(partial(_is_awaited, disk=row.id)):
                     raise
                 problem = error
         detail = problem.detail if problem else ""
@@ -160,6 +166,14 @@ class StorageReconciler:
                 problem_code=problem.code if problem else "",
                 problem=detail[:1000],
             )
+        )
+
+    def _is_repeated(self, row: RetainedDisk, error: HostError) -> bool:
+        """Return whether a deletion that has failed is tried again, if no user waits for it."""
+        now_ms = self._context.clock.monotonic_ms()
+        return (
+            error.code in POOL_AWAY_CODES
+            or now_ms - self._failing_since_ms.setdefault(row.id, now_ms) < _DELETION_LIMIT_MS
         )
 
     def _with_names(self, problem: str, pool: str) -> str:
@@ -175,11 +189,10 @@ class StorageReconciler:
 
         async def measure() -> tuple[int, PoolFacts]:
             await volumes.ensure_pool(path, history)
-            if is_directory := pool_kind(path) == "directory" and not self._context.settings.fake_host:
+            if self._announces_itself(path):
                 await asyncio.to_thread(pool_users.announce, Path(path), self._context.node, self._context.node_name)
             if path not in self._cleaned:
-                vms = await self._own_vms_if_shared(path) if is_directory else None
-                for leftover in await volumes.remove_leftovers(path, vms):
+                for leftover in await volumes.remove_leftovers(path, await self._own_vms_if_shared(path)):
                     self._context.log.info("storage.leftover-deleted", path=leftover)
                 self._cleaned.add(path)
             # Volumes are measured first, so that what a guest writes in between does not count as free.
@@ -204,12 +217,20 @@ class StorageReconciler:
             filesystem=facts.filesystem,
         )
 
+    def _announces_itself(self, path: str) -> bool:
+        """Return whether a pool is a directory that is meant for one node, but that others may have mounted, too."""
+        kind = kind_of(path)
+        return kind.holds_files and kind.reach == "node" and not self._context.settings.fake_host
+
     async def _own_vms_if_shared(self, path: str) -> frozenset[str] | None:
-        """Return the VMs whose unfinished files in a directory are this node's; None if no other node uses it."""
+        """Return the VMs whose unfinished volumes in a pool are this node's; None if no other node uses it."""
         context = self._context
-        if not await asyncio.to_thread(pool_users.other_users, Path(path), context.node, context.node_name):
-            return None
-        return frozenset(await context.read(lambda reader: reader.column(_ONLY_HERE, (context.node,))))
+        is_shared = kind_of(path).reach == "cluster"
+        if self._announces_itself(path):
+            is_shared = bool(
+                await asyncio.to_thread(pool_users.other_users, Path(path), context.node, context.node_name)
+            )
+        return frozenset(await context.read(lambda db: db.column(_ONLY_HERE, (context.node,)))) if is_shared else None
 
     async def _report(self, pool: LocalPool, report: ReportPool, bookings: Bookings) -> None:
         """Send a report that has news, and end an acceptance."""

@@ -5,9 +5,11 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.errors import Conflict, Unavailable
-from girginosvm.core.host.pool_paths import disk_path, lvm_names
+from girginosvm.core.host.pool_paths import disk_path
+from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import disks as replica_disks
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.image import service as images
@@ -78,7 +80,7 @@ def begin_growth(tx: Tx, vm: Vm, number: int, size_bytes: int) -> None:
     added_bytes, larger = size_bytes - disk.size_bytes, msgspec.structs.replace(disk, size_bytes=size_bytes)
     for node in replicas.replica_nodes(tx, vm.id) if added_bytes else ():
         require_space(tx, node, disk.pool, added_bytes)
-        step = "extend" if node != vm.node or lvm_names(disk.backing)[0] else "extended"
+        step = "extend" if node != vm.node or not kind_of(disk.backing).holds_files else "extended"
         _insert(tx, vm, node, larger, step=step, booked_bytes=added_bytes)
 
 
@@ -134,7 +136,7 @@ def give_to_vm(tx: Tx, part: DiskChange, number: int, *, image_format: str = "")
 def take_from_vm(tx: Tx, vm: Vm, number: int, *, purge: bool, is_current: bool) -> None:
     """Remove a disk that no guest uses. Without ``purge`` the VM's node retains its copy, and so does the standby node
     unless the former ``is_current``. A replaced copy loses the disk too, and retains it if the copy is retained."""
-    replicas.end_protection(tx, vm.id)  # no failover may meet a volume that is half removed
+    protections.end_protection(tx, vm.id)  # no failover may meet a volume that is half removed
     current = replicas.replica_nodes(tx, vm.id)
     for node, is_retained in tx.mapping("SELECT node, keeps FROM replica WHERE vm = ? ORDER BY node", (vm.id,)).items():
         keeps = not purge and (node == vm.node or bool(is_retained) or (node in current and not is_current))

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError, disk_error
-from girginosvm.core.host.disk_sources import File, source_of
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaDisk
+from girginosvm.core.storage.sources import File, source_of
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.drbd import logical_volumes

@@ -27,9 +27,9 @@ import libvirt
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem
-from girginosvm.core.host.disk_sources import File, source_of
 from girginosvm.core.host.host_types import DiskCopySpec, DiskSpec, PowerState
 from girginosvm.core.parsing.units import MIB, format_size
+from girginosvm.core.storage.sources import File, source_of
 from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import disk_xml, parse_domain, source_path

@@ -15,7 +15,6 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.disk_sources import LIBVIRT_ADDRESS_ATTRIBUTES, Device, libvirt_source, source_of
 from girginosvm.core.host.host_types import (
     Acceleration,
     DiskSpec,
@@ -27,6 +26,7 @@ from girginosvm.core.host.host_types import (
     ObservedNic,
     PowerState,
 )
+from girginosvm.core.storage.sources import LIBVIRT_ADDRESS_ATTRIBUTES, Device, libvirt_source, source_of
 from girginosvm.hypervisor.growth.size_xml import add_headroom, parse_memory, parse_vcpu
 from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, add_io_threads, add_nic_queues, set_host_tuning

@@ -19,10 +19,10 @@ from xml.etree import ElementTree as ET
 import libvirt
 
 from girginosvm.core.errors import HostError, PreconditionFailed
-from girginosvm.core.host.disk_sources import Device, source_of
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, PowerState
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotFiles
+from girginosvm.core.storage.sources import Device, source_of
 from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.guest_uptime import uptime_s, with_uptime
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection

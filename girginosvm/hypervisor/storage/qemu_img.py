@@ -16,9 +16,9 @@ from typing import Any, Final, Literal
 import msgspec
 
 from girginosvm.core.errors import HostError, Invalid
-from girginosvm.core.host.disk_sources import Device, File, qemu_address, source_of
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.core.storage.sources import Device, File, qemu_address, source_of
 from girginosvm.hypervisor.process import NOT_SANDBOXED, ProcessResult, run
 from girginosvm.hypervisor.sandbox import descriptor_path, lend, without_network
 

@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from girginosvm.core.host.disk_sources import qemu_address, source_of
+from girginosvm.core.storage.sources import qemu_address, source_of
 from girginosvm.hypervisor.backup.nbd import NbdConnection
 from girginosvm.hypervisor.process import ProcessResult, run
 from girginosvm.hypervisor.sandbox import without_network

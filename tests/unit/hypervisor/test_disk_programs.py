@@ -111,8 +111,7 @@ CALLERS = {
     ),
     "image to LVM": (
         lambda: lvm_pool._fill(volume(DEVICE.path, "raw", base="old", base_format="qcow2"), is_zero=True),
-        f"{limited(600.1, 1074790400)} convert -q -n --target-is-zero -f qcow2 -O raw old "
-        "/dev/vg/a",
+        f"{limited(600.1, 1074790400)} convert -q -n --target-is-zero -f qcow2 -O raw old /dev/vg/a",
     ),
     "UEFI variables": (
         lambda: state_files._convert(Path("a.qcow2"), Path("a.fd")),

@@ -2,7 +2,7 @@
 
 import pytest
 
-from girginosvm.core.host.disk_sources import (
+from girginosvm.core.storage.sources import (
     LIBVIRT_ADDRESS_ATTRIBUTES,
     Device,
     File,

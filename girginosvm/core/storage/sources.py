@@ -10,6 +10,8 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.storage.kinds import kind_of
+
 # The attributes with which the element ``source`` of a disk says where it is. Its others describe how it is used.
 LIBVIRT_ADDRESS_ATTRIBUTES: Final = ("file", "dev")
 
@@ -45,7 +47,7 @@ class QemuAddress(msgspec.Struct, frozen=True):
 
 def source_of(path: str) -> Source:
     """Return what the path of a disk names. This does not look at the host."""
-    return Device(path) if path.startswith("/dev/") else File(path)
+    return File(path) if kind_of(path).holds_files else Device(path)
 
 
 def libvirt_source(source: Source) -> LibvirtSource:

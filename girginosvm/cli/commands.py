@@ -28,7 +28,7 @@ class CommandField(TypedDict, total=False):
     ref: str  # resource whose names are allowed
     file: str  # the option with this flag takes a file instead of the value
     secret: str  # "hash" for a password
-    sensitive: bool  # a token
+    sensitive: bool  # a token, or a password that the agent hashes itself
     separated: bool  # several values may be given as one text
 
 

@@ -145,7 +145,8 @@ def _read_secret(field: CommandField, values: dict[str, Any], options: argparse.
         values[name] = _prompt_for_secret(option)
     if name in values:
         value = values[name]
-        values[name] = secret_input.clean_token(value, option) if field.get("sensitive") else value.rstrip("\r\n")
+        is_token = field.get("sensitive") and "password" not in name  # blanks and quotes are part of a password
+        values[name] = secret_input.clean_token(value, option) if is_token else value.rstrip("\r\n")
 
 
 def _prompt_for_secret(option: str) -> str:

@@ -142,3 +142,20 @@ def test_missing_secret_is_prompted_on_terminal(
 def test_line_end_in_environment_variable_is_ignored(agent: Any, run_cli: Callable[..., Any]) -> None:
     agent.on("GET", "/v1/health", (200, {}))
     assert run_cli("health", GIRGINOSVM_SOCKET=f"{agent.socket_path}\r\n", GIRGINOSVM_API="\r").code == 0
+
+
+@pytest.mark.parametrize("password", [PASSWORD, " blanks around it ", '"in-quotes-123"', "çok-gizli-parola"])
+@pytest.mark.parametrize(
+    ("command", "path"),
+    [
+        ("customer user create acme --email a@example.org", "/v1/customers/acme/users"),
+        ("customer user set acme ada", "/v1/customers/acme/users/ada/settings"),
+    ],
+)
+def test_password_of_a_tenant_is_sent_as_it_is(
+    command: str, path: str, password: str, agent: Any, run_cli: Callable[..., Any], tmp_path: Path
+) -> None:
+    agent.on("POST", path, (200, {"id": "u1"}))
+    (tmp_path / "p").write_text(f"{password}\n")
+    result = run_cli(f"{command} --password-file {tmp_path / 'p'} --json")
+    assert (result.code, agent.requests[-1].json["password"]) == (0, password)

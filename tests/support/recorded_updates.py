@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from girginosvm.features.administration.update import commands
 from girginosvm.features.administration.update.records import node_updates
 from girginosvm.features.backup.center_backup.reports import ReportCenterBackup
@@ -34,7 +36,7 @@ def record_updates(log: LogRecorder) -> None:
     log.run(START)
     advance(engine, "stop", code="update-stalled")
     log.run(commands.AbandonUpdate())
-    log.run(START)
+    log.run(replace(START, is_held=True))
     pass_checks(engine)
     take_turns(engine)
     log.run(commands.ConfirmUpdate())
@@ -42,4 +44,7 @@ def record_updates(log: LogRecorder) -> None:
     pass_checks(engine)
     take_turns(engine)
     advance(engine, "confirm")
-    log.expect_refusal("update-confirmed", commands.RollBackUpdate())
+    log.run(commands.RollBackUpdate())
+    pass_checks(engine)
+    take_turns(engine, OLD)
+    log.expect_refusal("update-none", commands.RollBackUpdate())

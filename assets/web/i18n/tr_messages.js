@@ -375,7 +375,7 @@ export default {
   "says.event.update.stopped": "{new} güncellemesi durdu: {why}",
   "says.event.update.resumed": "{new} güncellemesi devam ediyor",
   "says.event.update.abandoned": "{new} güncellemesinden vazgeçildi",
-  "says.event.update.installed": "{new} sürümü kuruldu; 24 saat boyunca {old} sürümüne geri dönülebilir",
+  "says.event.update.installed": "{new} sürümü kuruldu; güncelleme onaylanana kadar {old} sürümüne geri dönülebilir",
   "says.event.update.confirmed": "{new} güncellemesi onaylandı",
   "says.event.update.hold-ended": "{new} güncellemesi 24 saat dolduğu için onaylanmış sayıldı",
   "says.event.update.rollback-started": "{new} sürümünden {old} sürümüne geri alma başladı",

@@ -66,8 +66,9 @@ def _update_notes(command: str, result: dict[str, Any]) -> list[str]:
         release = result.get("available")
         return [f"To install {release}: girginosvm update apply" if release else "The mirror has no newer release."]
     if result.get("state") == "installed" and result.get("can_roll_back"):
+        otherwise = "" if result.get("hold") else ", or for 24 hours"
         return [
-            "New features wait for `girginosvm update confirm`, or for 24 hours. Until then, `girginosvm update "
+            f"New features wait for `girginosvm update confirm`{otherwise}. Until then, `girginosvm update "
             f"rollback` returns to {result['from_release']} and loses nothing."
         ]
     if command == "update status" and result.get("code"):

@@ -312,3 +312,16 @@ def test_hold_of_the_level_ends_after_a_day(simulate):
         assert (cluster.status.state, cluster.status.level_held) == ("confirmed", False)
 
     simulate(scenario, voters=1)
+
+
+def test_confirmed_update_that_has_kept_the_level_is_rolled_back(simulate):
+    async def scenario(cluster):
+        await cluster.apply()
+        await cluster.reach("installed")
+        cluster.run(ConfirmUpdate())
+        await cluster.run_for(120)
+        cluster.run(RollBackUpdate())
+        await cluster.reach("rolled-back")
+        assert set(await cluster.installed()) == {OLD}
+
+    simulate(scenario)

@@ -47,11 +47,10 @@ const planContent = (plan) => [
   ...plan.notes.map((note, n) => serverText(plan.notes_said[n], note, "note")),
 ];
 
-function commandOf({ release, file }, { destination, force }) {
+function commandOf({ release, file }, { destination, force, hold }) {
   const source = file ? `--file ${quote(file)}` : `--release ${quote(release)}`;
-  return ["girginosvm update apply", source, destination && `--destination ${quote(destination)}`, force && "--force"]
-    .filter(Boolean)
-    .join(" ");
+  const options = [destination && `--destination ${quote(destination)}`, force && "--force", hold && "--hold"];
+  return ["girginosvm update apply", source, ...options].filter(Boolean).join(" ");
 }
 
 function openApplyDialog(offer, destinations) {
@@ -59,6 +58,7 @@ function openApplyDialog(offer, destinations) {
   const places = new Map([...destinations, ["", t("update-apply.on-node")]]);
   const destination = selectInput("destination", [...places.keys()], (name) => places.get(name));
   const force = checkbox(t("field.update-force"), { name: "force", onchange: tryOut });
+  const hold = checkbox(t("update-apply.hold"), { name: "hold" });
   const result = h("div", { class: "dry-run", role: "status" });
   const error = errorBox();
   let [hasPassed, lastRun] = [false, 0];
@@ -67,6 +67,7 @@ function openApplyDialog(offer, destinations) {
     ...(offer.bundle ? { bundle: offer.bundle } : { release: offer.release }),
     destination: destination.firstChild.value,
     force: force.firstChild.checked,
+    ...(hold.firstChild.checked && { hold: true }),
   });
 
   async function tryOut() {
@@ -92,6 +93,7 @@ function openApplyDialog(offer, destinations) {
       error.box,
       force,
       labelled(t("update-apply.backup"), destination),
+      hold,
     ],
     button: t("update-apply.do", offer),
     wide: "with-form",

@@ -60,6 +60,7 @@ export function updateNote(status) {
   if (status.state === "none") return null;
   const { code, held_until: heldUntil, backup } = status;
   const buttons = decisions(status);
+  const heldWords = { ...releasesOf(status), level: status.level };
   const help = { class: "link", href: `/problems/${encodeURIComponent(code)}`, target: "_blank", rel: "noopener" };
   return statusNote(
     code ? "fault" : (SHAPES[status.state] ?? "ok"),
@@ -67,8 +68,8 @@ export function updateNote(status) {
     "",
     serverText(status.why_said, status.why),
     code && h("p", {}, t("update.stopped.say"), " ", h("a", help, t("documentation.more"))),
-    heldUntil &&
-      h("p", {}, t("update.held", { ...releasesOf(status), time: dateTime(heldUntil), level: status.level })),
+    heldUntil && h("p", {}, t("update.held", { ...heldWords, time: dateTime(heldUntil) })),
+    status.hold && status.state === "installed" && h("p", {}, t("update.held-open", heldWords)),
     isOpen(status) && status.state !== "installed" && meter(status.nodes),
     detail(
       [t("alert.began"), " ", time(status.started_at)],

@@ -10,7 +10,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.update import service
-from girginosvm.features.administration.update.records import COMPLETE, Update, find_update, node_updates
+from girginosvm.features.administration.update.records import COMPLETE, RUNNING, Update, find_update, node_updates
 from girginosvm.features.administration.update.responses import UpdateChanged
 from girginosvm.state.tx import Tx
 
@@ -22,6 +22,21 @@ def _changed(tx: Tx, update: Update) -> UpdateChanged:
     return UpdateChanged(id=update.id, state=state, from_release=update.from_release, to_release=update.to_release)
 
 
+def _confirmed_error(update: Update) -> Conflict:
+    return Conflict(
+        "update-confirmed",
+        phrase(
+            "the update to {new} is confirmed, and release {old} cannot read the database at its new feature level",
+            new=update.to_release,
+            old=update.from_release,
+        ),
+        hint=phrase(
+            "a release that corrects the fault loses nothing: girginosvm update check; keep the backup {backup}",
+            backup=update.backup,
+        ),
+    )
+
+
 @action(
     "POST /v1/update/rollback",
     cli="update rollback",
@@ -30,28 +45,17 @@ def _changed(tx: Tx, update: Update) -> UpdateChanged:
     audit="roll the update back",
     response=UpdateChanged,
     status=202,
-    levels=(3,),
+    levels=(3, 4),
 )
 class RollBackUpdate(Command, frozen=True, kw_only=True):
-    """It goes node by node, as the update did, and loses nothing. It is possible until `update confirm`, or for 24
-    hours. A turn that has begun ends first."""
+    """It goes node by node, as the update did, and loses nothing. It is possible until the feature level rises, which
+    waits for `update confirm`. A turn that has begun ends first."""
 
     def apply(self, tx: Tx) -> UpdateChanged:
-        last = find_update(tx)
-        if last is not None and last.state == "confirmed":
-            raise Conflict(
-                "update-confirmed",
-                phrase(
-                    "the update to {new} is confirmed, so release {old} may no longer read the database; only a "
-                    "restore of the backup {backup} leads back, and loses all changes since then",
-                    new=last.to_release,
-                    old=last.from_release,
-                    backup=last.backup,
-                ),
-                hint="girginosvm explain update-confirmed",
-            )
-        update = service.require_open_update(tx)
-        if update.is_rollback and update.state != "stopped":
+        update = service.require_last_update(tx)
+        if not service.can_roll_back(tx, update):
+            raise _confirmed_error(update) if update.state == "confirmed" else service.ended_error(update)
+        if update.is_rollback and update.state in RUNNING:
             return _changed(tx, update)
         for row in node_updates(tx):
             if row.state != "turn":
@@ -71,7 +75,8 @@ class RollBackUpdate(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class ConfirmUpdate(Command, frozen=True, kw_only=True):
-    """The cluster then raises its feature level, and the new features work. After 24 hours this happens by itself."""
+    """The cluster then raises its feature level, and the new features work. This happens by itself after 24 hours if
+    all nodes are updated and reachable, unless the update was begun with `--hold`."""
 
     def apply(self, tx: Tx) -> UpdateChanged:
         last = find_update(tx)
@@ -124,7 +129,7 @@ class ResumeUpdate(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class AbandonUpdate(Command, frozen=True, kw_only=True):
-    """A turn that has begun goes on to its end. `update rollback` is no longer possible, but `update apply` is.
+    """A turn that has begun goes on to its end. The feature level is no longer held, and `update apply` is possible.
     If only nodes are left that were unreachable, it gives up just those."""
 
     def apply(self, tx: Tx) -> UpdateChanged:

@@ -57,7 +57,7 @@ MANIFEST: Final = Feature(
         "update.stopped": "the update to {new} has stopped: {why}",
         "update.resumed": "the update to {new} continues",
         "update.abandoned": "the update to {new} was abandoned",
-        "update.installed": "release {new} is installed; a rollback to {old} is possible for 24 hours",
+        "update.installed": "release {new} is installed; a rollback to {old} is possible until the update is confirmed",
         "update.confirmed": "the update to {new} was confirmed",
         "update.hold-ended": "the update to {new} counts as confirmed after 24 hours",
         "update.rollback-started": "the rollback from {new} to {old} has begun",

@@ -16,13 +16,14 @@ from girginosvm.core.host.release_types import ListedRelease, is_newer, package_
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.administration.update import bundles, mirror, plan, requests, responses, service
-from girginosvm.features.administration.update.commands import SetUpdateMirror
+from girginosvm.features.administration.update.commands import RollBackUpdate, SetUpdateMirror
 from girginosvm.features.administration.update.facts import load_facts
 from girginosvm.features.administration.update.records import find_update, installed_releases, mirror_url
-from girginosvm.features.administration.update.reports import StartUpdate
+from girginosvm.features.administration.update.reports import AdvanceUpdate, StartUpdate
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.shared.user_commands import propose_as_user
+from girginosvm.state.reader import Reader
 
 _NO_MIRROR_HINT: Final = phrase(
     "girginosvm update mirror set URL; or use a file: girginosvm update apply --file BUNDLE"
@@ -104,6 +105,7 @@ async def _describe_release(context: NodeContext, request: requests.ApplyUpdate,
         url=source,
         backup_to=request.destination,
         is_forced=request.force,
+        is_held=request.hold,
     )
 
 
@@ -211,9 +213,24 @@ async def check_mirror_url(context: NodeContext, command: SetUpdateMirror, _: Ac
     return msgspec.structs.replace(command, url=mirror.normalize_url(command.url))
 
 
+async def reopen_update(context: NodeContext, command: RollBackUpdate, _: Actor) -> RollBackUpdate:
+    """Take a confirmation back for a rollback at feature level 3, by a step that each release of that level knows."""
+
+    def step(reader: Reader) -> AdvanceUpdate | None:
+        update = find_update(reader)
+        if update is None or not service.is_reopened_for_rollback(reader, update):
+            return None
+        return AdvanceUpdate(update=update.id, revision=update.revision, step="finish")
+
+    if reopening := await context.read(step):
+        await context.propose(reopening)
+    return command
+
+
 HANDLERS: Final[dict[type, Any]] = {
     requests.CheckForUpdate: check_for_update,
     requests.ApplyUpdate: apply_update,
     requests.SendBundle: send_bundle,
     SetUpdateMirror: check_mirror_url,
+    RollBackUpdate: reopen_update,
 }

@@ -8,6 +8,7 @@ Invariants:
 * No group has both nodes of a replicated VM, and none begins while a VM waits for its protection. Only a rollback
   gives that wait up.
 * Observers come before voters, and the leader comes last.
+* An update confirms itself only while all nodes have the release and are reachable, except those that a user gave up.
 
 Only the leader runs this, outside of the log. So a later release may decide differently.
 """
@@ -92,8 +93,6 @@ def next_step(update: Update, facts: Facts) -> Step:
 def _decide(update: Update, facts: Facts, idle_ms: int) -> Step:
     if turns := [node for node in facts.nodes if node.state == "turn"]:
         return _watch_turns(turns, facts)
-    if update.state == "installed" and facts.now_ms >= update.held_until_ms:
-        return Step("confirm")
     if update.state not in (*RUNNING, *COMPLETE) or any(node.state == "failed" for node in facts.nodes):
         return Step("wait")
     joined = [node.id for node in facts.nodes if not node.state]
@@ -108,8 +107,19 @@ def _decide(update: Update, facts: Facts, idle_ms: int) -> Step:
         if update.is_rollback and idle_ms >= PROTECTION_PATIENCE_MS:
             facts = msgspec.structs.replace(facts, unprotected_vm="")
         return _next_turns(ready, facts, waits_for_backups=idle_ms < BACKUP_PATIENCE_MS)
+    if 0 < update.confirms_at_ms <= facts.now_ms:
+        return _confirm(facts)
     may_return = idle_ms < RETURN_PATIENCE_MS and any(node.state == "ready" for node in facts.nodes)
     return Step("finish" if update.state == "installing" and not may_return else "wait")
+
+
+def _confirm(facts: Facts) -> Step:
+    """A node that is away may be so because of the release. A new leader does not know at once which ones are."""
+    counted = [node for node in facts.nodes if node.state != "skipped"]
+    if absent := [node for node in counted if node.state != "done" or not node.is_reachable]:
+        why = phrase("it does not confirm itself while these nodes are unreachable: {names}", names=names(absent))
+        return Step("wait", why=why)
+    return Step("confirm" if facts.now_ms - facts.watched_since_ms >= RETURN_PATIENCE_MS else "wait")
 
 
 def _watch_turns(turns: Sequence[NodeFacts], facts: Facts) -> Step:

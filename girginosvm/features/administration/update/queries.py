@@ -8,7 +8,6 @@ import msgspec
 
 from girginosvm.core.action import Query, action
 from girginosvm.features.administration.update.records import (
-    OPEN,
     NodeUpdate,
     find_update,
     installed_releases,
@@ -17,7 +16,7 @@ from girginosvm.features.administration.update.records import (
     read_why,
 )
 from girginosvm.features.administration.update.responses import NodeProgress, UpdateStatus
-from girginosvm.features.administration.update.service import find_stoppage
+from girginosvm.features.administration.update.service import can_roll_back, find_stoppage, is_reopened_for_rollback
 from girginosvm.features.cluster.membership.service import members
 from girginosvm.features.cluster.node.service import stale_nodes
 from girginosvm.features.shared.timestamps import rfc3339
@@ -54,6 +53,7 @@ class ShowUpdate(Query, frozen=True, kw_only=True):
             return status
         stoppage = find_stoppage(reader)
         why = stoppage.why if stoppage else read_why(update.why)
+        is_possible = can_roll_back(reader, update) or is_reopened_for_rollback(reader, update)
         return msgspec.structs.replace(
             status,
             state=update.state,
@@ -67,8 +67,9 @@ class ShowUpdate(Query, frozen=True, kw_only=True):
             why_said=why,
             backup="" if update.backup_operation else update.backup,
             level_held=holds_level(reader),
-            held_until=rfc3339(update.held_until_ms) if update.state == "installed" else None,
-            can_roll_back=update.state in OPEN and not update.is_rollback,
+            held_until=rfc3339(update.confirms_at_ms) if update.confirms_at_ms else None,
+            hold=update.is_held,
+            can_roll_back=is_possible and (not update.is_rollback or update.state == "abandoned"),
             started_at=rfc3339(update.started_at_ms),
         )
 

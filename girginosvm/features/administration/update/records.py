@@ -12,6 +12,7 @@ from girginosvm.state.records import Database, Record
 RUNNING: Final = ("checking", "installing")
 COMPLETE: Final = ("installed", "confirmed", "rolled-back")
 OPEN: Final = (*RUNNING, "stopped", "installed")  # a rollback is possible, and no other update
+HOLD_MS: Final = 24 * 3600 * 1000
 
 
 class Update(Record, frozen=True, kw_only=True):
@@ -42,6 +43,14 @@ class Update(Record, frozen=True, kw_only=True):
     why: str  # a stored message: that error, or what the next turn waits for
     started_at_ms: int
     changed_at_ms: int
+    is_held: bool = False  # only a user confirms it
+
+    @property
+    def confirms_at_ms(self) -> int:
+        """When it confirms itself if all nodes work; 0: never. A node that is updated late begins the time anew."""
+        if self.state != "installed" or self.is_held:
+            return 0
+        return max(self.held_until_ms, self.changed_at_ms + HOLD_MS)
 
 
 class NodeUpdate(Record, frozen=True, kw_only=True):

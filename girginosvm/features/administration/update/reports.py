@@ -13,6 +13,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.features.administration.update import service
 from girginosvm.features.administration.update.plan import Kind
 from girginosvm.features.administration.update.records import (
+    HOLD_MS,
     NodeUpdate,
     Update,
     find_node_update,
@@ -37,7 +38,7 @@ Why = Annotated[Message | None, field("The error, or what the update waits for."
     summary="Begin an update",
     audit="begin the update to {to_release}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class StartUpdate(Command, frozen=True, kw_only=True):
     """A node sends this for the user of `update apply`, once it has verified the release."""
@@ -49,6 +50,10 @@ class StartUpdate(Command, frozen=True, kw_only=True):
     url: Annotated[str, field("URL of the bundle; empty: this node has it.", max_length=2000)] = ""
     backup_to: Annotated[str, field("ID of the destination for the backup of the center.", max_length=64)] = ""
     is_forced: Annotated[bool, field("Critical findings of `doctor` do not stop the update.")] = False
+    is_held: Annotated[bool, field("Only a user confirms the update.", since=2)] = False
+
+    def needs_version(self) -> int:
+        return 2 if self.is_held else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         service.require_no_update(tx)
@@ -74,6 +79,8 @@ class StartUpdate(Command, frozen=True, kw_only=True):
             **dict.fromkeys(("revision", "is_rollback", "held_until_ms"), 0),
             **dict.fromkeys(("backup", "backup_operation", "code", "why"), ""),
         )
+        if self.is_held:
+            tx.execute("UPDATE update_run SET is_held = 1 WHERE true")
         for node in tx.column("SELECT id FROM member WHERE state = 'member' ORDER BY id"):
             service.enroll(tx, node)
         tx.execute("UPDATE update_node SET has_bundle = ? WHERE node = ?", (int(not self.url), tx.node))
@@ -149,7 +156,7 @@ def _finish(tx: Tx, update: Update) -> None:
         service.change_update(tx, state="rolled-back", why="")
         service.record_event(tx, update, "update.rolled-back")
     else:
-        service.change_update(tx, state="installed", held_until_ms=tx.log_time_ms + service.HOLD_MS, why="")
+        service.change_update(tx, state="installed", held_until_ms=tx.log_time_ms + HOLD_MS, why="")
         service.record_event(tx, update, "update.installed")
 
 

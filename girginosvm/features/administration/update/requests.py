@@ -50,6 +50,7 @@ class ApplyUpdate(AgentRequest, frozen=True, kw_only=True):
         ),
     ] = ""
     force: Annotated[bool, field("Update although `doctor` has critical findings.")] = False
+    hold: Annotated[bool, field("Keep the rollback until `update confirm`, instead of for 24 hours.")] = False
     dry_run: Annotated[bool, field("Verify the release and show the turns; change nothing.")] = False
 
 

@@ -33,6 +33,7 @@ class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True):
     ``state``: none, checking, installing, stopped, installed (it waits for its confirmation), confirmed, rolled-back or
     abandoned. With ``rollback`` the nodes go from ``to_release`` back to ``from_release``. ``why`` is the error with
     the code ``code``, or without a code what the next turn waits for. ``backup`` names the archive of the center.
+    It confirms itself at ``held_until`` if all nodes are updated and reachable then; with ``hold`` it never does.
     """
 
     state: str
@@ -48,6 +49,7 @@ class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True):
     level: int
     level_held: bool = False
     held_until: str | None = None
+    hold: bool = False
     can_roll_back: bool = False
     mirror: str = ""
     started_at: str | None = None

@@ -28,4 +28,5 @@ CREATE TABLE update_mirror (one INTEGER PRIMARY KEY CHECK (one = 1), url TEXT NO
 """,
         level=3,
     ),
+    SchemaChange(2, "ALTER TABLE update_run ADD COLUMN is_held INTEGER NOT NULL DEFAULT 0;", level=4),
 )

@@ -10,6 +10,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import encode_message
+from girginosvm.features.administration.update import legacy
 from girginosvm.features.administration.update.records import (
     OPEN,
     RUNNING,
@@ -22,9 +23,9 @@ from girginosvm.features.administration.update.records import (
 from girginosvm.features.shared.update_turns import holds_level
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 RESOURCE: Final = "update"
-HOLD_MS: Final = 24 * 3600 * 1000
 STATUS_HINT: Final = "girginosvm update status"
 _MAX_VALUE_LENGTH: Final = 1000
 
@@ -89,9 +90,25 @@ def _on_node(name: str, why: Message) -> Message:
 
 
 def confirm(tx: Tx, update: Update, kind: str) -> None:
-    """End the hold of the feature level, and with it the possibility of a rollback."""
+    """End the hold of the feature level. Its rise ends the possibility of a rollback."""
     change_update(tx, state="confirmed", why="")
     record_event(tx, update, kind)
+
+
+def has_level_risen(db: Database, update: Update) -> bool:
+    """Whether the database has a form that the release before the update may not know."""
+    return db.level > update.held_level
+
+
+@since(level=4, before=legacy.can_roll_back)
+def can_roll_back(db: Database, update: Update) -> bool:
+    """Whether a rollback can begin or go on. That needs only a database which the old release can read."""
+    return update.state != "rolled-back" and not has_level_risen(db, update)
+
+
+def is_reopened_for_rollback(db: Database, update: Update) -> bool:
+    """Whether only its confirmation keeps an update from a rollback, as below feature level 4."""
+    return update.state == "confirmed" and not has_level_risen(db, update) and not can_roll_back(db, update)
 
 
 def require_no_update(db: Database) -> None:
@@ -118,10 +135,14 @@ def require_open_update(db: Database) -> Update:
     """Return the update that has not ended. Raises Conflict ``update-none``."""
     update = require_last_update(db)
     if update.state not in OPEN:
-        raise Conflict(
-            "update-none", phrase("the update to {release} has ended", release=update.to_release), hint=STATUS_HINT
-        )
+        raise ended_error(update)
     return update
+
+
+def ended_error(update: Update) -> Conflict:
+    """Return the error for a decision that comes too late."""
+    detail = phrase("the update to {release} has ended", release=update.to_release)
+    return Conflict("update-none", detail, hint=STATUS_HINT)
 
 
 def installed_error(release: str) -> Conflict:

@@ -6,13 +6,16 @@ import contextlib
 from collections.abc import Iterator
 
 import pytest
+from msgspec.structs import replace
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Invalid, Problem
+from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.core.node_control import RaftView
 from girginosvm.features.administration.cluster.commands import RaiseFeatureLevel
 from girginosvm.features.administration.update import commands
 from girginosvm.features.administration.update.facts import load_facts
+from girginosvm.features.administration.update.handlers import reopen_update
 from girginosvm.features.administration.update.mirror import normalize_url
 from girginosvm.features.administration.update.plan import Facts
 from girginosvm.features.administration.update.queries import ShowUpdate
@@ -26,9 +29,10 @@ from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.state.reader import Viewpoint
 from tests.support import next_release
 from tests.support.feature_engine import NODE, Engine
+from tests.support.feature_reconciler import ReconcilerHarness
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.replica_records import create_members, protect, report_copy, run_vm
-from tests.support.update_records import START, advance, pass_checks, report, row_of, take_turns, update_of
+from tests.support.update_records import OLD, START, advance, pass_checks, report, row_of, take_turns, update_of
 
 VOTERS = (FIRST, SECOND, THIRD)
 
@@ -68,7 +72,46 @@ def test_log_refuses_a_higher_level_until_the_update_is_confirmed(engine: Engine
     assert refusal(engine, commands.AbandonUpdate()).code == "release-installed"
     engine.run(commands.ConfirmUpdate())
     assert engine.run(raising)["level"] == level
-    assert engine.rows("SELECT name FROM center_backup")[0]["name"] in refusal(engine, commands.RollBackUpdate()).detail
+    refused = refusal(engine, commands.RollBackUpdate())
+    assert engine.rows("SELECT name FROM center_backup")[0]["name"] in refused.hint
+    assert ("restore" in refused.detail + refused.hint, ShowUpdate().fetch(engine.reader).can_roll_back) == (False,) * 2
+
+
+@pytest.mark.parametrize("end", ["ConfirmUpdate", "AbandonUpdate"])
+def test_update_that_has_ended_is_rolled_back_while_the_level_has_not_risen(engine: Engine, end: str) -> None:
+    engine.run(START)
+    pass_checks(engine)
+    if end == "ConfirmUpdate":
+        take_turns(engine)
+    engine.run(getattr(commands, end)())
+    assert ShowUpdate().fetch(engine.reader).can_roll_back
+    assert (engine.run(commands.RollBackUpdate())["state"], holds_level(engine.reader)) == ("checking", True)
+    pass_checks(engine)
+    take_turns(engine, OLD)
+    assert (update_of(engine).state, refusal(engine, commands.RollBackUpdate()).code) == ("rolled-back", "update-none")
+
+
+async def test_confirmed_update_is_rolled_back_at_level_3_by_entries_that_the_old_release_knows(tmp_path) -> None:
+    with contextlib.closing(Engine(level=3)) as engine:
+        create_members(engine)
+        engine.run(START)
+        pass_checks(engine)
+        take_turns(engine)
+        engine.run(commands.ConfirmUpdate())
+        assert refusal(engine, commands.RollBackUpdate()).code == "update-confirmed"
+        assert ShowUpdate().fetch(engine.reader).can_roll_back
+        context = ReconcilerHarness(engine, tmp_path).context
+        assert engine.run(await reopen_update(context, commands.RollBackUpdate(), None))["state"] == "checking"
+        with pytest.raises(Problem, match="level"):
+            encode_for_level(replace(START, is_held=True), 3)
+
+
+def test_held_update_has_no_time_at_which_it_confirms_itself(engine: Engine) -> None:
+    engine.run(replace(START, is_held=True))
+    pass_checks(engine)
+    take_turns(engine)
+    status = ShowUpdate().fetch(engine.reader)
+    assert (status.state, status.hold, status.held_until, status.can_roll_back) == ("installed", True, None, True)
 
 
 def test_abandoned_update_holds_the_level_until_the_last_turn_has_ended(engine: Engine) -> None:

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from girginosvm.features.administration.update import plan
 from girginosvm.features.administration.update.copying import MIRROR, choose_sources
 from girginosvm.features.administration.update.plan import Facts, NodeFacts, Step, next_step
-from girginosvm.features.administration.update.records import NodeUpdate, Update
+from girginosvm.features.administration.update.records import HOLD_MS, NodeUpdate, Update
 
 
 def record(kind: Any, **values: Any) -> Any:
@@ -19,12 +19,18 @@ def record(kind: Any, **values: Any) -> Any:
 
 
 INSTALLING = record(Update, state="installing", origin="v0", url="")
+INSTALLED = replace(INSTALLING, state="installed", held_until_ms=HOLD_MS)
 
 
 def cluster(voters: int, observers: int = 0, **changes: dict[str, Any]) -> Facts:
     names = [*(f"v{number}" for number in range(voters)), *(f"o{number:02}" for number in range(observers))]
     nodes = (NodeFacts(id=name, name=name, state="ready", is_voter=name[0] == "v") for name in names)
     return Facts(nodes=tuple(replace(node, **changes.get(node.id, {})) for node in nodes), leader="v0", now_ms=1)
+
+
+def after_a_day(observer: dict[str, Any]) -> Facts:
+    done = {"state": "done"}
+    return replace(cluster(3, 1, v0=done, v1=done, v2=done, o00=observer), now_ms=HOLD_MS)
 
 
 def reason(step: Step) -> str:
@@ -72,19 +78,27 @@ def test_rollback_does_not_wait_long_for_a_protection() -> None:
     assert next_step(rollback, replace(facts, now_ms=plan.PROTECTION_PATIENCE_MS)).kind == "turn"
 
 
-@pytest.mark.xfail(reason="an update confirms itself after its time, whatever its nodes do", raises=AssertionError)
 @pytest.mark.parametrize(
     "node",
     [
         pytest.param({"state": "failed"}, id="a late node has returned to the old release"),
         pytest.param({"state": "done", "turn_at_ms": 1, "is_reachable": False}, id="an updated node is down"),
+        pytest.param({"state": "pending", "is_reachable": False}, id="a node has been away all the time"),
+        pytest.param({"state": "ready"}, id="a late node waits for its turn"),
+        pytest.param({"state": ""}, id="a node has just joined"),
     ],
 )
 def test_update_keeps_its_rollback_while_a_node_does_not_work_with_the_release(node: dict[str, Any]) -> None:
-    done = {"state": "done"}
-    facts = cluster(3, 1, v0=done, v1=done, v2=done, o00=node)
-    installed = replace(INSTALLING, state="installed", held_until_ms=facts.now_ms)
-    assert next_step(installed, facts).kind != "confirm"
+    assert next_step(INSTALLED, after_a_day(node)).kind != "confirm"
+
+
+def test_update_confirms_itself_a_day_after_its_last_turn_unless_it_is_held() -> None:
+    facts = after_a_day({"state": "skipped", "is_reachable": False})
+    assert next_step(INSTALLED, facts) == Step("confirm")
+    assert next_step(replace(INSTALLED, is_held=True), facts) == Step("wait")
+    assert next_step(replace(INSTALLED, changed_at_ms=1), facts) == Step("wait")
+    assert next_step(INSTALLED, replace(facts, watched_since_ms=HOLD_MS - 1000)) == Step("wait")
+    assert "o00" in reason(next_step(INSTALLED, after_a_day({"state": "done", "is_reachable": False})))
 
 
 def test_time_without_a_leader_counts_for_no_limit() -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.test_vm_backups import BackupNode
+from tests.integration.test_vm_backups import BackupNode, files_of, text
 
 POLICIES = "/v1/backup-policies"
 
@@ -77,3 +77,32 @@ def test_doctor_warns_if_the_only_backup_of_a_vm_is_on_its_own_host(node: Backup
     back_up_by_policy(node)
     warnings = [check["says"] for check in node.call("GET", "/v1/doctor")["checks"] if check["state"] != "ok"]
     assert any(re.search(r"\b(nas|web)\b", text) for text in warnings), warnings
+
+
+def test_verification_finds_an_inherited_fault_and_a_full_backup_has_none(node: BackupNode) -> None:
+    web = node.create_vm("web")
+    node.write(web, content := text(2))
+    first = node.back_up(web)
+    pack = max(files_of(node.share / first["repository"], "data"), key=lambda file: file.stat().st_size)
+    data = bytearray(pack.read_bytes())
+    data[len(data) // 4] ^= 1
+    pack.chmod(0o600)
+    pack.write_bytes(data)
+
+    def checked(**wishes: bool) -> Any:
+        backup = node.finish("POST", f"/v1/vms/{web}/backups", verify=True, **wishes)["backup"]
+        path = f"/v1/vm-backups/{backup}"
+        node.wait_for(path, lambda shown: shown["verified_at"] or shown["state"] == "damaged")
+        return node.call("GET", path)
+
+    assert checked()["state"] == "damaged"
+    full = checked(full=True)
+    assert (full["state"], full["read_bytes"], full["sent_bytes"] > 1 << 20) == ("complete", 2 << 20, True)
+    node.assert_has(full, content)
+    assert node.back_up(web)["repository"] == full["repository"] != first["repository"]
+    assert node.finish("POST", "/v1/backup-destinations/nas/scan")["ended"]["state"] == "done"
+    assert full["id"] in node.listed(web)
+
+    policy = {"name": "nightly", "destination": "nas", "all_vms": True, "time_zone": "europe/berlin"}
+    node.call("POST", POLICIES, policy)
+    assert node.call("GET", f"{POLICIES}/nightly")["time_zone"] == "Europe/Berlin"

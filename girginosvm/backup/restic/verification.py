@@ -48,6 +48,14 @@ def examine(
     return Findings(repository.find_incomplete(snapshots, broken), broken, complaint)
 
 
+def read_snapshot(store: Store, password: str, snapshot: str, on_progress: OnProgress | None = None) -> None:
+    """Read each chunk of a snapshot, and compare it with its ID. Raises ``backup-damaged``. It needs no restic."""
+    repository = Repository.open(store, password)
+    for name in repository.list_files(snapshot):
+        with repository.open_disk(snapshot, name) as file:
+            file.copy(lambda offset, data: None, on_progress)
+
+
 def repair(store: Store, password: str, snapshots: Collection[str], broken_packs: Collection[str]) -> list[str]:
     """Repair the repository, and return the snapshots that stay damaged. A broken pack has intact chunks, too."""
     program.repair(store, password, broken_packs)

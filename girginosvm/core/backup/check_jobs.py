@@ -11,6 +11,7 @@ from girginosvm.core.backup.jobs import Job
 
 PARTS: Final = 4  # a weekly check reads one of so many parts of a repository
 WHOLE: Final = 0  # in place of the number of a part
+ONE_BACKUP: Final = -1  # in its place, too: only the data of one backup, unless that is damaged
 
 
 class Examination(msgspec.Struct, frozen=True):
@@ -29,6 +30,15 @@ class ExamineRepository(Job[Examination], frozen=True, kw_only=True):
     repository: RepositorySpec
     snapshots: tuple[str, ...]
     part: int
+
+
+class ReadSnapshot(Job[bool], frozen=True, kw_only=True):
+    """Read all data of one snapshot, as a restore would. The result says whether it is intact."""
+
+    function = "backup_checks.read_snapshot"
+
+    repository: RepositorySpec
+    snapshot: str
 
 
 class RepairRepository(Job[tuple[str, ...]], frozen=True, kw_only=True):

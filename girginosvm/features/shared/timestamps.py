@@ -29,3 +29,13 @@ def calendar_day(time_ms: int) -> tuple[int, int, int]:
     """Return the month, day and weekday of a time in UTC. Monday is 1."""
     moment = datetime.fromtimestamp(time_ms // 1000, UTC)
     return moment.month, moment.day, moment.isoweekday()
+
+
+def calendar_year(time_ms: int) -> int:
+    """Return the year of a time in UTC."""
+    return datetime.fromtimestamp(time_ms // 1000, UTC).year
+
+
+def first_of_month_ms(year: int, month: int) -> int:
+    """Return the time at which a month begins in UTC."""
+    return 1000 * round(datetime(year, month, 1, tzinfo=UTC).timestamp())

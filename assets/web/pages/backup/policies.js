@@ -11,13 +11,13 @@ import { withDestinations } from "./backup_dialog.js";
 import { backupPage } from "./backup_frame.js";
 
 const SELECTORS = ["projects", "tags", "vms"];
-const RULES = ["last", "daily", "weekly", "monthly"];
+const RULES = ["last", "hourly", "daily", "weekly", "monthly", "yearly"];
 const COUNTS = RULES.map((rule) => `keep_${rule}`);
 const FIELDS_BY_GROUP = {
   what: ["destination"],
   selection: ["all_vms", ...SELECTORS, "center"],
-  window: ["cron", "window", "bandwidth_mib_s", "restore_test", "enabled"],
-  retention: [...COUNTS, "keep_deleted", "keep_inherited", "keep_utc_days"],
+  window: ["cron", "window", "bandwidth_mib_s", "verify", "restore_test", "enabled"],
+  retention: [...COUNTS, "keep_within", "time_zone", "keep_deleted", "keep_inherited", "keep_utc_days"],
 };
 const NEW_POLICY = {
   all_vms: true,
@@ -31,6 +31,9 @@ const EMPTY_POLICY = {
   ...Object.fromEntries(SELECTORS.map((name) => [name, []])),
   ...Object.fromEntries(COUNTS.map((name) => [name, 0])),
   bandwidth_mib_s: 0,
+  keep_within: "24h",
+  time_zone: "UTC",
+  verify: false,
   keep_deleted: "forever",
   restore_test: "30d",
   enabled: true,
@@ -78,7 +81,9 @@ function create(policies, choices) {
         ...formOf(policy, choices),
         consequences: { name: (name) => isTaken(name) && t("policy.name-taken") },
       },
-      adjust: (changes) => withSelection(policy, { ...sent, ...changes }),
+      // With a number of last backups, the server would not take the time that the form shows.
+      adjust: (changes) =>
+        withSelection(policy, { ...sent, ...(changes.keep_last && { keep_within: policy.keep_within }), ...changes }),
       isReady: ({ name }) => !isTaken(name),
     },
   );
@@ -105,7 +110,9 @@ function selectionText(policy) {
 function retentionText(policy) {
   const rules = RULES.filter((rule) => policy[`keep_${rule}`]);
   const counts = rules.map((rule) => t(`policy.keeps.${rule}`, { n: number(policy[`keep_${rule}`]) }));
-  return t("policy.keeps", { rules: counts.join(", ") });
+  if (policy.keep_within !== "off") counts.push(t("policy.keeps.within", { time: policy.keep_within }));
+  const zone = policy.time_zone === "UTC" ? "" : ` (${policy.time_zone})`;
+  return t("policy.keeps", { rules: counts.join(", ") }) + zone;
 }
 
 function lastWindow({ last_at: lastAt, last_result: result }) {
@@ -140,6 +147,7 @@ function policyLine(policy) {
         policy.keep_deleted === "forever"
           ? t("policy.deleted.forever")
           : t("policy.deleted", { time: policy.keep_deleted }),
+        policy.verify && t("policy.verify"),
         policy.restore_test !== "off" && t("policy.restore-test", { interval: policy.restore_test }),
       ),
       policy.keep_inherited && detail(t("policy.inherited")),

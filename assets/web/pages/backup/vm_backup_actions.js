@@ -27,6 +27,8 @@ export const backUp = (vm) =>
         overrides: {
           destination: named("destination", { choices }),
           bandwidth_mib_s: named("bandwidth", { "x-unit": "MiB/s" }),
+          verify: named("backup-verify-new"),
+          full: named("backup-full"),
         },
       },
     }),

@@ -15,6 +15,7 @@ from girginosvm.core.backup.check_jobs import (
     Examination,
     ExamineRepository,
     PruneRepository,
+    ReadSnapshot,
     RepairRepository,
 )
 from girginosvm.core.backup.destinations import RepositorySpec, Store
@@ -39,6 +40,18 @@ def examine_repository(job: ExamineRepository, progress: ReportProgress) -> Exam
         subset = (1, 1) if job.part == WHOLE else (job.part, PARTS)
         found = verification.examine(store, password, job.snapshots, subset, progress)
     return Examination(tuple(found.damaged_snapshots), tuple(found.broken_packs), found.complaint is not None)
+
+
+def read_snapshot(job: ReadSnapshot, progress: ReportProgress) -> bool:
+    """See ``ReadSnapshot``."""
+    with _open_store(job.repository) as store:
+        try:
+            verification.read_snapshot(store, job.repository.password, job.snapshot, progress)
+        except HostError as error:
+            if error.code != errors.DAMAGED:
+                raise
+            return False
+    return True
 
 
 def repair_repository(job: RepairRepository, progress: ReportProgress) -> tuple[str, ...]:

@@ -17,7 +17,13 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
 
 MANIFEST: Final = Feature(
     name="backup_check",
-    actions=(commands.VerifyVmBackup, reports.StartWeeklyCheck, reports.BeginCheckStage, reports.ReportBackupCheck),
+    actions=(
+        commands.VerifyVmBackup,
+        reports.StartWeeklyCheck,
+        reports.VerifyNewBackup,
+        reports.BeginCheckStage,
+        reports.ReportBackupCheck,
+    ),
     schema=schema.CHANGES,
     holdings=(
         Holding("repository_schedule", destination=Delete()),

@@ -7,7 +7,7 @@ from typing import Annotated, Final, Literal
 from msgspec.structs import replace
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.backup.check_jobs import PARTS, WHOLE
+from girginosvm.core.backup.check_jobs import ONE_BACKUP, PARTS, WHOLE
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
@@ -15,7 +15,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.check import service
 from girginosvm.features.backup.check.records import WEEK_MS, BackupCheck, Site, backups_at, find_check, schedule_of
 from girginosvm.features.backup.destination.records import get_destination
-from girginosvm.features.backup.vm_backup.records import get_backup
+from girginosvm.features.backup.vm_backup.records import find_backup, get_backup
 from girginosvm.features.backup.vm_backup.reports import MAX_ATTEMPTS, Failure, NodeId, work_ended
 from girginosvm.features.backup.vm_backup.service import (
     LOST_DATA,
@@ -69,6 +69,31 @@ class StartWeeklyCheck(Command, frozen=True, kw_only=True):
 
 
 @action(
+    "POST /v1/backup-checks/new-backup",
+    permission="vmbackup.report",
+    summary="Start the verification of a new backup",
+    audit="start the verification of backup {backup}",
+    response=dict[str, str],
+    levels=(4,),
+)
+class VerifyNewBackup(Command, frozen=True, kw_only=True):
+    """Nothing happens unless that was asked for, its repository has no check, and this node is the one to do it."""
+
+    node: NodeId
+    backup: Annotated[str, field("ID of the backup.", max_length=64)]
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        nodes.require_own_node(tx, self.node)
+        backup = find_backup(tx, self.backup)
+        if backup is None or service.verifying_node(tx, backup) != self.node:
+            return {"started": ""}
+        tx.execute("DELETE FROM backup_wish WHERE backup = ?", (backup.id,))
+        # A backup that is marked as damaged becomes good only by a check of everything.
+        part = WHOLE if backup.damage else ONE_BACKUP
+        return {"started": service.start_check(tx, backup, self.node, part, is_weekly=False)}
+
+
+@action(
     "POST /v1/backup-checks/{check}/stage",
     permission="vmbackup.report",
     summary="Begin a stage of the check of a repository",
@@ -101,7 +126,7 @@ class BeginCheckStage(Command, frozen=True, kw_only=True):
     summary="Report the result of the check of a repository",
     audit="report check {check}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class ReportBackupCheck(Command, frozen=True, kw_only=True):
     """A report that is not the last one only records the damage, before the repair."""
@@ -114,6 +139,7 @@ class ReportBackupCheck(Command, frozen=True, kw_only=True):
     is_repaired: Annotated[bool, field("Damaged files were removed.")] = False
     failure: Annotated[Failure | None, field("Why a stage has failed.")] = None
     is_last: Annotated[bool, field("The check has ended.")] = True
+    is_intact: Annotated[bool, field("Only the check's own backup was read, and it is intact.", since=2)] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
         check = _get_own_check(tx, self.check, self.node)
@@ -127,6 +153,9 @@ class ReportBackupCheck(Command, frozen=True, kw_only=True):
             _log(tx, check, "vm.backups-repaired")
         if self.examined_index:
             self._record_result(tx, check)
+        elif self.is_intact and not get_backup(tx, check.backup).damage:
+            mark_verified(tx, (check.backup,))
+            _log(tx, check, "vm.backups-verified", count=1)
         if check.backup in damaged or (damaged and check.is_weekly):
             self._fail_as_damaged(tx, check, len(damaged))
         elif self.failure:
@@ -144,7 +173,8 @@ class ReportBackupCheck(Command, frozen=True, kw_only=True):
     def _record_result(self, tx: Tx, check: BackupCheck) -> None:
         """Mark the backups of which everything has been read now, and plan the next weekly check."""
         schedule = replace(schedule_of(tx, check.site), failed=False, needs_repair=False)
-        verified_index = {WHOLE: self.examined_index, PARTS: schedule.round_index}.get(check.part, 0)
+        verified_index = self.examined_index if check.part in (WHOLE, ONE_BACKUP) else 0
+        verified_index = schedule.round_index if check.part == PARTS else verified_index
         stored = backups_at(tx, check.site)
         intact = [each.id for each in stored if each.created_index <= verified_index and each.id not in self.damaged]
         clear_damage(tx, [each.id for each in stored if each.damage == MAY_SHARE_DAMAGE])
@@ -179,9 +209,12 @@ def _fail(tx: Tx, check: BackupCheck, failure: Failure) -> None:
 
 
 def _record_failure(tx: Tx, check: BackupCheck, failure: Failure) -> None:
-    """A repair is tried again soon, also after a check on request: until then new backups count as damaged."""
+    """A repair is tried again soon, also after a check on request: until then new backups count as damaged.
+
+    The weekly check also takes the place of a failed verification of a new backup.
+    """
     schedule = replace(schedule_of(tx, check.site), failed=True)
-    if check.stage == "repairing" or (check.is_weekly and check.stage != "pruning"):
+    if check.stage == "repairing" or check.part == ONE_BACKUP or (check.is_weekly and check.stage != "pruning"):
         schedule = replace(schedule, due_at_ms=tx.log_time_ms + RETRY_MS)
     service.store_schedule(tx, check.site, schedule)
     _log(tx, check, "vm.backup-check-failed", why=as_value(failure.detail, failure.message))

@@ -4,7 +4,10 @@ A repository is identified by destination, path and ``place``. That is the node 
 otherwise empty: after a VM has moved, two nodes can have different repositories at the same path.
 
 ``backup_check`` has the checks that run; a row goes with its operation. ``repository_schedule`` has the next weekly
-check of each repository that has had one; a row goes with the last backup.
+check of each repository that has had one; a row goes with the last backup. ``backup_wish`` has what was asked for
+together with a backup; a row goes when the run ends, or when the verification that it asks for begins.
+
+A check that has failed is due again once its destination was changed, which may have corrected the cause.
 """
 
 from typing import Final
@@ -38,4 +41,24 @@ END;
         level=3,
     ),
     SchemaChange(2, "ALTER TABLE repository_schedule ADD COLUMN needs_repair INTEGER NOT NULL DEFAULT 0;", level=3),
+    SchemaChange(
+        3,
+        """
+CREATE TABLE backup_wish (
+  backup TEXT PRIMARY KEY, verify INTEGER NOT NULL, is_full INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER wished_run_ended AFTER DELETE ON backup_run BEGIN
+  DELETE FROM backup_wish WHERE backup = old.id AND NOT (verify AND EXISTS (SELECT 1 FROM vm_backup WHERE id = old.id));
+END;
+CREATE TRIGGER wished_backup_deleted AFTER DELETE ON vm_backup BEGIN
+  DELETE FROM backup_wish WHERE backup = old.id;
+END;
+CREATE TRIGGER checked_destination_changed AFTER UPDATE OF settings, secrets ON destination
+WHEN new.settings <> old.settings OR new.secrets <> old.secrets BEGIN
+  UPDATE repository_schedule SET due_at_ms = 0 WHERE destination = new.id AND failed;
+  UPDATE backup_check SET attempts = 0 WHERE destination = new.id;
+END;
+""",
+        level=4,
+    ),
 )

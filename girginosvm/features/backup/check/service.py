@@ -21,6 +21,7 @@ from girginosvm.features.backup.check.records import (
     schedule_of,
     site_of,
 )
+from girginosvm.features.backup.check.wishes import waits_for_verification
 from girginosvm.features.backup.vm_backup import service as backups
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.cluster.node import service as nodes
@@ -111,6 +112,13 @@ def weekly_node(db: Database, site: Site, now_ms: int) -> str:
         return ""
     node = backups.choose_node(db, stored[-1])
     return node if site.place in ("", node) and not is_in_use(db, site) else ""
+
+
+def verifying_node(db: Database, backup: StoredBackup) -> str:
+    """Return the node that is to begin the verification of a new backup now, or an empty text."""
+    if backup.deleter or not waits_for_verification(db, backup.id) or is_paused(db):
+        return ""
+    return "" if check_at(db, site_of(db, backup)) else backups.choose_node(db, backup)
 
 
 def is_in_use(db: Database, site: Site) -> bool:

@@ -9,7 +9,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from girginosvm.core.backup.check_jobs import ExamineRepository, PruneRepository, RepairRepository
+from girginosvm.core.backup.check_jobs import (
+    ONE_BACKUP,
+    WHOLE,
+    ExamineRepository,
+    PruneRepository,
+    ReadSnapshot,
+    RepairRepository,
+)
 from girginosvm.core.backup.destinations import RepositorySpec
 from girginosvm.core.errors import PreconditionFailed, as_problem
 from girginosvm.features.backup.check.records import BackupCheck, Stage, backups_at, find_check
@@ -46,7 +53,10 @@ class CheckStages:
         if check.stage != "waiting":  # after a restart, backups need not wait until this check has a worker again
             await self._begin("waiting")
         async with self._stage("reading") as (repository, backups):
-            job = ExamineRepository(repository=repository, snapshots=_snapshots(backups), part=check.part)
+            if check.part == ONE_BACKUP and await self._read_own_backup(repository):
+                return
+            part = WHOLE if check.part == ONE_BACKUP else check.part
+            job = ExamineRepository(repository=repository, snapshots=_snapshots(backups), part=part)
             found = await context.workers.run(job, operation=check.operation)
         examined_index = max((backup.created_index for backup in backups), default=0)
         self._note_damage(backups, found.damaged)
@@ -59,6 +69,20 @@ class CheckStages:
         if check.is_weekly and not self._report.damaged:  # restic refuses to prune beside a damaged snapshot
             async with self._stage("pruning"):
                 await context.workers.run(PruneRepository(repository=repository))
+
+    async def _read_own_backup(self, repository: RepositorySpec) -> bool:
+        """Return whether the backup of the check is intact. Damage is recorded at once: the examination may fail."""
+        context, check = self._context, self._check
+        backup = await context.read(lambda reader: get_backup(reader, check.backup))
+        job = ReadSnapshot(repository=repository, snapshot=backup.snapshot)
+        # After a restart, a backup that was found damaged still needs the examination.
+        if not backup.damage and await context.workers.run(job, operation=check.operation):
+            self._report = replace(self._report, is_intact=True)
+            return True
+        self._report = replace(self._report, damaged=(backup.id,))
+        notice = replace(self._report, examined_index=backup.created_index, needs_repair=True, is_last=False)
+        await deliver(context, notice)
+        return False
 
     async def _repair(self, broken_packs: tuple[str, ...]) -> None:
         """The backups that were made since the examination can be damaged, too."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final
 
 import msgspec
+from msgspec import UNSET
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, field_error
@@ -17,6 +18,7 @@ from girginosvm.features.backup.policy import legacy, windows
 from girginosvm.features.backup.policy.queries import BackupPolicy, PolicyRef, describe
 from girginosvm.features.backup.policy.records import RESOURCE, Policy, Selection, Settings, find_policy, get_policy
 from girginosvm.features.backup.policy.retention import Retention
+from girginosvm.features.backup.policy.time_zone import parse_zone
 from girginosvm.features.backup.vm_backup import runs
 from girginosvm.features.shared.restore_pause import is_paused, restored_at_index
 from girginosvm.features.vm.schedule.cron import parse_cron, to_stored_form
@@ -32,6 +34,11 @@ _MIN_TEST_INTERVAL_S: Final = 60
 _MAX_TEST_INTERVAL_S: Final = 365 * 86_400
 _MIN_KEEP_DELETED_S: Final = 86_400  # this also refuses 6m, which could be meant as months
 _MAX_KEEP_DELETED_S: Final = 3650 * 86_400
+_MIN_KEEP_WITHIN_S: Final = 3600
+_MAX_KEEP_WITHIN_S: Final = 30 * 86_400
+_DEFAULT_WITHIN_MS: Final = 86_400_000
+_COUNTS: Final = ("last", "daily", "weekly", "monthly")
+_LATER_COUNTS: Final = ("hourly", "yearly")
 _DEFAULTS: Final = Settings(
     selection=Selection(),
     cron="0 1 * * *",
@@ -46,9 +53,13 @@ _Vm = Annotated[str, msgspec.Meta(min_length=1, max_length=127)]
 
 
 @since(version=2, before=legacy.defaults)
-def _defaults(tx: Tx, settings: Settings) -> Settings:
-    """Let a new policy count only by windows: it has no backups that were kept by another rule."""
-    return msgspec.structs.replace(settings, keep_utc_days=False)
+def _defaults(tx: Tx, settings: Settings, *, keeps_last: bool) -> Settings:
+    """Let a new policy count only by windows: it has no backups that were kept by another rule.
+
+    A second backup on one day does not delete the first, unless the user counts the backups with `--keep-last`.
+    """
+    retention = msgspec.structs.replace(settings.retention, within_ms=UNSET if keeps_last else _DEFAULT_WITHIN_MS)
+    return msgspec.structs.replace(settings, keep_utc_days=False, retention=retention)
 
 
 def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
@@ -68,6 +79,7 @@ def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
         'girginosvm backup policy set nightly --destination s3-prod --all --center --cron "0 1 * * *"',
         "girginosvm backup policy set nightly --keep-daily 14 --window 4h --bandwidth 200",
         "girginosvm backup policy set nightly --keep-deleted 90d",
+        "girginosvm backup policy set nightly --keep-yearly 3 --time-zone Europe/Istanbul --verify",
         "girginosvm backup policy set nightly --no-enabled",
     ),
 )
@@ -103,9 +115,25 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         field("MiB per second that each backup of a VM sends at most; 0: no limit.", flag="bandwidth", unit="MiB/s"),
     ] = None
     keep_last: Annotated[_Count | None, field("Keep this many of the newest backups.")] = None
+    keep_hourly: Annotated[_Count | None, field("Keep the newest backup of this many hours.", since=2)] = None
     keep_daily: Annotated[_Count | None, field("Keep the newest backup of this many days.")] = None
     keep_weekly: Annotated[_Count | None, field("Keep the newest backup of this many weeks.")] = None
     keep_monthly: Annotated[_Count | None, field("Keep the newest backup of this many months.")] = None
+    keep_yearly: Annotated[_Count | None, field("Keep the newest backup of this many years.", since=2)] = None
+    keep_within: Annotated[
+        str,
+        field(
+            "Keep all backups of this time: 1h to 30d, or off. At first: 24h, or off with --keep-last.",
+            max_length=40,
+            since=2,
+        ),
+    ] = ""
+    time_zone: Annotated[
+        str,
+        field(
+            "Where the days of the retention begin, such as Europe/Istanbul. At first: UTC.", max_length=200, since=2
+        ),
+    ] = ""
     keep_deleted: Annotated[
         str,
         field("How long backups stay after their VM is deleted: 1d to 3650d, or forever (at first).", max_length=40),
@@ -117,6 +145,7 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         bool | None,
         field("Also keep what would stay if backups counted for their day in UTC, as before 0.4.0.", since=2),
     ] = None
+    verify: Annotated[bool | None, field("Read each new backup of a VM back from the destination.", since=2)] = None
     restore_test: Annotated[
         str, field("How often a backup of each VM is booted, from 1m to 365d, or off. At first: 30d.", max_length=40)
     ] = ""
@@ -166,17 +195,19 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
             raise _invalid("/name", phrase("there are {count} backup policies, which is the limit", count=MAX_POLICIES))
 
     def _settings(self, tx: Tx, old: Policy | None) -> Settings:
-        before = old.settings if old else _defaults(tx, _DEFAULTS)
+        before = old.settings if old else _defaults(tx, _DEFAULTS, keeps_last=bool(self.keep_last))
         return Settings(
             selection=self._selection(tx, before.selection),
             cron=_stored_cron(self.cron) if self.cron else before.cron,
             window_ms=_window_ms(self.window) if self.window else before.window_ms,
             bandwidth_mib_s=before.bandwidth_mib_s if self.bandwidth_mib_s is None else self.bandwidth_mib_s,
-            retention=self._retention(old.settings.retention if old else None),
+            retention=self._retention(before.retention, is_new=old is None),
             enabled=before.enabled if self.enabled is None else self.enabled,
             restore_test_ms=_restore_test_ms(self.restore_test) if self.restore_test else before.restore_test_ms,
             keep_deleted_ms=_keep_deleted_ms(self.keep_deleted) if self.keep_deleted else before.keep_deleted_ms,
             keep_utc_days=before.keep_utc_days if self.keep_utc_days is None else self.keep_utc_days,
+            time_zone=(_stored_zone(self.time_zone) or UNSET) if self.time_zone else before.time_zone,
+            verify=before.verify if self.verify is None else self.verify or UNSET,
         )
 
     def _selection(self, tx: Tx, selection: Selection) -> Selection:
@@ -198,15 +229,34 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
             raise _invalid("/all_vms", phrase("choose what to back up: --all, --project, --tag, --vm or --center"))
         return selection
 
-    def _retention(self, before: Retention | None) -> Retention:
-        counts = {name: getattr(self, f"keep_{name}") for name in Retention.__struct_fields__}
-        given = {name: count for name, count in counts.items() if count is not None}
-        if not given:
-            return before or _DEFAULTS.retention
-        retention = msgspec.structs.replace(before or Retention(), **given)
-        if retention == Retention():
+    def _retention(self, before: Retention, *, is_new: bool) -> Retention:
+        given = {name: getattr(self, f"keep_{name}") for name in (*_COUNTS, *_LATER_COUNTS)}
+        if is_new and any(count is not None for count in given.values()):
+            before = Retention(within_ms=before.within_ms)
+        counts = {name: getattr(before, name) if count is None else count for name, count in given.items()}
+        if not any(counts.values()):
             raise _invalid("/keep_last", phrase("at least one --keep option must be above 0"))
-        return retention
+        counts |= {name: counts[name] or UNSET for name in _LATER_COUNTS}
+        within_ms = (_keep_within_ms(self.keep_within) or UNSET) if self.keep_within else before.within_ms
+        return Retention(**counts, within_ms=within_ms)
+
+
+def _stored_zone(text: str) -> str:
+    """The preflight check has put the rule behind the name of each zone that it knows."""
+    try:
+        return "" if parse_zone(text).name == "UTC" else text
+    except ValueError:
+        detail = phrase("{value} is no time zone that this node knows, such as Europe/Istanbul", value=repr(text))
+        raise _invalid("/time_zone", detail, "timedatectl list-timezones") from None
+
+
+def _keep_within_ms(text: str) -> int:
+    if text.strip().lower() == "off":
+        return 0
+    if not _MIN_KEEP_WITHIN_S <= (seconds := _seconds(text)) <= _MAX_KEEP_WITHIN_S:
+        detail = phrase("{value} is neither off nor a duration from 1h to 30d, such as 24h", value=repr(text))
+        raise _invalid("/keep_within", detail)
+    return 1000 * seconds
 
 
 def _unusable_cron(text: str, error: ValueError) -> Invalid:

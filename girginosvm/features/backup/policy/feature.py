@@ -24,6 +24,12 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
     return BackupPolicyReconciler(context), RestoreTestScheduler(context)
 
 
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.backup.policy.handlers import HANDLERS  # only the agent needs them
+
+    return dict(HANDLERS)
+
+
 MANIFEST: Final = Feature(
     name="backup_policy",
     resolvers={"backup-policy": records.resolve},
@@ -57,6 +63,7 @@ MANIFEST: Final = Feature(
         ),
     ),
     reconcilers=_reconcilers,
+    handlers=_handlers,
     event_messages={
         "backup.policy-added": "backup policy {name} was added",
         "backup.policy-changed": "backup policy {name} was changed",

@@ -10,6 +10,6 @@ def datings(tx: Tx, settings: Settings) -> list[Dating]:
     return [by_own_time]
 
 
-def defaults(tx: Tx, settings: Settings) -> Settings:
+def defaults(tx: Tx, settings: Settings, *, keeps_last: bool) -> Settings:
     """Store nothing about the counting of days in a new policy."""
     return settings

@@ -55,11 +55,18 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
 
 class BackupPolicyDetails(BackupPolicy, frozen=True, kw_only=True):
     """``selected_vms``: how many VMs it selects now. ``remaining_vms``: how many of them the open window lacks.
-    ``keep_utc_days``: it also keeps what would stay if backups counted for their own day in UTC."""
+    ``keep_utc_days``: it also keeps what would stay if backups counted for their own day in UTC.
+    ``keep_within``: the time of which all backups stay, or `off`. ``time_zone``: that of the retention.
+    ``verify``: each new backup of a VM is read back."""
 
     selected_vms: int
     remaining_vms: int
     keep_utc_days: bool
+    keep_hourly: int
+    keep_yearly: int
+    keep_within: str
+    time_zone: str
+    verify: bool
 
 
 class BackupPolicies(msgspec.Struct, frozen=True):
@@ -111,11 +118,17 @@ def describe(db: Database, policy: Policy) -> BackupPolicy:
 
 
 def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
+    retention = policy.settings.retention
     return BackupPolicyDetails(
         **msgspec.structs.asdict(describe(reader, policy)),
         selected_vms=selection.count_vms(reader, selection.selected(policy.settings.selection)),
         remaining_vms=selection.count_vms(reader, selection.remaining(policy)) if policy.ends_ms else 0,
         keep_utc_days=policy.settings.keep_utc_days is not False,
+        keep_hourly=retention.hourly or 0,
+        keep_yearly=retention.yearly or 0,
+        keep_within=format_duration((retention.within_ms or 0) // 1000) or "off",
+        time_zone=policy.settings.zone.name,
+        verify=bool(policy.settings.verify),
     )
 
 

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.policy.retention import Retention
+from girginosvm.features.backup.policy.time_zone import TimeZone, parse_zone
 from girginosvm.state.records import Database, Record
 
 RESOURCE: Final = "backup-policy"
@@ -41,6 +42,13 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     # Retention also counts each backup for the day on which it was made. Not stored below feature level 4, where that
     # is the only rule; so it is true unless it is False.
     keep_utc_days: bool | msgspec.UnsetType = msgspec.UNSET
+    time_zone: str | msgspec.UnsetType = msgspec.UNSET  # of the retention, as ``parse_zone`` takes it; unset: UTC
+    verify: bool | msgspec.UnsetType = msgspec.UNSET  # each new backup of a VM is read back; not stored if false
+
+    @property
+    def zone(self) -> TimeZone:
+        """The time zone of the retention."""
+        return parse_zone(self.time_zone or "")
 
 
 class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_json": "settings"}):

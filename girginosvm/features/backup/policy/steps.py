@@ -7,7 +7,6 @@ twice, too early or from several nodes changes nothing.
 from __future__ import annotations
 
 import contextlib
-from functools import partial
 from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
@@ -18,6 +17,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.center_backup import service as center_backups
 from girginosvm.features.backup.center_backup.records import select_backups
+from girginosvm.features.backup.check.wishes import add_wish
 from girginosvm.features.backup.policy import legacy, selection, windows
 from girginosvm.features.backup.policy.records import CENTER, Policy, Settings, find_policy
 from girginosvm.features.backup.policy.retention import Candidate, Dating, by_own_time, expired
@@ -137,20 +137,22 @@ class AttemptPolicyBackup(Command, frozen=True, kw_only=True):
                 tx, node=self.node, destination=policy.destination, policy=policy.name
             ).operation
         try:
-            return vm_backups.request_backup(
+            started = vm_backups.request_backup(
                 tx,
                 self.vm,
                 policy.destination,
                 policy=policy.name,
                 bandwidth_bytes_s=policy.settings.bandwidth_mib_s * MIB,
                 deadline_ms=policy.ends_ms,
-            ).operation
+            )
         except Problem as problem:  # raised before any change
             if is_first:
                 why = as_value(problem.detail, problem.detail_message)
                 text = event_text("vm.backup-failed", name=get_vm(tx, self.vm).name, why=why)
                 tx.event("vm.backup-failed", "vm", self.vm, text, code=problem.code)
             return ""
+        add_wish(tx, started.backup, verify=bool(policy.settings.verify))
+        return started.operation
 
 
 @action(
@@ -189,12 +191,18 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
 @since(version=2, before=legacy.datings)
 def _datings(tx: Tx, settings: Settings) -> list[Dating]:
     """Count a backup for the day on which its window opened: across midnight, two nights would share a day."""
-    by_window = partial(parse_cron(settings.cron).day_of_window, window_ms=settings.window_ms)
+    cron, zone = parse_cron(settings.cron), settings.zone
+
+    def by_window(taken_at_ms: int) -> int:
+        return zone.local_ms(cron.opening_of_window(taken_at_ms, settings.window_ms))
+
     return [by_window] if settings.keep_utc_days is False else [by_window, by_own_time]
 
 
 def _superfluous(tx: Tx, policy: Policy, candidates: list[Candidate], new: str) -> list[str]:
-    return expired(candidates, policy.settings.retention, new, _datings(tx, policy.settings))[:MAX_DELETIONS]
+    settings = policy.settings
+    offset_ms = settings.zone.offset_ms(tx.log_time_ms)
+    return expired(candidates, settings.retention, new, _datings(tx, settings), offset_ms=offset_ms)[:MAX_DELETIONS]
 
 
 def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> None:
@@ -205,6 +213,8 @@ def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> No
         and backup.created_index > policy.spared_index
     ]
     new = next((backup.id for backup in own if backup.taken_at_ms >= requested_ms), "")
+    if new and policy.settings.verify:  # a backup that nobody has read yet replaces none
+        new = next((backup.id for backup in reversed(own) if backup.verified_at_ms and not backup.damage), "")
     candidates = [Candidate(backup.id, backup.taken_at_ms, bool(backup.damage), backup.protected) for backup in own]
     for backup in _superfluous(tx, policy, candidates, new):
         with contextlib.suppress(InUse):  # raised before any change

@@ -15,7 +15,8 @@ from girginosvm.core.backup.exports import Export, ExportSpec, export_ended
 from girginosvm.core.backup.vm_jobs import DeleteBackups, WriteBackup
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import DiskSpec
-from girginosvm.features.backup.destination.service import ensure_key, load_destination, repository_path
+from girginosvm.features.backup.check.generations import repository_for
+from girginosvm.features.backup.destination.service import ensure_key, load_destination
 from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, Manifest, VmSpec, disk_file, encode_manifest
 from girginosvm.features.backup.vm_backup.records import BackupRun, StoredBackup, backups_in
 from girginosvm.features.backup.vm_backup.reports import CompleteBackup
@@ -44,7 +45,7 @@ class _Source(NamedTuple):
 async def back_up(context: NodeContext, run: BackupRun) -> CompleteBackup:
     """Write the backup of a run that has begun. After an error or a cancellation the caller has to end the export."""
     key, exports = await ensure_key(context), context.host.disk_exports
-    path = repository_path(context.cluster, run.vm, key)
+    path = await context.read(lambda reader: repository_for(reader, context.cluster, run, key))
     repository = RepositorySpec(await load_destination(context, run.destination), path, key.text)
     source = await context.read(lambda reader: _load_source(reader, context, run, path))
     files = await context.host.firmware.read_files(run.vm)

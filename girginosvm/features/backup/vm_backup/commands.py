@@ -8,6 +8,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.check.wishes import add_wish
 from girginosvm.features.backup.deleted.service import require_administrator
 from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.backup.vm_backup import runs, service
@@ -25,8 +26,8 @@ from girginosvm.state.tx import Tx
     audit="back up VM {vm}",
     response=BackupStarted,
     status=202,
-    levels=(3,),
-    examples=("girginosvm vm backup run web01 --destination s3-prod",),
+    levels=(3, 4),
+    examples=("girginosvm vm backup run web01 --destination s3-prod", "girginosvm vm backup run web01 --full --verify"),
 )
 class RunVmBackup(Command, frozen=True, kw_only=True):
     """The VM keeps running. With a guest agent, its file systems are frozen for a moment. Every backup is complete, but
@@ -41,10 +42,14 @@ class RunVmBackup(Command, frozen=True, kw_only=True):
         int,
         field("MiB per second that are sent at most; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
     ] = 0
+    verify: Annotated[bool, field("Read it back afterwards; `vm backup show` has the result.", since=2)] = False
+    full: Annotated[bool, field("Send all data again, and share none with earlier backups.", since=2)] = False
 
     def apply(self, tx: Tx) -> BackupStarted:
         destination = self.destination or _only_destination(tx)
-        return service.request_backup(tx, self.vm, destination, bandwidth_bytes_s=self.bandwidth_mib_s * MIB)
+        started = service.request_backup(tx, self.vm, destination, bandwidth_bytes_s=self.bandwidth_mib_s * MIB)
+        add_wish(tx, started.backup, verify=self.verify, is_full=self.full)
+        return started
 
 
 def _only_destination(tx: Tx) -> str:

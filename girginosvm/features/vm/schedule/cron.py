@@ -60,17 +60,14 @@ class Cron(NamedTuple):
                         return due_ms
         raise ValueError(phrase("no date matches it"))
 
-    def day_of_window(self, time_ms: int, window_ms: int) -> int:
-        """Return the midnight before the last matching minute, if that is less than ``window_ms`` before ``time_ms``.
-
-        Otherwise return the midnight before ``time_ms`` itself.
-        """
-        first_ms, last_ms = ((60 * self.hours[end] + self.minutes[end]) * _MINUTE_MS for end in (0, -1))
-        today_ms = time_ms - time_ms % _DAY_MS
-        for midnight_ms in range(today_ms, time_ms - window_ms - last_ms, -_DAY_MS):
-            if midnight_ms + first_ms <= time_ms and self._matches(*calendar_day(midnight_ms)):
-                return midnight_ms
-        return today_ms
+    def opening_of_window(self, time_ms: int, window_ms: int) -> int:
+        """Return the last matching minute, if that is less than ``window_ms`` before ``time_ms``, or else that time."""
+        for midnight_ms in range(time_ms - time_ms % _DAY_MS, time_ms - window_ms - _DAY_MS, -_DAY_MS):
+            for hour in reversed(self.hours) if self._matches(*calendar_day(midnight_ms)) else ():
+                for minute in reversed(self.minutes) if midnight_ms + 60 * hour * _MINUTE_MS <= time_ms else ():
+                    if (opened_ms := midnight_ms + (60 * hour + minute) * _MINUTE_MS) <= time_ms:
+                        return opened_ms if time_ms < opened_ms + window_ms else time_ms
+        return time_ms
 
     def _matches(self, month: int, day: int, weekday: int) -> bool:
         if month not in self.months:

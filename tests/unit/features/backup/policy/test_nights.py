@@ -82,7 +82,7 @@ def test_upgraded_policy_keeps_what_either_rule_keeps_until_the_user_ends_that()
     ],
 )
 def test_backup_counts_for_the_day_of_the_last_window_that_can_have_made_it(cron, window_h, time, day):
-    assert rfc3339(parse_cron(cron).day_of_window(at(time).taken_at_ms, window_h * HOUR_MS))[:10] == day
+    assert rfc3339(parse_cron(cron).opening_of_window(at(time).taken_at_ms, window_h * HOUR_MS))[:10] == day
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,7 @@ def test_backup_counts_for_the_day_of_the_last_window_that_can_have_made_it(cron
     ],
 )
 def test_weeks_and_months_are_those_of_the_windows(cron, retention, times):
-    backups, by_window = list(map(at, times)), partial(parse_cron(cron).day_of_window, window_ms=6 * HOUR_MS)
+    backups, by_window = list(map(at, times)), partial(parse_cron(cron).opening_of_window, window_ms=6 * HOUR_MS)
     assert expired(backups, retention, times[1]) == [times[0]]
     assert expired(backups, retention, times[1], [by_window]) == []
 
@@ -101,7 +101,7 @@ def test_weeks_and_months_are_those_of_the_windows(cron, retention, times):
 def test_both_rules_together_never_delete_what_the_old_one_would_still_have():
     for seed in range(40):
         backups, retention = history(rng := random.Random(seed))
-        by_window = partial(parse_cron(f"0 {rng.randrange(24)} * * *").day_of_window, window_ms=DAY_MS)
+        by_window = partial(parse_cron(f"0 {rng.randrange(24)} * * *").opening_of_window, window_ms=DAY_MS)
         old, both = [], []
         for new in backups:
             for present, datings in ((old, [by_own_time]), (both, [by_window, by_own_time])):

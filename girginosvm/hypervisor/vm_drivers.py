@@ -114,7 +114,8 @@ class DiskExports(Protocol):
         a backup, and may be recorded.
 
         If it was intact and has ``succeeded``, the host keeps tracking the changes since this backup, and otherwise
-        those since the previous one. If that is not the next ``previous_backup``, the next backup reads everything."""
+        those since the previous one. If that is not the next ``previous_backup``, the next backup reads everything.
+        With ``keeps_changes`` the tracking of qcow2 files outlasts a shutdown, the next start and a live migration."""
         ...
 
     async def observe(self) -> tuple[ObservedExport, ...]:

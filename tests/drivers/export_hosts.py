@@ -19,12 +19,13 @@ import libvirt_qemu
 import msgspec
 
 from girginosvm.core.backup.exports import Export, ExportedDisk, ExportSpec
-from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
+from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import DiskSpec, DomainSpec, MigrationSpec, PowerState, VolumeSpec
 from girginosvm.hypervisor.backup.reader import open_disk
 from girginosvm.hypervisor.drivers import Host
 from girginosvm.hypervisor.fake.host import FakeHost
 from girginosvm.hypervisor.libvirt.host import LibvirtHost
-from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, QemuDriver
+from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, QemuDriver, wait_until
 from tests.support.lab.lab_host import LabHost
 
 REPO = Path(__file__).parents[2]
@@ -63,6 +64,7 @@ class ExportHost(ABC):
         self.driver = driver
         self.pool = driver.folder / f"pool-{uuid.uuid4().hex[:8]}"
         self.written: dict[str, bytearray] = {}
+        self.keeps_changes = False
         self.backups: dict[tuple[str | None, str], bytes] = {}
 
     async def create_disk(self, target: str, disk_format: str = "qcow2", **options: Any) -> DiskSpec:
@@ -91,6 +93,7 @@ class ExportHost(ABC):
             previous_backup=previous,
             disks={f"disk{number}": disk for number, disk in enumerate(vm.disks)},
             scratch_directory=str(self.pool),
+            keeps_changes=self.keeps_changes,
         )
         return msgspec.structs.replace(spec, **changes)
 
@@ -122,6 +125,21 @@ class ExportHost(ABC):
     async def pause(self, vm: DomainSpec) -> None: ...
 
     @abstractmethod
+    async def shut_down(self, vm: DomainSpec) -> None:
+        """Let the guest turn its machine off, and wait for that."""
+
+    @abstractmethod
+    async def write_while_off(self, vm: DomainSpec, letter: str, offset: int) -> None:
+        """Fill 4 KiB of the first disk, as another program does."""
+
+    async def crash(self, vm: DomainSpec) -> None:
+        await self.driver.kill(vm)
+        await wait_until(lambda: self.is_off(vm), "the end of QEMU")
+
+    async def is_off(self, vm: DomainSpec) -> bool:
+        return (await self.drivers.domains.observe((vm.id,)))[0].power in (PowerState.STOPPED, PowerState.CRASHED)
+
+    @abstractmethod
     async def restart_agent(self) -> None:
         """Replace the drivers by those of a new process."""
 
@@ -143,6 +161,12 @@ class FakeExportHost(ExportHost):
     async def pause(self, vm: DomainSpec) -> None:
         self._fake.fake.pause(vm.id)
 
+    async def shut_down(self, vm: DomainSpec) -> None:
+        self._fake.fake.kill(vm.id, reason="shutdown")
+
+    async def write_while_off(self, vm: DomainSpec, letter: str, offset: int) -> None:
+        await self.write(vm, 0, letter, offset)
+
     async def restart_agent(self) -> None:
         self.drivers = FakeHost(self._fake.state.path)
 
@@ -152,7 +176,11 @@ class QemuExportHost(ExportHost):
         self._qemu = QemuDriver(host)
         super().__init__(self._qemu)
         self.lab_host, self.runtime = host, host.root / "run" / self.pool.name
-        self.drivers = LibvirtHost(host.uri, self.runtime, root=str(host.root))
+        self.drivers = self._new_drivers()
+
+    def _new_drivers(self) -> LibvirtHost:
+        host = self.lab_host
+        return LibvirtHost(host.uri, self.runtime, root=str(host.root), qemu_logs=host.state / "log/qemu")
 
     async def call(self, vm: DomainSpec, work: Any) -> Any:
         """Call a function with the libvirt domain, as another program does."""
@@ -177,9 +205,42 @@ class QemuExportHost(ExportHost):
     async def pause(self, vm: DomainSpec) -> None:
         await self.call(vm, lambda domain: domain.suspend())
 
+    async def shut_down(self, vm: DomainSpec) -> None:
+        """This writes to the register of ACPI that a guest uses. It exists once the firmware has run for a moment."""
+
+        async def turn_off() -> bool:
+            with contextlib.suppress(HostError):
+                await self.call(vm, lambda domain: libvirt_qemu.qemuMonitorCommand(domain, "o /h 0x604 0x2000", 1))
+            return await self.is_off(vm)
+
+        await wait_until(turn_off, "the shutdown", seconds=60)
+
+    async def write_while_off(self, vm: DomainSpec, letter: str, offset: int) -> None:
+        disk = vm.disks[0]
+        self.written[disk.path][offset : offset + 4096] = letter.encode() * 4096
+        self.lab_host.run("qemu-io", "-f", disk.format, "-c", f"write -P {ord(letter)} {offset} 4096", disk.path)
+
+    async def migrate(self, vm: DomainSpec, target: QemuExportHost, *new: DiskSpec) -> DomainSpec:
+        """Move a running VM to these disks of another host, where it stays paused. Links replace the channel."""
+        here, there = self.lab_host, target.lab_host
+        for host in (here, there):
+            directories = ("/run/girginosvm/vm", "/run/girginosvm/migration", f"{host.root}/vm", f"{host.root}/log")
+            host.run("install", "-d", "-o", host.qemu_account, *directories)
+        for name in (f"girginosvm/vm/{vm.id}.memory", f"girginosvm/vm/{vm.id}.disks"):
+            there.run("rm", "-f", f"/run/{name}")
+            here.run("ln", "-sf", f"{there.state}/run/{name}", f"/run/{name}")
+        here.run("ln", "-sf", str(there.socket), f"/run/girginosvm/migration/{vm.id}.libvirt")
+        paths = {old.path: disk.path for old, disk in zip(vm.disks, new, strict=True)}
+        spec = MigrationSpec(vm=vm.id, generation=1, disks=paths, root=str(here.root), target_root=str(there.root))
+        await self.drivers.migrations.send(spec)
+        await self.drivers.migrations.discard(vm.id, generation=1)
+        target.written |= {path: self.written[old] for old, path in paths.items() if old in self.written}
+        target.backups = self.backups
+        return msgspec.structs.replace(vm, disks=new)
+
     async def restart_agent(self) -> None:
         await self.drivers.close()
-        self.drivers = LibvirtHost(self.lab_host.uri, self.runtime, root=str(self.lab_host.root))
+        self.drivers = self._new_drivers()
 
 
 @contextlib.asynccontextmanager

@@ -92,7 +92,8 @@ async def test_guest_that_refuses_or_delays_the_freeze_gets_its_backup_and_is_th
 ) -> None:
     node, vm = guest.node, guest.vm
     await guest.restart_agent("-b guest-fsfreeze-freeze,guest-fsfreeze-thaw")
-    assert (await node.begin(vm, "refused")).consistency == "crash"
+    export = await node.begin(vm, "refused")
+    assert (export.consistency, "guest-fsfreeze-freeze" in export.freeze_problem) == ("crash", True)
     assert await node.drivers.disk_exports.finish(vm.id, succeeded=True)
     assert node.leftovers() == []
 

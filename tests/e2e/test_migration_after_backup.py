@@ -1,4 +1,4 @@
-"""A real VM migrates with the dirty bitmaps of its backups, which do not arrive on the other host."""
+"""A real VM migrates with the dirty bitmaps of its backups, which arrive on the other host."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 async def is_incremental(host: LabHost, backup: str, previous: str | None) -> bool:
     """Export the disk of the host's VM, end the export, and return whether the changes were known."""
-    drivers = LibvirtHost(host.uri, host.root / "test")
+    drivers = LibvirtHost(host.uri, host.root / "run", qemu_logs=host.state / "log/qemu")
     (domain,) = await drivers.domains.observe()
     disk = domain.disks[0]
     spec = ExportSpec(
@@ -28,6 +28,7 @@ async def is_incremental(host: LabHost, backup: str, previous: str | None) -> bo
         previous_backup=previous,
         disks={"disk0": disk},
         scratch_directory=disk.path.rpartition("/")[0],
+        keeps_changes=True,
     )
     export = await drivers.disk_exports.begin(spec)
     assert await drivers.disk_exports.finish(domain.id, succeeded=True)
@@ -35,7 +36,7 @@ async def is_incremental(host: LabHost, backup: str, previous: str | None) -> bo
     return export.disks[0].is_incremental
 
 
-def test_vm_migrates_after_a_backup_and_the_next_one_reads_everything() -> None:
+def test_vm_migrates_after_a_backup_and_the_next_one_reads_only_the_changes() -> None:
     with LabCluster(2) as lab:
         lab.start_nodes(tiny_image())
         lab.join("h2")
@@ -45,5 +46,5 @@ def test_vm_migrates_after_a_backup_and_the_next_one_reads_everything() -> None:
         assert asyncio.run(is_incremental(source, "two", "one"))
         wait_until(lambda: len(node("node", "numa")) == 2, 90, "the report of h2")
         node("vm", "migrate", "web", "--target", "h2", timeout=300)
-        assert not asyncio.run(is_incremental(target, "three", "two"))
+        assert asyncio.run(is_incremental(target, "three", "two"))
         assert asyncio.run(is_incremental(target, "four", "three"))

@@ -80,3 +80,11 @@ def test_restic_restores_a_full_and_an_incremental_backup_of_a_running_guest(tin
         node("vm", "backup", "cancel", "web")
         node("vm", "snapshot", "create", "web", "--name", "now")
         assert guest.run("echo alive >/disk/file && sync && cat /disk/file") == "alive"
+
+        node("vm", "backup", "run", "web")
+        last_checksum = write(3, 1)
+        node("vm", "stop", "web")
+        for most_bytes in (8 * MIB, 0):
+            node("vm", "backup", "run", "web")
+            assert newest()["read_bytes"] <= most_bytes
+        assert checksum(newest()) == last_checksum

@@ -15,6 +15,8 @@ from girginosvm.core.texts.phrases import phrase
 ExportConsistency = Literal["stopped", "frozen", "crash"]
 # A dirty bitmap has one bit for this many bytes, which is the smallest chunk of a backup.
 BITMAP_GRANULARITY_BYTES: Final = MIB
+SCRATCH_SUFFIX: Final = ".scratch.part"
+OWN_BITMAPS: Final = "girginosvm/"  # how the names of all our dirty bitmaps begin
 
 
 class ExportSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -22,7 +24,8 @@ class ExportSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     ``disks`` has each disk, with its path on this host, by its name in the backup (``disk0``). ``previous_backup`` is
     the backup at this destination from which the unchanged chunks are taken; without one, everything is read.
-    ``scratch_directory`` is a directory pool, where QEMU saves what the guest overwrites during the export.
+    ``scratch_directory`` is a directory pool, where QEMU saves what the guest overwrites during the export. With
+    ``keeps_changes`` the host tracks the changes since this backup beyond the end of QEMU, where it can prove them.
     """
 
     vm: str
@@ -31,14 +34,18 @@ class ExportSpec(msgspec.Struct, frozen=True, kw_only=True):
     previous_backup: str | None = None
     disks: dict[str, DiskSpec]
     scratch_directory: str
+    keeps_changes: bool = False
 
 
 class NbdExport(msgspec.Struct, frozen=True, kw_only=True, tag="nbd"):
-    """An export of an NBD server on a Unix socket. ``bitmap`` names the dirty bitmap that it offers, if any."""
+    """An export of an NBD server on a Unix socket. ``bitmap`` names the dirty bitmap that it offers, if any.
+
+    ``changed`` has offset and length of each change of a disk that no QEMU has open, if the host knows them."""
 
     socket: str
     name: str
     bitmap: str = ""
+    changed: tuple[tuple[int, int], ...] | None = None
 
 
 class FileExport(msgspec.Struct, frozen=True, kw_only=True, tag="file"):
@@ -58,15 +65,18 @@ class ExportedDisk(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_incremental(self) -> bool:
         """Whether the host knows what has changed since the previous backup."""
-        return bool(self.source.bitmap) if isinstance(self.source, NbdExport) else self.source.changed is not None
+        return self.source.changed is not None or (isinstance(self.source, NbdExport) and bool(self.source.bitmap))
 
 
 class Export(msgspec.Struct, frozen=True, kw_only=True):
-    """The disks of a VM, in the order of the request. ``frozen_ms`` is how long the guest could not write."""
+    """The disks of a VM, in the order of the request. ``frozen_ms`` is how long the guest could not write.
+
+    ``freeze_problem`` says why a guest with an agent was not frozen."""
 
     disks: tuple[ExportedDisk, ...]
     consistency: ExportConsistency
     frozen_ms: int = 0
+    freeze_problem: str = ""
 
 
 class ObservedExport(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,7 +89,7 @@ class ObservedExport(msgspec.Struct, frozen=True, kw_only=True):
 
 def bitmap_prefix(destination: str, backup: str = "") -> str:
     """Return how the names of the dirty bitmaps of a destination begin, or those of one backup there."""
-    return f"girginosvm/{destination}/{backup}/" if backup else f"girginosvm/{destination}/"
+    return f"{OWN_BITMAPS}{destination}/{backup}/" if backup else f"{OWN_BITMAPS}{destination}/"
 
 
 def bitmap_name(destination: str, backup: str, disk: str, size_bytes: int) -> str:

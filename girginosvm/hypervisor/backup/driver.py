@@ -13,10 +13,20 @@ from typing import Any, Final
 import libvirt
 import msgspec
 
-from girginosvm.core.backup.exports import Export, ExportSpec, ObservedExport, bitmap_prefix, export_ended
+from girginosvm.core.backup.exports import (
+    Export,
+    ExportedDisk,
+    ExportSpec,
+    ObservedExport,
+    bitmap_name,
+    bitmap_prefix,
+    export_ended,
+)
 from girginosvm.core.errors import HostError
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.backup import guest_export
+from girginosvm.hypervisor.backup.carriers import Carriers
+from girginosvm.hypervisor.backup.change_lists import DiskLists, after_backup
 from girginosvm.hypervisor.backup.disk_server import DiskServer
 from girginosvm.hypervisor.backup.export_files import ExportFiles
 from girginosvm.hypervisor.backup.freezing import FREEZE_TIMEOUT_S, Freezer
@@ -30,10 +40,13 @@ _WITHOUT_GUEST: Final = Export(disks=(), consistency="stopped")
 
 
 class _Active(msgspec.Struct):
-    """An export that this process has begun. ``scratch_files`` has one for each disk that QEMU exports."""
+    """An export that this process has begun. ``scratch_files`` has one for each disk that QEMU exports.
+
+    ``next_lists`` has the lists of changes that a stopped VM gets if the backup succeeds."""
 
     servers: list[DiskServer] = []
     scratch_files: list[Path] = []
+    next_lists: dict[str, DiskLists] = {}
     is_complete: bool = False
 
     def is_served(self) -> bool:
@@ -43,8 +56,9 @@ class _Active(msgspec.Struct):
 class LibvirtDiskExports:
     """The interface ``DiskExports``. ``directory`` is ours, and is empty after a boot."""
 
-    def __init__(self, connection: LibvirtConnection, directory: Path) -> None:
-        self._connection = connection
+    def __init__(self, connection: LibvirtConnection, directory: Path, carriers: Carriers) -> None:
+        self._connection, self._carriers = connection, carriers
+        self._collecting: set[asyncio.Task[None]] = set()
         self._files = ExportFiles(directory)
         self._freezer = Freezer(connection, directory)
         self._active: dict[str, _Active] = {}
@@ -105,8 +119,16 @@ class LibvirtDiskExports:
         finally:
             self._starting.remove(vm)
 
+    def on_lifecycle(self, vm: str, event: int, _detail: int) -> None:
+        """Copy the lists of changes out of the disks of a VM that has stopped. Otherwise their first use does that."""
+        if event == libvirt.VIR_DOMAIN_EVENT_STOPPED and self._carriers.lists.has_record(vm):
+            task = asyncio.create_task(asyncio.to_thread(self._carriers.lists.collect, vm))
+            self._collecting.add(task)
+            task.add_done_callback(self._collecting.discard)
+
     async def close(self) -> None:
         """End what runs in this process. The next one finishes the exports."""
+        await asyncio.gather(*self._collecting)
         for active in list(self._active.values()):
             await _stop_servers(active)
         await self._freezer.close()
@@ -127,8 +149,21 @@ class LibvirtDiskExports:
         for server in active.servers:
             disk = await server.wait_until_ready()
             disks[disk.name] = disk
+        if spec.keeps_changes and not active.scratch_files:
+            await self._use_lists(spec, active, disks)
         active.is_complete = True
         return msgspec.structs.replace(export, disks=tuple(disks[name] for name in spec.disks))
+
+    async def _use_lists(self, spec: ExportSpec, active: _Active, disks: dict[str, ExportedDisk]) -> None:
+        """Give the disks of a stopped VM their changes. The stamps are taken before anything is read."""
+        names = {disk.path: name for name, disk in spec.disks.items() if disk.format == "qcow2"}
+        for path, known in (await asyncio.to_thread(self._carriers.lists.examine, spec.vm, names)).items():
+            disk = disks[names[path]]
+            name_for = partial(bitmap_name, spec.destination, disk=disk.name, size_bytes=disk.size_bytes)
+            if spec.previous_backup and (previous := known.lists.get(name_for(spec.previous_backup))):
+                source = msgspec.structs.replace(disk.source, changed=previous.ranges)
+                disks[disk.name] = msgspec.structs.replace(disk, source=source)
+            active.next_lists[path] = after_backup(known, name_for(spec.backup), bitmap_prefix(spec.destination))
 
     async def _finish(self, vm: str, *, succeeded: bool) -> bool:
         spec = self._files.find(vm)
@@ -140,6 +175,8 @@ class LibvirtDiskExports:
         if in_guest or not active.is_complete:
             work = partial(self._finish_in_guest, spec=spec, disk_count=in_guest, succeeded=succeeded and is_served)
             is_served = await self._call(vm, "ending a backup", work) and is_served
+        if succeeded and is_served and active.next_lists:
+            await asyncio.to_thread(self._carriers.lists.keep, vm, active.next_lists)
         self._files.remove(vm)
         return is_served
 
@@ -167,6 +204,8 @@ class LibvirtDiskExports:
         domain = find_running(connection, spec.vm)
         if domain is None:
             return _WITHOUT_GUEST
+        if spec.keeps_changes:
+            self._carriers.take_arrivals(domain)
         disks = guest_export.add_bitmaps(domain, spec)
         if not disks:
             return _WITHOUT_GUEST
@@ -178,11 +217,12 @@ class LibvirtDiskExports:
             with self._files.open_to_qemu(spec.vm, group):
                 domain.backupBegin(guest_export.job_xml(disks, socket), None, 0)
 
-        frozen_ms = self._freezer.run_frozen(domain, begin_job)
+        frozen_ms, freeze_problem = self._freezer.run_frozen(domain, begin_job)
         return Export(
             disks=tuple(guest_export.export_disk(domain, disk, socket) for disk in disks),
-            consistency="crash" if frozen_ms is None else "frozen",
-            frozen_ms=frozen_ms or 0,
+            consistency="frozen" if frozen_ms else "crash",
+            frozen_ms=frozen_ms,
+            freeze_problem=freeze_problem,
         )
 
     def _finish_in_guest(self, connection: Any, spec: ExportSpec, disk_count: int, *, succeeded: bool) -> bool:
@@ -199,6 +239,8 @@ class LibvirtDiskExports:
             except libvirt.libvirtError:
                 if domain.isActive():  # otherwise all of that has ended with QEMU
                     raise
+            if spec.keeps_changes:
+                self._carriers.renew(domain)
         _delete_scratch_files(spec)
         return is_intact
 

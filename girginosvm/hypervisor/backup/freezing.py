@@ -7,7 +7,6 @@ the request to thaw, or has ended. Until then this process, or the next one, kee
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 from collections.abc import Callable
 from functools import partial
@@ -38,27 +37,31 @@ class Freezer:
         self._connection, self._directory = connection, directory
         self._thawing: dict[str, asyncio.Task[None]] = {}
 
-    def run_frozen(self, domain: Any, action: Callable[[], object]) -> int | None:
+    def run_frozen(self, domain: Any, action: Callable[[], object]) -> tuple[int, str]:
         """Run ``action`` while the guest is frozen, and return for how many milliseconds it was. This blocks.
 
-        A guest cannot prevent the action. If it has no agent, or does not freeze, the result is None."""
-        mark, began_s, is_frozen = self._mark(domain.UUIDString()), 0.0, False
+        A guest cannot prevent the action. Without a freeze the result is 0, with the reason if it has an agent."""
+        mark, began_s, is_frozen, problem = self._mark(domain.UUIDString()), 0.0, False, ""
         try:
             if has_agent(domain):
-                with (
-                    contextlib.suppress(libvirt.libvirtError, HostError),
-                    agent_turn(domain, "freeze", timeout_s=FREEZE_TIMEOUT_S, wait_s=FREEZE_TIMEOUT_S),
-                ):
-                    _ask(domain, "guest-ping", BRIEF_TIMEOUT_S)  # one that is slow now may not hear the thaw
-                    mark.touch()
-                    began_s = time.monotonic()
-                    _ask(domain, "guest-fsfreeze-freeze", FREEZE_TIMEOUT_S)
-                    is_frozen = True
+                try:
+                    with agent_turn(domain, "freeze", timeout_s=FREEZE_TIMEOUT_S, wait_s=FREEZE_TIMEOUT_S):
+                        _ask(domain, "guest-ping", BRIEF_TIMEOUT_S)  # one that is slow now may not hear the thaw
+                        mark.touch()
+                        began_s = time.monotonic()
+                        _ask(domain, "guest-fsfreeze-freeze", FREEZE_TIMEOUT_S)
+                        is_frozen = True
+                except (libvirt.libvirtError, HostError) as error:
+                    problem = error.detail if isinstance(error, HostError) else str(error)
             failpoint("disk_exports.frozen")
             action()
         finally:
             has_thawed_early = _thaw(domain, mark) == "refused"  # Windows does that after 10 s, and reports it here
-        return max(1, round((time.monotonic() - began_s) * 1000)) if is_frozen and not has_thawed_early else None
+        if not is_frozen:
+            return 0, problem
+        if has_thawed_early:
+            return 0, "the guest has ended the freeze by itself"
+        return max(1, round((time.monotonic() - began_s) * 1000)), ""
 
     def marked_vms(self) -> list[str]:
         """Return the VMs whose guests may be frozen."""

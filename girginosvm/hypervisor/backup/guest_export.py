@@ -2,6 +2,7 @@
 
 A bitmap is added before the moment of its backup, and records until it is removed. It is never disabled or cleared, and
 ends with QEMU or its disk. So one that exists has every write since its backup, whatever was interrupted.
+``carriers.py`` gives the next QEMU one that begins with the same content.
 
 These functions run in threads of the connection. libvirt-python has no types, so domains are ``Any``.
 """
@@ -20,6 +21,7 @@ import msgspec
 
 from girginosvm.core.backup.exports import (
     BITMAP_GRANULARITY_BYTES,
+    SCRATCH_SUFFIX,
     ExportedDisk,
     ExportSpec,
     NbdExport,
@@ -53,7 +55,7 @@ class OpenDisk(msgspec.Struct, frozen=True, kw_only=True):
 def scratch_file(spec: ExportSpec, name: str) -> Path:
     """Return the scratch file of a disk. It is named like an unfinished volume, so that its pool deletes it after a
     crash of the host."""
-    return Path(spec.scratch_directory) / f".{spec.vm}-{name}.scratch.part"
+    return Path(spec.scratch_directory) / f".{spec.vm}-{name}{SCRATCH_SUFFIX}"
 
 
 def add_bitmaps(domain: Any, spec: ExportSpec) -> list[OpenDisk]:

@@ -54,7 +54,7 @@ class _NbdDisk:
     """The interface ``DiskSource`` for an export of QEMU or qemu-nbd."""
 
     def __init__(self, disk: ExportedDisk, export: NbdExport, connection: NbdConnection) -> None:
-        self._disk, self._connection = disk, connection
+        self._disk, self._connection, self._changed = disk, connection, export.changed
         self._bitmap = f"qemu:dirty-bitmap:{export.bitmap}" if export.bitmap else ""
         connection.connect(export.socket, export.name, (_ALLOCATION, self._bitmap) if self._bitmap else (_ALLOCATION,))
         self.size_bytes = connection.size_bytes()
@@ -74,6 +74,8 @@ class _NbdDisk:
         return _join((offset, length) for offset, length, flags in extents if not flags & _READS_AS_ZEROS)
 
     def changed_ranges(self) -> list[ByteRange] | None:
+        if self._changed is not None:
+            return _join(self._changed)
         with _reading(self._disk):
             if not self._bitmap or not self._connection.has_context(self._bitmap):
                 return None

@@ -54,25 +54,40 @@ class FakeDiskExports:
             export=ObservedExport(vm=spec.vm, backup=spec.backup, destination=spec.destination),
             in_guest=tuple(disk.path for disk in wanted if disk.path in opened),
             in_server=tuple(disk.path for disk in wanted if disk.path not in opened),
+            keeps_changes=spec.keeps_changes,
         )
         if record.in_guest and spec.vm in self._state.section("copies"):
             raise HostError("libvirt-refused", "the disk is busy: block device is in use by block job: mirror")
         if record.in_guest and not self._state.section("pools").get(spec.scratch_directory):
             raise HostError("libvirt-refused", f"cannot create a file in {spec.scratch_directory}")
         found = {name: self._read(spec.vm, disk.path, is_open=disk.path in opened) for name, disk in spec.disks.items()}
+        if spec.keeps_changes and not record.in_guest:
+            next_lists = {
+                disk.path: bitmap_name(spec.destination, spec.backup, name, found[name][0])
+                for name, disk in spec.disks.items()
+                if disk.format == "qcow2"
+            }
+            record = msgspec.structs.replace(record, next_lists=next_lists)
         with self._state.edit("exports") as exports:
             exports[spec.vm] = msgspec.to_builtins(record)
         disks = []
         for name, (size_bytes, content) in found.items():
-            changed = self._track(spec, name, size_bytes, content) if spec.disks[name].path in opened else None
+            path = spec.disks[name].path
+            bitmaps = self._jobs.kept_bitmaps(spec.vm, path) if path in record.next_lists else {}
+            if path in opened:
+                bitmaps = self._add_bitmap(spec, name, size_bytes, content)
+            previous = spec.previous_backup and bitmap_name(spec.destination, spec.previous_backup, name, size_bytes)
+            changed = _differences(bitmaps[previous], content, size_bytes) if previous and previous in bitmaps else None
             source = FileExport(path=self._write_file(spec.vm, name, size_bytes, content), changed=changed)
             disks.append(ExportedDisk(name=name, size_bytes=size_bytes, source=source))
         consistency: ExportConsistency = "stopped"
+        problem = ""
         if guest is not None and record.in_guest:
             answers = guest.power is PowerState.RUNNING and not self._state.section("silent_agents").get(spec.vm)
             consistency = "frozen" if answers else "crash"
+            problem = "" if answers or guest.power is not PowerState.RUNNING else "Guest agent is not responding"
         frozen_ms = _FROZEN_MS if consistency == "frozen" else 0
-        return Export(disks=tuple(disks), consistency=consistency, frozen_ms=frozen_ms)
+        return Export(disks=tuple(disks), consistency=consistency, frozen_ms=frozen_ms, freeze_problem=problem)
 
     async def scratch_bytes(self, vm: str) -> int:
         """See ``DiskExports``."""
@@ -105,6 +120,10 @@ class FakeDiskExports:
                 for name in [name for name in named if name.startswith(bitmap_prefix(record.export.destination))]:
                     if name.startswith(own) != (succeeded and record.is_intact):
                         del named[name]
+        if record.keeps_changes and record.in_guest:
+            self._jobs.carry(vm, self._state.section("bitmaps").get(vm, {}))
+        if record.next_lists and succeeded and record.is_intact:
+            self._jobs.begin_lists(record)
         shutil.rmtree(self._jobs.directory(vm), ignore_errors=True)
         with self._state.edit("exports") as exports:
             exports.pop(vm, None)
@@ -124,18 +143,12 @@ class FakeDiskExports:
             raise unreadable_disk(path, "No such file or directory")
         return size_bytes, self._state.section("contents").get(path, "")
 
-    def _track(self, spec: ExportSpec, name: str, size_bytes: int, content: str) -> tuple[tuple[int, int], ...] | None:
-        """Add the bitmap of this backup, and return the ranges in that of the previous one."""
+    def _add_bitmap(self, spec: ExportSpec, name: str, size_bytes: int, content: str) -> dict[str, str]:
+        """Add the bitmap of this backup, and return all bitmaps of the disk."""
         with self._state.edit("bitmaps") as bitmaps:
             named = bitmaps.setdefault(spec.vm, {}).setdefault(spec.disks[name].path, {})
-            previous = spec.previous_backup and bitmap_name(spec.destination, spec.previous_backup, name, size_bytes)
-            before = named.get(previous)
             named[bitmap_name(spec.destination, spec.backup, name, size_bytes)] = content
-        if before is None:
-            return None
-        old, new, step = before.encode(), content.encode(), BITMAP_GRANULARITY_BYTES
-        offsets = range(0, min(max(len(old), len(new)), size_bytes), step)
-        return tuple((at, min(step, size_bytes - at)) for at in offsets if old[at : at + step] != new[at : at + step])
+            return dict(named)
 
     def _write_file(self, vm: str, name: str, size_bytes: int, content: str) -> str:
         path = self._jobs.directory(vm) / f"{name}.raw"
@@ -144,6 +157,12 @@ class FakeDiskExports:
             file.write(content.encode())
             file.truncate(size_bytes)
         return str(path)
+
+
+def _differences(before: str, content: str, size_bytes: int) -> tuple[tuple[int, int], ...]:
+    old, new, step = before.encode(), content.encode(), BITMAP_GRANULARITY_BYTES
+    offsets = range(0, min(max(len(old), len(new)), size_bytes), step)
+    return tuple((at, min(step, size_bytes - at)) for at in offsets if old[at : at + step] != new[at : at + step])
 
 
 def _content_of_device(resource_content: str, device: str) -> str:

@@ -184,7 +184,7 @@ class FakeDomains:
             with self._state.edit("copies") as copies:
                 copies.pop(vm, None)
         if has_booted:
-            self.backup_jobs.end_qemu(vm)
+            self.backup_jobs.begin_qemu(vm)
         (self.guests.boot if has_booted else self.guests.resume)(vm)
         self._emit(vm, "started")
 
@@ -394,7 +394,7 @@ class FakeDomains:
             record = _decode(domains[vm])
             record.stop(power, reason)
             domains[vm] = msgspec.to_builtins(record)
-        self.backup_jobs.end_qemu(vm)
+        self.backup_jobs.end_qemu(vm, has_shut_down=reason == "shutdown")
         self._emit(vm, "stopped")
 
     def pause(self, vm: str, *, reason: str = "user") -> None:
@@ -430,7 +430,7 @@ class FakeDomains:
                 return False
             record.stop(PowerState.STOPPED, reason)
             domains[vm] = msgspec.to_builtins(record)
-        self.backup_jobs.end_qemu(vm)
+        self.backup_jobs.end_qemu(vm, has_shut_down=reason == "shutdown")
         self._emit(vm, "stopped")
         return True
 

@@ -16,6 +16,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
+from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.fake.domains import FakeDomains
@@ -25,7 +26,16 @@ from girginosvm.hypervisor.fake.processors import require_runnable
 from girginosvm.hypervisor.fake.state import FakeHostState
 
 _SAVED_MEMORY: Final = ("saved_processors", "saved_guests")
-_SentGuest = tuple[ObservedDomain, dict[str, int], Guest, int]  # also the sizes of its disks, and its uptime
+
+
+class _SentGuest(msgspec.Struct, frozen=True, array_like=True):
+    """A guest on its way, with the sizes and the dirty bitmaps of its disks by their new paths."""
+
+    domain: ObservedDomain
+    sizes: dict[str, int]
+    guest: Guest
+    uptime_s: int
+    bitmaps: dict[str, dict[str, str]] = {}
 
 
 class _Disk(msgspec.Struct, frozen=True):
@@ -155,11 +165,14 @@ class FakeMigrations:
         domain = await self._guest_to_send(spec)  # it may have ended, or have ejected a disk, during the copy
         disks = tuple(msgspec.structs.replace(disk, path=spec.disks.get(disk.path, disk.path)) for disk in domain.disks)
         volumes = self._state.section("volumes")
+        carried = self._domains.backup_jobs.carried_bitmaps(spec.vm)
+        bitmaps = {new: carried[old] for old, new in spec.disks.items() if old in carried and format_of(new) == "qcow2"}
         sent = (
             msgspec.structs.replace(domain, disks=disks),
             {new: volumes.get(old, 0) for old, new in spec.disks.items()},
             self._domains.guests.save(spec.vm),
             self._domains.uptimes_s().get(spec.vm, 0),
+            *([bitmaps] if bitmaps else []),  # earlier releases do not expect them
         )
         try:
             reader, writer = await asyncio.open_unix_connection(self.sockets(spec.vm, is_target=False)["libvirt"])
@@ -175,13 +188,16 @@ class FakeMigrations:
     async def _receive(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, msgspec.MsgspecError, HostError):
             line = await reader.readline()
-            domain, sizes, guest, uptime_s = msgspec.json.decode(line, type=_SentGuest)
+            domain, sizes, guest, uptime_s, bitmaps = msgspec.structs.astuple(
+                msgspec.json.decode(line, type=_SentGuest)
+            )
             volumes = self._state.section("volumes")
             if any(volumes.get(path, -1) < size for path, size in sizes.items()):
                 raise HostError("libvirt-refused", "a disk is missing or too small")
             require_runnable(self._state, domain.processor)
             self._domains.guests.load(domain.id, guest, defines=True)
             self._domains.add_domain(msgspec.structs.replace(domain, power=PowerState.PAUSED, reason="user"), uptime_s)
+            self._domains.backup_jobs.receive_bitmaps(domain.id, bitmaps)
             writer.write(b"received\n")
             await writer.drain()
         writer.close()

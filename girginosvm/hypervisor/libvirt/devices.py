@@ -15,6 +15,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, SEED_SERIAL, DiskSpec, DomainSpec, Limits
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.host.vm_types import Definition
+from girginosvm.hypervisor.backup.stored_bitmaps import delete_bitmaps
 from girginosvm.hypervisor.foreign_definition import data_targets, find_losses, find_obstacles
 from girginosvm.hypervisor.growth.hotplug import grow_guest
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
@@ -99,6 +100,7 @@ async def grow_file(disk: DiskSpec, size_bytes: int) -> None:
     except OSError as error:
         raise HostError("volume-lost", f"cannot read the disk {disk.path}: {error.strerror}") from error
     if present_bytes < size_bytes:
+        await delete_bitmaps(disk)
         image = qemu_img.disk_image(disk.path, disk.format)
         await qemu_img.change_disk("resize", "-q", "-f", image.format, image.name, str(size_bytes))
 

@@ -18,6 +18,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.host_types import DomainEvent, DomainSpec, ObservedDomain, PowerState
 from girginosvm.hypervisor import file_ownership
+from girginosvm.hypervisor.backup.carriers import Carriers
 from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.firmware.firmware_xml import has_secure_boot, keep_firmware
 from girginosvm.hypervisor.firmware.state_files import TPM_DIRECTORY, VARIABLES_DIRECTORY, variable_files
@@ -64,10 +65,12 @@ class LibvirtDomains:
         observer: LibvirtConnection | None = None,
         host_shutdown: HostShutdown | None = None,
         starting: Callable[[str], contextlib.AbstractAsyncContextManager[object]] = contextlib.nullcontext,
+        carriers: Carriers | None = None,
     ) -> None:
         """``observer``: a second connection, so that VMs can be observed while other calls hang. ``starting``
-        surrounds the start of each VM, and ends what holds its disks for a backup."""
-        self._starting = starting
+        surrounds the start of each VM, and ends what holds its disks for a backup. ``carriers`` gives its QEMU
+        the changes since its last backups."""
+        self._starting, self._carriers = starting, carriers
         self._connection = connection
         self._observer = observer or connection
         self._host_shutdown = host_shutdown
@@ -92,7 +95,7 @@ class LibvirtDomains:
             await self._call_for_vm(
                 vm,
                 f"starting {vm}",
-                lambda connection: _start(connection, vm, generation, reboots, may_boot=may_boot),
+                lambda connection: _start(connection, vm, generation, reboots, self._carriers, may_boot=may_boot),
                 timeout_s=_START_TIMEOUT_S,
             )
 
@@ -214,7 +217,9 @@ def _needs_new_variables(definition: str, spec: DomainSpec) -> bool:
     return has_secure_boot(definition) != spec.secure_boot
 
 
-def _start(connection: Any, vm: str, generation: int, reboots: int, *, may_boot: bool) -> None:
+def _start(
+    connection: Any, vm: str, generation: int, reboots: int, carriers: Carriers | None, *, may_boot: bool
+) -> None:
     domain = require_domain(connection, vm)
     metadata = require_managed(domain, generation, exactly=True)
     if domain.isActive():
@@ -226,6 +231,8 @@ def _start(connection: Any, vm: str, generation: int, reboots: int, *, may_boot:
             used, defined = (parse_domain(domain.XMLDesc(flag)).disks for flag in (0, libvirt.VIR_DOMAIN_XML_INACTIVE))
             require_defined_disks(domain.name(), used, defined)
             domain.resume()
+            if carriers is not None:
+                carriers.take_arrivals(domain)
         return
     if not may_boot:
         raise HostError("domain-off", "the VM is not running")
@@ -234,7 +241,8 @@ def _start(connection: Any, vm: str, generation: int, reboots: int, *, may_boot:
     if connection.getType() == "QEMU":
         _ensure_directories(connection, domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
     record_origin(connection, domain)
-    domain.create()
+    with carriers.booting(domain) if carriers else contextlib.nullcontext():
+        domain.create()
 
 
 def _ensure_directories(connection: Any, definition: str) -> None:

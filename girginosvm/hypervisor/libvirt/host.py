@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from girginosvm.core.host.host_shutdown import HostShutdown
+from girginosvm.hypervisor.backup.carriers import QEMU_LOGS, Carriers
+from girginosvm.hypervisor.backup.change_lists import ChangeLists
 from girginosvm.hypervisor.backup.driver import LibvirtDiskExports
 from girginosvm.hypervisor.backup.overlays import LibvirtOverlays
 from girginosvm.hypervisor.cloud_init_iso import CloudInitIso
@@ -66,17 +68,20 @@ class LibvirtHost:
         root: str = "/",
         node_name: str = "",
         image_sources: tuple[str, ...] = (),
+        qemu_logs: Path = QEMU_LOGS,
     ) -> None:
         self._connection, self._observer = LibvirtConnection(libvirt_uri), LibvirtConnection(libvirt_uri)
         self._clocks = GuestClocks(self._connection)
         self._connection.lifecycle_handlers.append(self._clocks.on_lifecycle)
-        self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup")
+        carriers = Carriers(ChangeLists(runtime_dir / "changes"), qemu_logs)
+        self._exports = LibvirtDiskExports(self._connection, runtime_dir / "backup", carriers)
+        self._connection.lifecycle_handlers.append(self._exports.on_lifecycle)
         self.disk_exports: DiskExports = with_failpoints(self._exports, "disk_exports")
         self._overlays = LibvirtOverlays(self._connection)
         self.overlays: Overlays = with_failpoints(self._overlays, "overlays")
-        domains = LibvirtDomains(self._connection, self._observer, HostShutdown(runtime_dir), self._starting)
+        domains = LibvirtDomains(self._connection, self._observer, HostShutdown(runtime_dir), self._starting, carriers)
         self.domains: Domains = with_failpoints(domains, "domains")
-        self.migrations: Migrations = with_failpoints(LibvirtMigrations(self._connection), "migrations")
+        self.migrations: Migrations = with_failpoints(LibvirtMigrations(self._connection, carriers), "migrations")
         self.volumes: Volumes = with_failpoints(HostVolumes(Path(root)), "volumes")
         self.replicas: Replicas = with_failpoints(DrbdReplicas(runtime_dir / "drbd"), "replicas")
         self.leases: Leases = with_failpoints(

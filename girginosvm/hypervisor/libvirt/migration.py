@@ -23,6 +23,7 @@ from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationS
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.storage.sources import Device, source_of
+from girginosvm.hypervisor.backup.carriers import Carriers
 from girginosvm.hypervisor.disk_switch import require_attached_disks
 from girginosvm.hypervisor.guest_uptime import uptime_s, with_uptime
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
@@ -57,8 +58,8 @@ _MAX_DURATION_S: Final = 30 * 86_400
 class LibvirtMigrations:
     """The interface ``Migrations``."""
 
-    def __init__(self, connection: LibvirtConnection) -> None:
-        self._connection = connection
+    def __init__(self, connection: LibvirtConnection, carriers: Carriers | None = None) -> None:
+        self._connection, self._carriers = connection, carriers
         self._copier = DiskCopier(connection)
 
     def sockets(self, vm: str, *, is_target: bool) -> dict[str, str]:
@@ -86,9 +87,8 @@ class LibvirtMigrations:
         action = f"migrating {spec.vm}"
         name = await self._connection.call(action, lambda connection: str(_require_guest(connection, spec.vm).name()))
         has_left = asyncio.create_task(switchover.wait_for_confirmed_exit(name, spec.vm))
-        call = asyncio.create_task(
-            self._connection.call_separately(action, partial(_send, spec=spec), timeout_s=_MAX_DURATION_S)
-        )
+        send = partial(_send, spec=spec, carriers=self._carriers)
+        call = asyncio.create_task(self._connection.call_separately(action, send, timeout_s=_MAX_DURATION_S))
         tasks = (has_left, call, asyncio.create_task(switchover.allow_longer_downtime(self._connection, spec.vm)))
         try:
             await asyncio.wait((has_left, call), return_when=asyncio.FIRST_COMPLETED)
@@ -176,7 +176,7 @@ def _require_guest(connection: Any, vm: str) -> Any:
     return domain
 
 
-def _send(connection: Any, spec: MigrationSpec) -> None:
+def _send(connection: Any, spec: MigrationSpec, carriers: Carriers | None) -> None:
     domain = _require_guest(connection, spec.vm)
     record_origin(connection, domain)
     definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_SECURE | libvirt.VIR_DOMAIN_XML_MIGRATABLE)
@@ -204,7 +204,8 @@ def _send(connection: Any, spec: MigrationSpec) -> None:
         flags |= libvirt.VIR_MIGRATE_UNSAFE
     uri = f"qemu+unix:///system?socket={_control_path(spec.vm, 'libvirt')}"
     domain.migrateSetMaxDowntime(switchover.FIRST_DOWNTIME_MS)
-    domain.migrateToURI3(uri, parameters, flags)
+    with carriers.migrating(domain, spec) if carriers else contextlib.nullcontext():
+        domain.migrateToURI3(uri, parameters, flags)
 
 
 def _disks_to_copy(definition: str, spec: MigrationSpec) -> list[str]:

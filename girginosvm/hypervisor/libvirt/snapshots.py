@@ -24,6 +24,7 @@ from girginosvm.core.host.host_types import DiskSpec, DomainSpec, VolumeSpec
 from girginosvm.core.host.vm_types import Consistency, SnapshotFiles, SnapshotSpec
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.backup.freezing import REFUSAL
+from girginosvm.hypervisor.backup.stored_bitmaps import delete_bitmaps
 from girginosvm.hypervisor.disk_switch import require_defined_disks
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.devices import grow_file
@@ -101,6 +102,7 @@ class LibvirtSnapshots:
             if volume := spec.volumes.get(disk.path):
                 await revert_disk(volume, spec.id, disk, spec.sizes.get(disk.path, 0))
             else:
+                await delete_bitmaps(disk)
                 await qemu_img.change_disk("snapshot", "-a", spec.id, *qemu_img.qcow2_options(disk.path))
                 await grow_file(disk, spec.sizes.get(disk.path, 0))  # the snapshot has brought back its own size
             failpoint("snapshot.revert-disk:after")

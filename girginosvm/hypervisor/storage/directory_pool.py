@@ -9,10 +9,12 @@ import fcntl
 import os
 import stat
 import struct
+import time
 from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
+from girginosvm.core.backup.exports import SCRATCH_SUFFIX
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.host.host_types import ObservedVolume, PoolFacts, VolumeSpec
@@ -32,6 +34,7 @@ class DirectoryVolumes:
     def __init__(self, root: Path | None = None) -> None:
         self._root = root
         self._building: set[Path] = set()
+        self._began_s = time.time() - 1  # the times of files come from a slower clock
 
     async def read_marker(self, place: str) -> str | None:
         """Return the text in the marker file of a directory, or None if it has none."""
@@ -97,10 +100,17 @@ class DirectoryVolumes:
         """Delete ``.*.part`` files, except those in progress. Their names begin with the ID of their VM."""
         removed = []
         for partial in sorted(set(Path(path).glob(f".*{_PARTIAL_SUFFIX}")) - self._building):
-            if vms is None or partial.name[1:37] in vms:
+            if (vms is None or partial.name[1:37] in vms) and not self._is_new_scratch_file(partial):
                 partial.unlink(missing_ok=True)
                 removed.append(str(partial))
         return tuple(removed)
+
+    def _is_new_scratch_file(self, path: Path) -> bool:
+        """Whether a backup has used this file since the process began. The end of that backup deletes it."""
+        try:
+            return path.name.endswith(SCRATCH_SUFFIX) and path.stat().st_mtime >= self._began_s
+        except FileNotFoundError:
+            return False
 
 
 def _facts(path: str) -> PoolFacts:

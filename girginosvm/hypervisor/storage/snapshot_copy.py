@@ -20,6 +20,7 @@ from girginosvm.hypervisor.storage import qemu_img
 
 _START: Final = struct.Struct(">4s16xI12xI")  # magic, bits of the cluster size, entries of the L1 table
 _TABLES: Final = struct.Struct(">QQI")  # L1 table, refcount table and its clusters; follows the above
+_VERSION_AT, _AUTOCLEAR_AT = 4, 88
 
 
 async def keep_only_snapshots(disk: VolumeSpec, snapshots: Collection[str]) -> None:
@@ -35,7 +36,7 @@ async def keep_only_snapshots(disk: VolumeSpec, snapshots: Collection[str]) -> N
 
 
 def _replace_tables(path: str) -> None:
-    """Let the header name empty tables at the end of the file."""
+    """Let the header name empty tables at the end of the file, and no dirty bitmaps, which a guest changes too."""
     with open(path, "r+b") as file:
         magic, cluster_bits, l1_entries = _START.unpack(file.read(_START.size).ljust(_START.size))
         if magic != b"QFI\xfb":
@@ -44,4 +45,7 @@ def _replace_tables(path: str) -> None:
         refcounts = -(-os.fstat(file.fileno()).st_size // cluster_bytes) * cluster_bytes
         l1 = refcounts + cluster_bytes
         file.write(_TABLES.pack(l1, refcounts, 1))
+        if int.from_bytes(os.pread(file.fileno(), 4, _VERSION_AT)) > 2:
+            file.seek(_AUTOCLEAR_AT)
+            file.write(bytes(8))
         file.truncate(l1 + -(-8 * l1_entries // cluster_bytes) * cluster_bytes)

@@ -60,6 +60,8 @@ def main(folder: Path) -> None:
     _fill_disk(Path(DISK))
     _compare()
     _measure_large_disk()
+    os.truncate(DISK, DISK_BYTES)
+    _compare_after_new_qemu()
 
 
 def _compare() -> None:
@@ -80,6 +82,23 @@ def _compare() -> None:
     print_row("  share of restic's time", ratio(second[0].wall_s, second[1].wall_s), "goal: 0.10x")
     print_row("backup after the dirty bitmap was lost, 1 run", str(_back_up("ours", snapshot, None)))
     _compare_restores(snapshot)
+
+
+def _compare_after_new_qemu() -> None:
+    """The time is that of the export, the worker's job and the end of the export. Each backup is compared."""
+    from tests.benchmarks.backup_after_new_qemu import back_up_guest  # libvirt would add to the memory of children
+
+    create_marker(Path("guest"))
+    seeds = iter(range(RUNS, 100))
+
+    def back_up(parent: str, exported: str) -> str:
+        return _run(*STEPS, "export", "guest", "0", parent, exported, is_flushed=True).output
+
+    for event, wall_s, snapshot in back_up_guest(Path(DISK), lambda: _change_disk(Path(DISK), next(seeds)), back_up):
+        _checked(_restore("guest", snapshot, "raw"), "raw")
+        restic = _read_disk("restic", "backup", DISK)
+        print_row(f"backup of a guest after {event}, 1 % changed, 1 run", f"{wall_s:.1f} s", f"restic: {restic}")
+        print_row("  share of restic's time", ratio(wall_s, restic.wall_s), "goal: 0.20x")
 
 
 def _compare_restores(snapshot: str) -> None:
@@ -230,8 +249,9 @@ def _checked(usage: Usage, disk_format: str) -> Usage:
     return usage
 
 
-def _run(*command: str) -> Usage:
-    os.sync()
+def _run(*command: str, is_flushed: bool = False) -> Usage:
+    if not is_flushed:
+        os.sync()
     with tempfile.TemporaryFile("w+") as messages:
         began = time.perf_counter()
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=messages, text=True) as process:

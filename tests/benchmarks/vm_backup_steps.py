@@ -8,6 +8,8 @@ import os
 import sys
 from collections.abc import Iterator
 
+import msgspec
+
 from girginosvm.core.backup.destinations import DestinationSpec, RepositorySpec
 from girginosvm.core.backup.disks import DiskSource
 from girginosvm.core.backup.exports import ExportedDisk, NbdExport
@@ -35,6 +37,13 @@ def back_up(repository: RepositorySpec, size_bytes: int, parent: str, socket: st
     print(vm_backups.write_backup(job, lambda *_: None).snapshot)
 
 
+def back_up_export(repository: RepositorySpec, _size_bytes: int, parent: str, exported: str) -> None:
+    """Print the ID of the snapshot of a disk that a real QEMU exports."""
+    disks = {DISK: msgspec.json.decode(exported, type=ExportedDisk)}
+    job = WriteBackup(repository=repository, backup="b", vm_name="web", disks=disks, files={}, parent=parent or None)
+    print(vm_backups.write_backup(job, lambda *_: None).snapshot)
+
+
 def restore(repository: RepositorySpec, size_bytes: int, snapshot: str, path: str, disk_format: str) -> None:
     disk = TargetDisk(name=DISK, path=path, format=disk_format, size_bytes=size_bytes)
     job = RestoreDisks(repository=repository, snapshot=snapshot, disks=(disk,), files=())
@@ -44,7 +53,7 @@ def restore(repository: RepositorySpec, size_bytes: int, snapshot: str, path: st
 def main(step: str, directory: str, size_bytes: str, *arguments: str) -> None:
     destination = DestinationSpec(id="", name="bench", kind="local", path=directory)
     repository = RepositorySpec(destination, "repository", os.environ["RESTIC_PASSWORD"])
-    (back_up if step == "backup" else restore)(repository, int(size_bytes), *arguments)
+    {"backup": back_up, "export": back_up_export, "restore": restore}[step](repository, int(size_bytes), *arguments)
 
 
 if __name__ == "__main__":

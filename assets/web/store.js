@@ -69,6 +69,7 @@ const LISTS_BY_TABLE = {
   vm_migration: ["protections", "numa"],
   vm_foreign: ["vms"],
   vm_disk: ["vms", "pools"],
+  vm_excluded_disk: ["vms"],
   vm_nic: ["vms", "forwards"],
   vm_restart: ["vms"],
   vm_suspension: ["vms"],

@@ -136,6 +136,31 @@ def test_file_is_found_and_downloaded(open_panel: Any, node: BackupNode) -> None
     assert check(page, "backup-files") == []
 
 
+def test_disk_is_left_out_of_backups_and_one_disk_is_restored(open_panel: Any, node: BackupNode) -> None:
+    vm = node.create_vm("files")
+    for _ in range(2):
+        node.finish("POST", f"/v1/vms/{vm}/disks", size_gb=1)
+    page = open_panel(f"#/machines/{vm}/disks", "operator")
+    page.get_by_role("button", name="Leave out of backups… Disk 2").click()
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm vm disk set files --number 2 --no-backup")
+    submit(page)
+    expect(page.get_by_role("button", name="Include in backups… Disk 2")).to_be_visible()
+    assert check(page, "backups-excluded-disk") == []
+    node.back_up(vm)
+    before = [disk["path"] for disk in node.call("GET", f"/v1/vms/{vm}")["disks"]]
+
+    go(page, f"#/machines/{vm}/backups")
+    expect(page.locator(".entry-line")).to_contain_text("Not in this backup: Disk 2")
+    choose(page.locator(".entry-line"), "Restore in place…")
+    expect(page.locator("dialog .remarks")).to_contain_text("isk 2 is left out of backups, and stays as it is")
+    page.get_by_label("Disks to restore").select_option("1")
+    expect(page.locator("dialog pre").first).to_contain_text("--disk 1")
+    submit(page, typed="files")
+    expect_toast(page, "files was restored.")
+    after = [disk["path"] for disk in node.call("GET", f"/v1/vms/{vm}")["disks"]]
+    assert [old == new for old, new in zip(before, after, strict=True)] == [True, False, True]
+
+
 def test_restore_test_shows_its_result(open_panel: Any, node: BackupNode) -> None:
     backup = node.call("GET", "/v1/vm-backups?vm=web")["items"][0]
     page = open_panel(f"#/backups/{backup['id']}", "operator")

@@ -17,6 +17,7 @@ from girginosvm.features.backup.vm_backup.reports import (
 )
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
 from girginosvm.features.backup.vm_backup.vm_spec import load_spec
+from girginosvm.features.vm.hardware.disks import ChangeDisk
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.vm.service import get_vm
 from tests.support.feature_engine import NODE
@@ -56,7 +57,9 @@ def record_vm_backups(log: LogRecorder) -> None:
         consistency="frozen",
         spec=load_spec(log.engine.reader, get_vm(log.engine.reader, vm)),
     )
-    log.run(ReportVmBackup(**run, result=backup))
+    log.run(ReportVmBackup(**run, result=backup, freeze_problem="the guest has refused"))
+    log.run(ChangeDisk(vm=vm, number=0, backup=True))
+    log.expect_refusal("disk-unsupported", ChangeDisk(vm=vm, number=0, backup=False))
     record_backup_checks(log, backup.id)
     log.run(RecordFileDownload(backup=backup.id, filesystem="/dev/sda1", path="/etc/fstab"))
     record_selftest(log, destination, backup.id)

@@ -23,7 +23,7 @@ def record_vm_restores(log: LogRecorder, backup: str) -> None:
         log.report_vm(vm, state, observed_generation=get_vm(log.engine.reader, vm).generation)
 
     log.expect_refusal("vm-missing", RestoreBackup(backup=backup, replace=True))
-    for options in ({"start": True, "node": NODE}, {"replace": True}):
+    for options in ({"start": True, "node": NODE}, {"replace": True, "disks": (0,)}):
         task = begin(**options)
         log.run(ReportRestoredDisks(**task, user_data="sealed:1:x"))
         log.run(ReportTask(**task, result={}))

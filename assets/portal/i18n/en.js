@@ -355,6 +355,7 @@ export default {
   "backup.restore.loses": "All that {name} has written to its disks since {time} is lost.",
   "backup.restore.do": "Restore",
   "backup.restore.done": "{name} was restored.",
+  "backup.excluded": "Disks left out: {n}",
   "backup.as-new": "Restore as a new VM…",
   "backup.as-new.title": "Restore as a new VM",
   "backup.as-new.say": "The new VM gets the data that {name} had on {time}. It counts towards your quota.",

@@ -355,6 +355,7 @@ export default {
   "backup.restore.loses": "{name} sanal makinesinin {time} sonrasında disklerine yazdığı her şey kaybolur.",
   "backup.restore.do": "Geri yükle",
   "backup.restore.done": "{name} geri yüklendi.",
+  "backup.excluded": "Hariç tutulan disk: {n}",
   "backup.as-new": "Yeni sanal makineye yükle…",
   "backup.as-new.title": "Yeni sanal makineye geri yükle",
   "backup.as-new.say": "Yeni sanal makine, {name} sanal makinesinin {time} tarihindeki verilerini alır ve kotanızdan düşer.",

@@ -12,6 +12,7 @@ import { mayChange } from "../permissions.js";
 import { go, to } from "../router.js";
 
 const wordsOf = (backup) => ({ name: backup.vm_name, time: dateTime(backup.taken_at) });
+const excludedText = ({ excluded_disks: numbers = [] }) => numbers.length > 0 && t("backup.excluded", { n: numbers.length });
 
 async function restore(backup, body) {
   const doneText = t("backup.restore.done", { name: body.name ?? backup.vm_name });
@@ -63,7 +64,7 @@ export function backupRow(backup, vm = null) {
   return row(
     backup.id,
     vm ? dateTime(backup.taken_at) : name,
-    [vm ? time(backup.taken_at) : dateTime(backup.taken_at), isComplete && bytes(backup.size_bytes), backup.automatic && t("automatic")],
+    [vm ? time(backup.taken_at) : dateTime(backup.taken_at), isComplete && bytes(backup.size_bytes), backup.automatic && t("automatic"), excludedText(backup)],
     !isComplete && badge(backup.state === "running" ? "working" : backup.state),
     mayChange(vm) && moreMenu(`${backup.vm_name}, ${dateTime(backup.taken_at)}`, actions),
   );

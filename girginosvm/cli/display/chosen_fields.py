@@ -42,7 +42,7 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
 }
 # The columns of the lists inside these objects.
 NESTED_FIELDS: Final[dict[tuple[str, str], tuple[str, ...]]] = {
-    ("vm show", "disks"): ("number", "size_gb", "pool", "image", "format", "path"),
+    ("vm show", "disks"): ("number", "size_gb", "pool", "image", "format", "backup", "path"),
     ("vm show", "nics"): ("number", "network", "address", "address6", "secondary_addresses", "mac", "bridge"),
     ("vm show", "operations"): ("kind", "state", "created_at", "actor", "problem", "id"),
 }

@@ -176,8 +176,8 @@ def _fetch_preview(invocation: Invocation, client: Client) -> Any:
     """Return what the command would affect, or None if the server cannot show it."""
     command = invocation.command
     if command["name"] == "vm backup restore":  # its preview takes all its options
-        networks = ",".join(invocation.values.get("networks") or ()) or None
-        return client.get(invocation.path, invocation.parameters | {"networks": networks}).value
+        lists = {name: ",".join(map(str, invocation.values.get(name) or ())) or None for name in ("networks", "disks")}
+        return client.get(invocation.path, invocation.parameters | lists).value
     if command.get("preview_path"):
         flags = {name: value for name, value in invocation.parameters.items() if value is True and name != "confirm"}
         shows_vm = command["preview_path"] == "/v1/vms/{vm}"  # it is the same with all flags

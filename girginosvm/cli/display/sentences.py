@@ -22,6 +22,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "vm disk add": "{vm} has a new disk of {size_gb}.[ {reboot}]",
     "vm disk attach": "The retained disk now belongs to {vm}.[ {reboot}]",
     "vm disk move": "Disk {number} of {vm} is now in the storage pool {pool}.",
+    "vm disk set": "The settings of disk {number} of {vm} are saved.",
     "vm disk resize": "Disk {number} of {vm} now has {size_gb}.",
     "vm disk rm": {
         "purge": "Disk {number} of {vm} was deleted with its data.",

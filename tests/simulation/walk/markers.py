@@ -131,9 +131,11 @@ class Markers:
             self._set(vm.id, state | {number: {self._retained.pop(fields["retained"])}})
             return []
         if command == "RestoreBackup":
-            saved = fields["disks"].items()
-            self._set(vm.id, {int(name.removeprefix("disk").removesuffix(".raw")): {marker} for name, marker in saved})
-            return [(vm, disk.number, state.get(disk.number, _BLANK)) for disk in vm.disks if fields.get("replace")]
+            saved, kept = fields["disks"].items(), {number: state.get(number, _BLANK) for number in fields["kept"]}
+            restored = {int(name.removeprefix("disk").removesuffix(".raw")): {marker} for name, marker in saved}
+            self._set(vm.id, restored | kept)
+            replaced = [disk.number for disk in vm.disks if fields.get("replace") and disk.number not in kept]
+            return [(vm, number, state.get(number, _BLANK)) for number in replaced]
         numbers = list(state) if command == "DestroyVm" else [fields.get("number", 0)]
         self._set(vm.id, state | dict.fromkeys(numbers, _BLANK))
         return [(vm, number, state.get(number, _BLANK)) for number in numbers]

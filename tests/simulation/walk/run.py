@@ -9,7 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import InternalError, Problem
 from girginosvm.features.registry import REGISTRY
-from tests.simulation.walk import backups, imports, incidents, invariants, join
+from tests.simulation.walk import backups, imports, incidents, invariants, join, vm_restores
 from tests.simulation.walk.audit import Audit
 from tests.simulation.walk.cluster import Cluster
 from tests.simulation.walk.guest_states import GuestStates
@@ -146,8 +146,11 @@ class Run:
         if name == "RestoreBackup":
             original = self.cluster.query("ShowVmBackup", backup=fields["backup"]).copy_of or fields["backup"]
             saved, vm = self.world.archive.saved(original)[-1], self.find_vm(result["vm"])
-            self.markers.note(name, fields | {"disks": saved.disks}, vm, request, clone=None)
-            self.guest_states.note_restore(vm, saved.files, request)
+            kept = vm_restores.kept_disks(self.cluster.query("ShowVmBackup", backup=fields["backup"]), vm, fields)
+            disks = {file: marker for file, marker in saved.disks.items() if vm_restores.is_restored(file, fields)}
+            self.markers.note(name, fields | {"disks": disks, "kept": kept}, vm, request, clone=None)
+            if 0 not in kept:
+                self.guest_states.note_restore(vm, saved.files, request)
         if result.get("operation") and result.get("accepted") != 0:
             self.audit.expect_event(request)
         if name == "ForgetDisk":

@@ -59,7 +59,8 @@ async def until(condition):
 async def back_up(run, vm="web"):
     """Make a backup, check its content, and return its snapshot."""
     details, run.world.archive.duration_s = run.find_vm(vm), 4
-    expected = {f"disk{d.number}.raw": run.cluster.node(details.node).host.read(d.path) for d in details.disks}
+    host = run.cluster.node(details.node).host
+    expected = {f"disk{disk.number}.raw": host.read(disk.path) for disk in details.disks if disk.backup}
     await step(run, "RunVmBackup", vm=vm)
     assert outcome(run) == "done"
     (saved,) = run.world.archive.saved(backups(run)[-1].id)
@@ -98,10 +99,10 @@ async def test_requests_that_cannot_succeed_are_refused(run):
 
 
 @with_destination
-async def test_only_a_guest_that_has_kept_running_is_read_incrementally(run):
+async def test_guest_is_read_incrementally_also_after_its_shutdown(run):
     assert [(await back_up(run)).is_incremental for _ in range(2)] == [False, True]
     await step(run, "StopVm", vm="web")
-    assert not (await back_up(run)).is_incremental
+    assert (await back_up(run)).is_incremental
     assert [each.consistency for each in backups(run)] == ["frozen", "frozen", "stopped"]
 
 

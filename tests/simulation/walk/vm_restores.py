@@ -26,17 +26,35 @@ def _write(disk, marker):
         file.write(marker.encode().ljust(64, b"\0"))
 
 
+def is_restored(file, fields):
+    """Whether a request names this disk of its backup, or names none."""
+    return not fields.get("disks") or file in [f"disk{number}.raw" for number in fields["disks"]]
+
+
+def kept_disks(backup, vm, fields):
+    """The numbers of the disks that a restore must leave as they are."""
+    if fields.get("disks"):
+        return [disk.number for disk in vm.disks if disk.number not in fields["disks"]]
+    excluded = [disk.number for disk in vm.disks if not disk.backup or disk.number in backup.excluded_disks]
+    return excluded if fields.get("replace") else []
+
+
+def _change_disk(c):
+    vm = c.suitable_vm()
+    return {"vm": vm.name, "number": vm.disks[-1].number, "backup": c.chance(0.3)}
+
+
 def _restore(c):
     backup = c.item("ListVmBackups", lambda each: each.state == "complete")
     exists = any(vm.id == backup.vm for vm in c.cluster.vms())
     fields = {"backup": backup.id, "start": c.chance(0.7)} | c.one({}, {}, {"pool": c.pool()})
     if exists and c.chance(0.7):
-        return fields | {"replace": True}
+        return fields | {"replace": True} | c.one({}, {}, {"disks": [c.one(0, 1)]})
     if len(c.cluster.vms()) >= _MAX_VMS:
         raise NoChoice
     return fields | ({"name": c.name("vm")} if exists else {}) | c.one({}, {"node": c.node()})
 
 
 # Drawn together with those of backups.
-RESTORE_COMMANDS = {"RestoreBackup": (50, _restore)}
+RESTORE_COMMANDS = {"RestoreBackup": (50, _restore), "ChangeDisk": (10, _change_disk)}
 RESTORE_REPORTS = {"ReportRestoredDisks", "ReplicateRestoredVm"}

@@ -4,7 +4,7 @@ import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { moreMenu } from "../../components/lists/entry_lines.js";
 import { toast } from "../../components/toast.js";
 import { get, send } from "../../http.js";
-import { dateTime, t, translateMessage } from "../../i18n.js";
+import { bytes, dateTime, t, translateMessage } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { withDestinations } from "./backup_dialog.js";
 import { browseFiles } from "./backup_files.js";
@@ -15,6 +15,10 @@ const wordsOf = (backup) => ({ name: backup.vm_name, time: dateTime(backup.taken
 
 const dialogFor = (backup, action, key, { fixed = {}, ...options } = {}) =>
   keyedDialog(action, key, wordsOf(backup), { fixed: { backup: backup.id, ...fixed }, ...options });
+
+/** Which disks a backup lacks, or an empty text. */
+export const excludedText = ({ excluded_disks: numbers = [] }) =>
+  numbers.length > 0 ? t("backup.excluded.say", { disks: numbers.map((n) => t("disk.n", { n })).join(", ") }) : "";
 
 /** Open the dialog that backs up a VM: {id, name}. */
 export const backUp = (vm) =>
@@ -38,8 +42,8 @@ export const backUp = (vm) =>
 function restoreRemarks(backup) {
   const element = h("span", { class: "remarks", role: "status" });
   let lastQuery = null;
-  async function load({ name, node, pool, networks = [] }) {
-    const fields = Object.entries({ name, node, pool, networks: networks.join() });
+  async function load({ name, node, pool, replace, networks = [], disks = [] }) {
+    const fields = Object.entries({ name, node, pool, replace, networks: networks.join(), disks: disks.join() });
     const query = String(new URLSearchParams(fields.filter(([, value]) => value)));
     if (query === lastQuery) return;
     lastQuery = query;
@@ -97,19 +101,30 @@ async function restoreAsNew(backup) {
   });
 }
 
-const restoreInPlace = (backup) =>
+async function restoreInPlace(backup) {
+  const details = await get(`/v1/vm-backups/${encodeURIComponent(backup.id)}`).catch(showFailure);
+  if (!details?.disks) return;
+  const remarks = restoreRemarks(backup);
+  const choices = details.disks.map(({ number: n, size_bytes: size }) => [`${n}`, `${t("disk.n", { n })} · ${bytes(size)}`]);
+  const disk = named("restore-disk", { type: "string", default: "all", choices: [["all", t("backup-replace.all")], ...choices] });
+  const toDisks = ({ disk: chosen = "all", ...others }) => ({ ...others, ...(chosen !== "all" && { disks: [Number(chosen)] }) });
   dialogFor(backup, "RestoreBackup", "backup-replace", {
     fixed: { replace: true },
     danger: true,
     name: backup.vm_name,
+    text: [t("backup-replace.say", wordsOf(backup)), remarks.element],
+    extraFields: { disk },
+    adjust: toDisks,
     formOptions: {
-      without: ["name", "node", "networks", "live", "purge"],
+      only: ["disk", "pool", "start"],
+      onChange: (values) => remarks.load({ ...toDisks(values), replace: true }),
       overrides: {
         pool: { "x-form": { hint: "restore-pool", empty: "backup-replace.same-pool" } },
         start: { "x-form": { label: "restore-start", hint: "replace-start" } },
       },
     },
   });
+}
 
 const verify = (backup) => dialogFor(backup, "VerifyVmBackup", "backup-verify", { formOptions: { only: [] } });
 

@@ -13,10 +13,11 @@ import { to } from "../../router.js";
 import { filterList, loadState, rowsOf } from "../../store.js";
 import { backupHeader, isBackupTab } from "./backup_frame.js";
 import { runningOperations, workNote } from "./running_work.js";
-import { backupButtons } from "./vm_backup_actions.js";
+import { backupButtons, excludedText } from "./vm_backup_actions.js";
 
 const stateOf = (backup) => (backup.state === "running" ? "working" : backup.state);
 const deletedTag = (backup) => !backup.vm_exists && [" ", tag(t("backup.vm-deleted"))];
+const partTag = (backup) => excludedText(backup) && [" ", tag(t("backup.partial"))];
 
 // `filter` is the same condition for the server.
 const views = () => [
@@ -70,6 +71,7 @@ function backupDetails(backup) {
       fact(t("backup.policy"), backup.policy),
       fact(t("backup.consistency"), backup.consistency && t(`consistency.${backup.consistency}`)),
       fact(t("col.size"), bytes(backup.size_bytes)),
+      fact(t("backup.excluded"), excludedText(backup)),
       fact(t("backup.read"), backup.read_bytes ? bytes(backup.read_bytes) : ""),
       fact(t("backup.sent"), backup.sent_bytes ? bytes(backup.sent_bytes) : ""),
       fact(t("backup.verification"), backup.operation ? "" : verified),
@@ -99,7 +101,7 @@ export function vmBackupsPage(rest) {
       text: (backup) => backup.vm_name,
       empty: noBackups,
       columns: [
-        column("vm_name", "col.of", (row) => [row.vm_name, deletedTag(row)], { head: true, class: "name k-name" }),
+        column("vm_name", "col.of", (row) => [row.vm_name, deletedTag(row), partTag(row)], { head: true, class: "name k-name" }),
         column("state", "col.state", (row) => stateMark(stateOf(row)), { class: "k-state" }),
         column("taken_at", "col.at", (row) => time(row.taken_at), { class: "k-a" }),
         column("destination", "field.destination", (row) => row.destination, { class: "k-b" }),

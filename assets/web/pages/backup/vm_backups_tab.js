@@ -8,7 +8,7 @@ import { bytes, causeText, dateTime, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { runningWork } from "./running_work.js";
-import { backUp, backupButtons } from "./vm_backup_actions.js";
+import { backUp, backupButtons, excludedText } from "./vm_backup_actions.js";
 
 const KINDS = ["vm.backup", "vm.restore", "vm.backup-verify"];
 const MAX_BACKUPS = 1000;
@@ -28,6 +28,7 @@ const backupLine = (backup) =>
         backup.policy && t("backup.by-policy", { name: backup.policy }),
         backup.verified_at ? t("backup.verified", { time: dateTime(backup.verified_at) }) : t("backup.unverified"),
       ),
+      excludedText(backup) && h("p", {}, excludedText(backup)),
       backup.restore_test &&
         h("p", { class: backup.restore_test === "failed" ? "bad" : "muted" }, t(`backup.test.${backup.restore_test}`)),
       backup.damage && h("p", { class: "bad" }, causeText(backup.damage)),

@@ -9,7 +9,7 @@ export function addDiskButton(vm) {
   return changeButton(t("disk-add"), "vm.change", add);
 }
 
-/** The first disk cannot be removed. */
+/** The first disk cannot be removed or left out of backups. */
 export function diskButtons(vm, disk) {
   const options = { words: { n: disk.number, gib: number(disk.size_gb) }, fixed: { number: disk.number } };
   const label = t("disk.n", { n: disk.number });
@@ -18,9 +18,13 @@ export function diskButtons(vm, disk) {
   const isReady = (values) => values.size_gb !== disk.size_gb;
   const enlarge = () => vmDialog(vm, "GrowDisk", "disk-grow", { ...options, formOptions, isReady });
   const remove = () => vmDialog(vm, "DetachDisk", "disk-detach", { ...options, danger: true, name: vm.name });
+  const backupKey = disk.backup === false ? "disk-include" : "disk-exclude";
+  const fixed = { number: disk.number, backup: disk.backup === false };
+  const setBackup = () => vmDialog(vm, "ChangeDisk", backupKey, { ...options, fixed });
   return [
     changeButton(t("disk-grow"), "vm.change", enlarge, label),
     moveDiskButton(vm, disk),
+    disk.number > 0 && changeButton(t(backupKey), "vm.change", setBackup, label),
     disk.number > 0 && changeButton(t("device.remove"), "vm.change", remove, label),
   ];
 }

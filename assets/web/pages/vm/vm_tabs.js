@@ -51,6 +51,7 @@ export function disksTab(vm, details) {
         fact(t("col.format"), disk.format),
         fact(t("col.pool"), disk.pool),
         fact(t("col.image"), disk.image, t(disk.full_copy ? "disk.whole" : "disk.overlay")),
+        disk.backup === false && fact(t("tab.backups"), t("disk.excluded")),
       ),
       !vm.adopted && deviceActions(diskButtons(vm, disk)),
     ),

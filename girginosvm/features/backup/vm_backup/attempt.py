@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Coroutine
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
@@ -26,24 +26,35 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
 from girginosvm.features.vm.vm.on_host.step_executor import disk_spec
+from girginosvm.features.vm.vm.records import excluded_disks
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
 T = TypeVar("T")
 
+_NO_AGENT: Final = "the VM is paused, or its guest agent is not connected"
+_MAX_REASON: Final = 1000
+_LAST_CONSISTENCY: Final = """SELECT consistency FROM vm_backup WHERE vm = ? AND consistency <> 'stopped'
+  ORDER BY taken_at_ms DESC, id DESC LIMIT 1"""
+
 
 class _Source(NamedTuple):
-    """What the database says about the VM. ``user_data`` is encrypted."""
+    """What the database says about the VM. ``user_data`` is encrypted. ``was_frozen``: at its last backup."""
 
     spec: VmSpec
     user_data: str
     disks: dict[int, DiskSpec]
     scratch_pool: Pool
     previous: StoredBackup | None
+    was_frozen: bool
+    keeps_changes: bool
 
 
-async def back_up(context: NodeContext, run: BackupRun) -> CompleteBackup:
-    """Write the backup of a run that has begun. After an error or a cancellation the caller has to end the export."""
+async def back_up(context: NodeContext, run: BackupRun) -> tuple[CompleteBackup, str]:
+    """Write the backup of a run that has begun. Returns it with the reason why its guest has not frozen, if it should.
+
+    After an error or a cancellation the caller has to end the export."""
     key, exports = await ensure_key(context), context.host.disk_exports
     path = await context.read(lambda reader: repository_for(reader, context.cluster, run, key))
     repository = RepositorySpec(await load_destination(context, run.destination), path, key.text)
@@ -72,7 +83,7 @@ async def back_up(context: NodeContext, run: BackupRun) -> CompleteBackup:
                 DeleteBackups(repository=repository, snapshots=(written.snapshot,), frees_space=False)
             )
         raise export_ended()
-    return CompleteBackup(
+    backup = CompleteBackup(
         id=run.id,
         cluster=context.cluster,
         repository=path,
@@ -85,6 +96,8 @@ async def back_up(context: NodeContext, run: BackupRun) -> CompleteBackup:
         sent_bytes=written.sent_bytes,
         frozen_ms=export.frozen_ms,
     )
+    has_lost_agent = export.consistency == "crash" and source.was_frozen
+    return backup, (export.freeze_problem or (_NO_AGENT if has_lost_agent else ""))[:_MAX_REASON]
 
 
 async def _beside_watch(context: NodeContext, run: BackupRun, pool: Pool, work: Coroutine[Any, Any, T]) -> T:
@@ -116,12 +129,29 @@ async def _beside_watch(context: NodeContext, run: BackupRun, pool: Pool, work: 
 def _load_source(reader: Reader, context: NodeContext, run: BackupRun, repository: str) -> _Source:
     row, desired = get_vm(reader, run.vm), desired_vm(reader, context, run.vm)
     newest = backups_in(reader, run.destination, repository)[-1:]
+    excluded = excluded_disks(reader, run.vm)
     return _Source(
-        spec=load_spec(reader, row),
+        spec=_leave_out(load_spec(reader, row), excluded),
         user_data=row.user_data,
-        disks={disk.number: disk_spec(desired, disk) for disk in desired.disks},
+        disks={disk.number: disk_spec(desired, disk) for disk in desired.disks if disk.number not in excluded},
         scratch_pool=scratch_pool(reader, run.vm),
         previous=next((backup for backup in newest if not backup.damage and not backup.deleter), None),
+        was_frozen=reader.value(_LAST_CONSISTENCY, (run.vm,)) == "frozen",
+        keeps_changes=_keeps_changes(reader),
+    )
+
+
+@since(level=4, before=lambda _reader: False)
+def _keeps_changes(_reader: Reader) -> bool:
+    """Until then the node can return to a release that would not delete the bitmaps in the files of disks."""
+    return True
+
+
+def _leave_out(spec: VmSpec, excluded: list[int]) -> VmSpec:
+    return replace(
+        spec,
+        disks=tuple(disk for disk in spec.disks if disk.number not in excluded),
+        excluded_disks=tuple(disk for disk in spec.disks if disk.number in excluded),
     )
 
 
@@ -133,6 +163,7 @@ def _export_spec(context: NodeContext, run: BackupRun, source: _Source) -> Expor
         previous_backup=source.previous.id if source.previous else None,
         disks={f"disk{number}": disk for number, disk in source.disks.items()},
         scratch_directory=context.host_path(source.scratch_pool.path),
+        keeps_changes=source.keeps_changes,
     )
 
 

@@ -45,6 +45,11 @@ class SavedDisk(msgspec.Struct, frozen=True, kw_only=True):
     pool: Text
 
 
+def disk_numbers(disks: str | None) -> tuple[int, ...]:
+    """Return the numbers in a list of ``SavedDisk`` in JSON, which may be missing."""
+    return tuple(disk.number for disk in msgspec.json.decode(disks or "[]", type=list[SavedDisk]))
+
+
 class SavedNic(msgspec.Struct, frozen=True, kw_only=True):
     """A network interface of a VM in a backup. ``network`` is the name of its network."""
 
@@ -72,6 +77,7 @@ class VmSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     memory_bytes: Size
     firmware: Literal["bios", "uefi"]
     disks: Annotated[tuple[SavedDisk, ...], msgspec.Meta(min_length=1, max_length=64)]
+    excluded_disks: Annotated[tuple[SavedDisk, ...], msgspec.Meta(max_length=64)] = ()  # the backup lacks their data
     nics: Annotated[tuple[SavedNic, ...], msgspec.Meta(max_length=64)] = ()
     options: VmOptions = VmOptions()  # without the ISO image
     cpu_model: Text = ""
@@ -108,7 +114,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _as_level_3(tx: Tx, spec: VmSpec) -> VmSpec:
-    return msgspec.structs.replace(spec, settings=None, was_on=None, line_s=None)
+    return msgspec.structs.replace(spec, settings=None, was_on=None, line_s=None, excluded_disks=())
 
 
 @since(level=4, before=_as_level_3)

@@ -12,7 +12,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import DestinationRef
-from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic
+from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, disk_numbers
 from girginosvm.features.backup.vm_backup.places import other_places
 from girginosvm.features.backup.vm_backup.records import find_backup
 from girginosvm.features.backup.vm_backup.service import BackupRef
@@ -27,7 +27,7 @@ _SQL: Final = """SELECT b.id, b.created_index, b.vm, ifnull(vm.name, b.vm_name) 
   AS state, taken_at_ms, consistency, size_bytes, read_bytes, sent_bytes, protected, verified_at_ms, damage, policy,
   vm.id IS NOT NULL AS vm_exists, '' AS operation, ifnull(t.result, '') AS restore_test,
   ifnull(t.at_ms, 0) AS restore_tested_at_ms, ifnull(t.problem, '') AS restore_test_problem,
-  ifnull(p.original, '') AS copy_of
+  ifnull(p.original, '') AS copy_of, b.spec -> 'excluded_disks' AS excluded_disks
 FROM vm_backup b JOIN destination d ON d.id = b.destination LEFT JOIN vm ON vm.id = b.vm
   LEFT JOIN restore_test t ON t.backup = b.id LEFT JOIN backup_place p ON p.id = b.id
 WHERE deleter = '' OR b.id NOT IN (SELECT id FROM deleted_backup)
@@ -35,7 +35,7 @@ UNION ALL SELECT r.id, r.created_index, r.vm, +vm.name, vm.project, CAST('' AS T
   iif(attempts, 'running', 'waiting'), CAST(iif(attempts, started_at_ms, o.created_at_ms) AS INTEGER), CAST('' AS TEXT),
   CAST((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = r.vm) AS INTEGER), CAST(0 AS INTEGER),
   CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST('' AS TEXT), policy, 1, +r.operation, '', 0, '',
-  ''
+  '', NULL
 FROM backup_run r JOIN destination d ON d.id = r.destination JOIN vm ON vm.id = r.vm
   JOIN operation o ON o.id = r.operation"""
 # ?1 is what the user has given, and ?2 the name in it. The subquery only lets SQLite use an index.
@@ -58,7 +58,8 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     ``sent_bytes``: what was read from them and sent to the destination; 0 if a scan has found the backup. ``policy``:
     empty if no backup policy has made it. ``restore_test``: empty, `passed`, `unconfirmed` if the guest has run
     without a guest agent, or `failed` with a ``restore_test_problem``. A backup is listed once for each destination
-    that has it: the further items have the ID of the first one as ``copy_of``."""
+    that has it: the further items have the ID of the first one as ``copy_of``. ``excluded_disks``: the numbers of
+    the disks that it has left out."""
 
     id: str
     vm: str
@@ -81,6 +82,7 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     restore_test_problem: str
     policy: str
     operation: str
+    excluded_disks: tuple[int, ...] = ()
     copy_of: str = ""
 
 
@@ -134,7 +136,9 @@ def _to_response(row: Row) -> VmBackup:
         "verified_at": rfc3339(row["verified_at_ms"]) if row["verified_at_ms"] else None,
         "restore_tested_at": rfc3339(row["restore_tested_at_ms"]) if row["restore_tested_at_ms"] else None,
     }
-    return msgspec.convert(row | times, VmBackup, strict=False)
+    return msgspec.convert(
+        row | times | {"excluded_disks": disk_numbers(row["excluded_disks"])}, VmBackup, strict=False
+    )
 
 
 def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> VmBackups:

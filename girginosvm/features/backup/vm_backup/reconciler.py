@@ -121,7 +121,8 @@ class BackupReconciler:
                 if begun is None:
                     return None
                 work.export_ended = asyncio.Event()
-                return report(result=await back_up(self._context, begun))
+                result, freeze_problem = await back_up(self._context, begun)
+                return report(result=result, freeze_problem=freeze_problem)
         except Exception as error:  # bugs, too: a run that never ends would keep users from the disks of their VM
             work.scope, problem = None, work.reason or as_problem(error)
             self._context.log.warning("vm.backup-failed", vm=run.vm, code=problem.code, detail=problem.detail)

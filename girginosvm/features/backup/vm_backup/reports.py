@@ -154,7 +154,7 @@ class BeginVmBackup(Command, frozen=True, kw_only=True):
     summary="Report the end of the backup of a VM",
     audit="report the backup of VM {vm}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class ReportVmBackup(Command, frozen=True, kw_only=True):
     """Sent when the node no longer reads the disks of the VM."""
@@ -164,6 +164,7 @@ class ReportVmBackup(Command, frozen=True, kw_only=True):
     backup: BackupId
     result: Annotated[CompleteBackup | None, field("The backup, if it is complete.")] = None
     failure: Annotated[Failure | None, field("Otherwise, the reason.")] = None
+    freeze_problem: Annotated[str, field("Why the guest has not frozen.", max_length=1000, since=2)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         run = _get_own_run(tx, self.vm, self.node, self.backup)
@@ -175,6 +176,7 @@ class ReportVmBackup(Command, frozen=True, kw_only=True):
             operations.finish(tx, runs.subject_of(self.vm), run.created_index)
             names = {"name": self.result.spec.name, "destination": get_destination(tx, run.destination).name}
             tx.event("vm.backed-up", "vm", self.vm, event_text("vm.backed-up", **names), backup=run.id)
+            runs.note_unfrozen(tx, run, self.freeze_problem)
         return {"backup": self.backup}
 
 

@@ -40,6 +40,13 @@ def fail_run(
     tx.event("vm.backup-failed", "vm", run.vm, text, backup=run.id, code=code)
 
 
+def note_unfrozen(tx: Tx, run: BackupRun, why: str) -> None:
+    """Write an event for a backup that is only as after a power failure, although its guest should have frozen."""
+    if why:
+        text = event_text("vm.backup-unfrozen", name=get_vm(tx, run.vm).name, why=why)
+        tx.event("vm.backup-unfrozen", "vm", run.vm, text, backup=run.id)
+
+
 def cancel_run(tx: Tx, vm: str, why: Message) -> bool:
     """Cancel the backup of a VM. Returns whether one was being made."""
     run = find_run(tx, vm)

@@ -33,15 +33,17 @@ def scratch_pool(reader: Reader, vm: str) -> Pool:
     raise HostError("pool-missing", phrase("a backup needs a storage pool that is a directory"))
 
 
-def is_short_of_space(facts: PoolFacts, reserve_percent: int, growth_bytes: int) -> bool:
-    """Whether scratch files that have grown by so much in one interval would soon use the reserve of their pool."""
-    reserve_bytes = max(facts.capacity_bytes * reserve_percent // 100, MIN_FREE_BYTES)
-    return facts.free_bytes - _INTERVALS_TO_STOP * growth_bytes < reserve_bytes
+def is_short_of_space(facts: PoolFacts, reserve_percent: int, growth_bytes: int, first_free_bytes: int) -> bool:
+    """Whether scratch files that have grown by so much in one interval would soon use the reserve of their pool.
+
+    Half of what was free at the beginning may always be used, so that the VMs of a full pool still get backups."""
+    reserve_bytes = min(facts.capacity_bytes * reserve_percent // 100, first_free_bytes // 2)
+    return facts.free_bytes - _INTERVALS_TO_STOP * growth_bytes < max(reserve_bytes, MIN_FREE_BYTES)
 
 
 async def watch_scratch(context: NodeContext, vm: str, pool: Pool) -> NoReturn:
     """Raise HostError when the pool gets too full for the export of a running VM, or if the export was interrupted."""
-    used_bytes = 0
+    used_bytes = first_free_bytes = 0
     while True:
         before = used_bytes
         try:
@@ -50,7 +52,8 @@ async def watch_scratch(context: NodeContext, vm: str, pool: Pool) -> NoReturn:
             if error.code == "disk-export-failed":  # after others, such as a restart of libvirt, it continues
                 raise
         facts = await context.host.volumes.facts(context.host_path(pool.path))
-        if facts.capacity_bytes and is_short_of_space(facts, pool.reserve_percent, max(0, used_bytes - before)):
+        first_free_bytes, growth_bytes = first_free_bytes or facts.free_bytes, max(0, used_bytes - before)
+        if facts.capacity_bytes and is_short_of_space(facts, pool.reserve_percent, growth_bytes, first_free_bytes):
             detail = phrase(
                 "the backup was stopped: pool {pool} has too little free space for what the guest overwrites meanwhile",
                 pool=pool.name,

@@ -23,6 +23,7 @@ from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 _MAX_NETWORKS: Final = 64
+_MAX_DISKS: Final = 64
 NewName = Annotated[
     str,
     field(
@@ -40,6 +41,7 @@ TargetPool = Annotated[
     str, field("Storage pool for all disks; empty: each keeps its own.", resource="pool", max_length=63)
 ]
 NetworkPair = Annotated[str, field("", max_length=127)]
+DiskNumber = Annotated[int, field("", ge=0, le=255)]
 Start = Annotated[bool, field("Start the VM when it is restored.")]
 Live = Annotated[bool, field("Start the new VM at once; it reads from the backup until its disks are complete.")]
 
@@ -66,6 +68,14 @@ def to_request(
     )
 
 
+def with_disks(request: RestoreRequest, disks: tuple[int, ...]) -> RestoreRequest:
+    """Return a request for only these disks, if there are any. Raises Invalid unless it is one in place."""
+    if disks and not request.replace:
+        detail = phrase("--disk needs --replace; a new VM gets all disks of the backup")
+        raise Invalid("body-invalid", detail, errors=(field_error("/disks", detail),))
+    return replace(request, disks=disks)
+
+
 @action(
     "POST /v1/vm-backups/{backup}/restore",
     cli="vm backup restore",
@@ -74,12 +84,13 @@ def to_request(
     audit="restore backup {backup}",
     response=RestoreStarted,
     status=202,
-    levels=(3,),
+    levels=(3, 4),
     destructive=True,
     preview_path="/v1/vm-backups/{backup}/restore",
     examples=(
         "girginosvm vm backup restore 5d0c9a1e --name web01-check",
         "girginosvm vm backup restore 5d0c9a1e --replace",
+        "girginosvm vm backup restore 5d0c9a1e --replace --disk 1",
         "girginosvm vm backup restore 5d0c9a1e --live",
         "girginosvm vm backup restore 5d0c9a1e --pool fast --network public=lan --start",
     ),
@@ -107,6 +118,16 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
     ] = ()
     start: Start = False
     live: Live = False
+    disks: Annotated[
+        tuple[DiskNumber, ...],
+        field(
+            "With --replace: restore only the disk with this number, and keep the others as they are.",
+            flag="disk",
+            separated=True,
+            max_length=_MAX_DISKS,
+            since=2,
+        ),
+    ] = ()
 
     def validate(self) -> None:
         self._request()
@@ -128,7 +149,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
             start=self.start,
             live=self.live,
         )
-        return replace(request, purge=self.purge)
+        return with_disks(replace(request, purge=self.purge), self.disks)
 
 
 @action(

@@ -57,6 +57,7 @@ MANIFEST: Final = Feature(
         "vm.restored": "VM {name} was created from backup {backup}",
         "vm.restored.purged": "VM {name} was restored from backup {backup}; its old disks are deleted",
         "vm.restored.in-place": "VM {name} was restored from backup {backup}; its old disks are retained",
+        "vm.restored.disks": "these disks of VM {name} were restored from backup {backup}: {numbers}",
         "vm.restore-unreplicated": "the restored disks of VM {name} are not replicated: {why}",
     },
 )

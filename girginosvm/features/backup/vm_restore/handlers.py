@@ -82,7 +82,7 @@ async def _restore_in_place(work: TaskContext, task: InPlaceTask) -> None:
         async with work.beside_guest(message("step.restoring")):
             files = await _write_disks(work, task)
     restored = replace(work.vm, firmware=task.firmware, options=task.with_firmware(work.vm.options))
-    changes_firmware = firmware.has_firmware_state(work.vm) or firmware.has_firmware_state(restored)
+    changes_firmware = task.restores_system and any(map(firmware.has_firmware_state, (work.vm, restored)))
     if changes_firmware:
         files = files or await _read_backup(work, task, ())
     work.commit()

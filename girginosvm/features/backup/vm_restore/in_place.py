@@ -7,7 +7,7 @@ import msgspec
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic
+from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_backup.service import needed_node
 from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
@@ -20,6 +20,7 @@ from girginosvm.features.backup.vm_restore.request import (
     new_disks,
     with_network_reset,
 )
+from girginosvm.features.backup.vm_restore.some_disks import choose_disks, replace_some_disks, require_replaceable
 from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.replication.firmware.tpm_service import forget_tpm
@@ -43,7 +44,8 @@ from girginosvm.state.versions import since
 class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
     """Writes new disks and powers the VM off. They then replace the old ones, which are retained without ``purge``.
 
-    The other fields are the settings that belong to the data on the disks, as the backup has them.
+    The other fields are the settings that belong to the data on the disks, as the backup has them. They
+    come back with the first disk. ``kept`` has the numbers of the disks that stay as they are, if there are any.
     """
 
     kind = "vm.restore-in-place"
@@ -54,6 +56,12 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
     options: VmOptions
     nics: tuple[SavedNic, ...]
     purge: bool = False
+    kept: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def restores_system(self) -> bool:
+        """Whether the first disk is restored, and with it firmware, UEFI variables, TPM and login."""
+        return 0 not in (self.kept or ())
 
     def new_disks(self, db: Database, vm: str) -> list[Disk]:
         sql = "SELECT *, '' AS image, '' AS image_format, 1 AS full_copy FROM restore_disk WHERE vm = ? ORDER BY n"
@@ -65,18 +73,31 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         disks = self._take_new_disks(tx, vm)
-        _release_old_disks(tx, vm, purge=self.purge)
-        for disk in disks:
-            rows.insert_disk(tx, disk)
+        if self.kept:
+            replace_some_disks(tx, vm, disks, self.kept, purge=self.purge)
+        else:
+            _release_old_disks(tx, vm, purge=self.purge)
+            for disk in disks:
+                rows.insert_disk(tx, disk)
+        if self.restores_system:
+            self._restore_system(tx, vm)
+        else:
+            _take_user_data(tx, vm.id)
+        code = "vm.restored.purged" if self.purge else "vm.restored.in-place"
+        text = event_text(code, name=vm.name, backup=self.backup)
+        if self.kept:
+            numbers = ", ".join(str(disk.n) for disk in disks)
+            text = event_text("vm.restored.disks", name=vm.name, backup=self.backup, numbers=numbers)
+        tx.event("vm.restored", "vm", vm.id, text)
+        return True
+
+    def _restore_system(self, tx: Tx, vm: Vm) -> None:
         image = vm.image if vm.image_name == self.image_name else ""
         rows.update_vm(tx, vm.id, firmware=self.firmware, image=image, image_name=self.image_name)
         store_options(tx, vm.id, self._new_options(tx, vm))
         self._restore_login(tx, vm)
         forget_variables(tx, vm.id)
         forget_tpm(tx, vm.id)
-        code = "vm.restored.purged" if self.purge else "vm.restored.in-place"
-        tx.event("vm.restored", "vm", vm.id, event_text(code, name=vm.name, backup=self.backup))
-        return True
 
     def cancel(self, tx: Tx, vm: Vm) -> None:
         """Let the node delete the new disks. After a failover it has had no chance to do that."""
@@ -86,9 +107,8 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
     def list_leftovers(self, tx: Tx, vm: Vm) -> None:
         """Keep the VM off if it may have the UEFI variables and the TPM of the backup with its old disks."""
-        if self.has_disks and (
-            self.options.tpm or "uefi" in (self.firmware, vm.firmware) or get_options(tx, vm.id).tpm
-        ):
+        has_firmware_state = self.options.tpm or "uefi" in (self.firmware, vm.firmware) or get_options(tx, vm.id).tpm
+        if self.has_disks and self.restores_system and has_firmware_state:
             rows.next_generation(tx, vm.id, power="off")
 
     def _take_new_disks(self, tx: Tx, vm: Vm) -> list[Disk]:
@@ -140,10 +160,11 @@ def _release_old_disks(tx: Tx, vm: Vm, *, purge: bool) -> None:
 
 
 class InPlacePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The VM, and the pool of each of its new disks."""
+    """The VM, the pool of each of its new disks, and the numbers of the disks that stay as they are."""
 
     vm: Vm
     pools: dict[SavedDisk, Pool]
+    kept: tuple[int, ...]
     remarks: tuple[Message, ...]
 
 
@@ -172,26 +193,34 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
             ),
             hint=phrase("migrate the VM to that node, or restore a copy with --name"),
         )
-    require_uefi(spec.firmware, spec.options)
-    if reason := missing_firmware(db, vm.node, spec.firmware, spec.options):
-        detail = phrase("node {node} {reason}", node=nodes.node_name(db, vm.node), reason=reason.message)
-        raise Conflict("firmware-missing", detail)
+    restored, kept, notes = choose_disks(db, vm, spec, request.disks)
+    if 0 not in kept:
+        _require_firmware(db, vm, spec)
     present = {disk.n: disk.pool for disk in disks_of(db, vm.id)}
-    chosen = {disk.number: request.pool or present.get(disk.number, "") for disk in spec.disks}
-    pools = choose_pools(db, spec.disks, chosen)
+    chosen = {disk.number: request.pool or present.get(disk.number, "") for disk in restored}
+    pools = choose_pools(db, restored, chosen)
+    if kept:
+        require_replaceable(db, vm, pools, kept)
     needs = bytes_by_pool(pools)
     for pool in needs:
         require_space(db, vm.node, pool, bytes_on_file_system(db, vm.node, pool, needs))
     remarks = [
         phrase("the backup has no disk {number}, so the VM loses it; it is retained", number=number)
         for number in present
-        if number not in chosen and not request.purge
+        if number not in chosen and number not in kept and not request.purge
     ]
-    if snapshots.snapshots_of(db, vm.id) and not request.purge:
+    if snapshots.snapshots_of(db, vm.id) and not (request.purge or kept):
         remarks.append(phrase("the VM loses its snapshots; they stay in the retained disks"))
     if replicas.uses_replicas(db, vm.id):
         remarks.append(phrase("the new disks are replicated after the restore; until then the VM is not protected"))
-    return InPlacePlan(vm=vm, pools=pools, remarks=tuple(remarks))
+    return InPlacePlan(vm=vm, pools=pools, kept=kept, remarks=(*notes, *remarks))
+
+
+def _require_firmware(db: Reader | Tx, vm: Vm, spec: VmSpec) -> None:
+    require_uefi(spec.firmware, spec.options)
+    if reason := missing_firmware(db, vm.node, spec.firmware, spec.options):
+        detail = phrase("node {node} {reason}", node=nodes.node_name(db, vm.node), reason=reason.message)
+        raise Conflict("firmware-missing", detail)
 
 
 def book_new_disks(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, InPlaceTask, list[Message]]:
@@ -211,5 +240,6 @@ def book_new_disks(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tup
         options=spec.options,
         nics=spec.nics,
         purge=request.purge,
+        kept=plan.kept or msgspec.UNSET,
     )
     return plan.vm, task, list(plan.remarks)

@@ -16,6 +16,7 @@ from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import needed_node
 from girginosvm.features.backup.vm_restore.live_requirements import require_possible
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, bytes_by_pool, choose_pools
+from girginosvm.features.backup.vm_restore.some_disks import lacking_disks
 from girginosvm.features.cluster.membership.service import membership_of
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement_types import GroupMembers, PlacementRequest, PoolSpace
@@ -89,7 +90,7 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
         returns=returns,
         pools=pools,
         networks=_choose_networks(db, spec, request.networks),
-        remarks=tuple(remarks),
+        remarks=(*remarks, *lacking_disks(spec)),
     )
 
 

@@ -21,6 +21,7 @@ from girginosvm.features.backup.vm_restore.commands import (
     TargetNode,
     TargetPool,
     to_request,
+    with_disks,
 )
 from girginosvm.features.backup.vm_restore.in_place import plan_in_place
 from girginosvm.features.backup.vm_restore.new_vm_plan import placement_inputs, plan_new_vm
@@ -73,6 +74,10 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
     networks: Annotated[str, field("Pairs OLD=NEW of networks, separated by commas.", max_length=8192)] = ""
     start: Start = False
     live: Live = False
+    disks: Annotated[
+        str,
+        field("Numbers of the only disks to restore, separated by commas.", pattern=r"^(\d{1,3}(,\d{1,3}){0,63})?$"),
+    ] = ""
 
     def fetch(self, reader: Reader) -> RestorePreview:
         request = to_request(
@@ -85,6 +90,7 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
             start=self.start,
             live=self.live,
         )
+        request = with_disks(request, tuple(int(number) for number in self.disks.split(",") if number))
         backup = get_readable_backup(reader, self.backup)
         preview = RestorePreview(
             name=self.name or backup.vm_name,
@@ -101,6 +107,8 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
 def _in_place(reader: Reader, backup: StoredBackup, request: RestoreRequest, preview: RestorePreview) -> RestorePreview:
     plan = plan_in_place(reader, backup, request)
     lost = phrase("the VM is powered off, and continues without all that it has written since the backup")
+    if plan.kept:
+        lost = phrase("the VM is powered off, and the restored disks lack all that it has written since the backup")
     return msgspec.structs.replace(
         preview,
         name=plan.vm.name,

@@ -24,12 +24,14 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     """``node`` and ``pool`` are IDs. ``networks`` has the name or ID of the network that replaces one of the backup.
 
     A VM that ``is_isolated`` is always a copy, and has no interface and no dedicated cores. It suits a test.
+    ``disks`` has the numbers of the only disks that a restore in place replaces.
     """
 
     backup: str
     name: str = ""
     replace: bool = False
     purge: bool = False
+    disks: tuple[int, ...] = ()
     node: str = ""
     pool: str = ""
     networks: dict[str, str] = {}

@@ -147,7 +147,9 @@ class Snapshots(msgspec.Struct, frozen=True):
 
 
 class Backup(msgspec.Struct, frozen=True, kw_only=True):
-    """A copy of the disks of a VM in another place. ``automatic``: the provider makes and deletes it by a schedule."""
+    """A copy of the disks of a VM in another place. ``automatic``: the provider makes and deletes it by a schedule.
+
+    ``excluded_disks``: the numbers of the disks that it has left out."""
 
     id: str
     vm: str
@@ -158,6 +160,7 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     size_bytes: int
     automatic: bool
     deletable: bool
+    excluded_disks: tuple[int, ...] = ()
 
 
 class Backups(msgspec.Struct, frozen=True):

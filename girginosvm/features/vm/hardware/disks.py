@@ -23,7 +23,8 @@ from girginosvm.features.vm.snapshot import changed_disks
 from girginosvm.features.vm.snapshot.service import require_keepable_snapshots
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_space
-from girginosvm.features.vm.vm.records import Disk, Vm, disks_of
+from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, excluded_disks
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -200,6 +201,38 @@ class GrowDisk(Command, frozen=True, kw_only=True):
         require_space(tx, row.node, disk.pool, size_bytes - disk.size_bytes)
         rows.resize_disk(tx, self.vm, self.number, size_bytes)
         return tasks.start_task(tx, row, GrowDiskTask(number=self.number, old_bytes=disk.size_bytes))
+
+
+@action(
+    "POST /v1/vms/{vm}/disks/settings",
+    cli="vm disk set",
+    permission="vm.change",
+    summary="Leave a disk out of backups, or back it up again",
+    audit="change disk {number} of VM {vm}",
+    response=dict[str, bool],
+    levels=(4,),
+    examples=("girginosvm vm disk set web01 --number 1 --no-backup",),
+)
+class ChangeDisk(Command, frozen=True, kw_only=True):
+    """It applies from the next backup on. A restore in place keeps a disk that is left out, and a VM that is created
+    from a backup lacks it. The first disk is always backed up."""
+
+    vm: VmRef
+    number: Number
+    backup: Annotated[bool | None, field("Backups of the VM have this disk.")] = None
+
+    def apply(self, tx: Tx) -> dict[str, bool]:
+        row = get_vm(tx, self.vm)
+        was_on = get_disk(tx, row, self.number).n not in excluded_disks(tx, row.id)
+        if self.backup in (None, was_on):
+            return {"backup": was_on}
+        if row.adopted or self.number == 0:
+            detail = phrase("the first disk of a VM, and the disks of an adopted VM, cannot be left out of backups")
+            raise Conflict("disk-unsupported", detail)
+        rows.set_backup(tx, row.id, self.number, is_on=not was_on)
+        kind = "vm.disk-excluded" if was_on else "vm.disk-included"
+        tx.event(kind, "vm", row.id, event_text(kind, name=row.name, number=self.number))
+        return {"backup": not was_on}
 
 
 class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):

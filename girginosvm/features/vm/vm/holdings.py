@@ -103,6 +103,7 @@ HOLDINGS: Final = (
         join=Copy(),
         backup=Save(msgspec.Struct, lambda tx, vm, _: set_delete_protection(tx, vm, is_on=True)),
     ),
+    Holding("vm_excluded_disk", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=BY_COMMAND),
     Holding("vm_foreign", node=Delete()),
     Holding(
         "placement",

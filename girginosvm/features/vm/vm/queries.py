@@ -328,6 +328,7 @@ class ShowVm(Query, frozen=True, kw_only=True):
         ("vm", "id"),
         ("vm_found", "vm"),
         ("vm_disk", "vm"),
+        ("vm_excluded_disk", "vm"),
         ("vm_nic", "vm"),
         ("placement", "vm"),
         ("operation", "subject_id"),
@@ -378,6 +379,7 @@ def _disks(reader: Reader, vm: str) -> list[Disk]:
         "WHERE vm = ? ORDER BY n",
         (vm,),
     )
+    excluded = records.excluded_disks(reader, vm)
     return [
         Disk(
             row.n,
@@ -387,6 +389,7 @@ def _disks(reader: Reader, vm: str) -> list[Disk]:
             row.format,
             row.image_name or "",
             row.full_copy,
+            row.n not in excluded,
         )
         for row in rows
     ]

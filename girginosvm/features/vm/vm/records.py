@@ -126,6 +126,11 @@ def disks_of(db: Database, vm: str) -> list[Disk]:
     return db.load(Disk, "SELECT * FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
 
 
+def excluded_disks(db: Database, vm: str) -> list[int]:
+    """Return the numbers of the disks of a VM that backups leave out."""
+    return db.column("SELECT n FROM vm_excluded_disk WHERE vm = ? ORDER BY n", (vm,))
+
+
 def nics_of(db: Database, vm: str) -> list[Nic]:
     """Return the network interfaces of a VM in the order of their numbers."""
     return db.load(Nic, "SELECT * FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))

@@ -11,7 +11,7 @@ from girginosvm.features.cluster.operation.responses import Operation
 
 
 class Disk(msgspec.Struct, frozen=True):
-    """A disk of a VM."""
+    """A disk of a VM. ``backup``: backups of the VM have it."""
 
     number: int
     path: str
@@ -20,6 +20,7 @@ class Disk(msgspec.Struct, frozen=True):
     format: str
     image: str
     full_copy: bool
+    backup: bool = True
 
 
 class Nic(msgspec.Struct, frozen=True):

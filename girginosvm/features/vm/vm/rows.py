@@ -112,6 +112,14 @@ def resize_disk(tx: Tx, vm: str, n: int, size_bytes: int) -> None:
 def delete_disk(tx: Tx, vm: str, n: int) -> None:
     """Delete the row of a disk. Its volume stays on the host, if there is one."""
     tx.execute("DELETE FROM vm_disk WHERE vm = ? AND n = ?", (vm, n))
+    set_backup(tx, vm, n, is_on=True)  # the next disk with this number is another one
+
+
+def set_backup(tx: Tx, vm: str, n: int, *, is_on: bool) -> None:
+    """Let the backups of a VM have a disk, or leave it out."""
+    tx.execute("DELETE FROM vm_excluded_disk WHERE vm = ? AND n = ?", (vm, n))
+    if not is_on:
+        tx.insert("vm_excluded_disk", vm=vm, n=n)
 
 
 def release_disk(tx: Tx, vm: Vm, disk: Disk, *, purge: bool) -> None:

@@ -220,4 +220,11 @@ END;
         "CREATE TABLE vm_delete_protection (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;\n",
         level=3,
     ),
+    # vm_excluded_disk: the disks that backups leave out.
+    SchemaChange(
+        16,
+        "CREATE TABLE vm_excluded_disk (vm TEXT NOT NULL, n INTEGER NOT NULL, PRIMARY KEY (vm, n)) "
+        "STRICT, WITHOUT ROWID;\n",
+        level=4,
+    ),
 )

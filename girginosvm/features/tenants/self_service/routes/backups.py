@@ -9,6 +9,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.tenant_actions import TenantCommand, tenant_action
 from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.backup.vm_backup.commands import RemoveVmBackup, RunVmBackup
+from girginosvm.features.backup.vm_backup.manifest import disk_numbers
 from girginosvm.features.backup.vm_backup.places import IS_FURTHER_SQL
 from girginosvm.features.backup.vm_restore.commands import NewName, RestoreBackup
 from girginosvm.features.shared.timestamps import rfc3339
@@ -29,12 +30,12 @@ _Backup = Annotated[str, field("ID of the backup.", resource="backup", min_lengt
 # A VM that has gone to another customer counts as deleted. A backup with several places is listed once.
 _BACKUPS: Final = f"""SELECT b.id, b.vm, ifnull(vm.name, b.vm_name) AS vm_name, vm.id IS NOT NULL AS vm_exists,
   CASE WHEN deleter <> '' THEN 'deleting' WHEN damage <> '' THEN 'damaged' ELSE 'complete' END AS state, taken_at_ms,
-  size_bytes, policy <> '' AS automatic, protected
+  size_bytes, policy <> '' AS automatic, protected, b.spec -> 'excluded_disks' AS excluded_disks
 FROM project p CROSS JOIN vm_backup b ON b.project = p.name
   LEFT JOIN vm ON vm.id = b.vm AND vm.project IN (SELECT name FROM project WHERE customer = ?1)
 WHERE p.customer = ?1 AND ?2 IN ('', b.vm) AND NOT {IS_FURTHER_SQL}
 UNION ALL SELECT r.id, r.vm, vm.name, 1, 'running', o.created_at_ms,
-  (SELECT ifnull(sum(size_bytes), 0) FROM vm_disk WHERE vm_disk.vm = r.vm), r.policy <> '', 0
+  (SELECT ifnull(sum(size_bytes), 0) FROM vm_disk WHERE vm_disk.vm = r.vm), r.policy <> '', 0, NULL
 FROM project p CROSS JOIN vm ON vm.project = p.name CROSS JOIN backup_run r ON r.vm = vm.id
   CROSS JOIN operation o ON o.id = r.operation
 WHERE p.customer = ?1 AND ?2 IN ('', r.vm)"""
@@ -50,6 +51,7 @@ class _Row(Record, frozen=True, kw_only=True):
     size_bytes: int
     automatic: bool
     protected: bool
+    excluded_disks: str | None
 
 
 @tenant_action("GET /v1/backups", role=TenantRole.READER, summary="List backups", response=responses.Backups)
@@ -71,6 +73,7 @@ class ListOwnBackups(PageQuery, frozen=True, kw_only=True):
                 size_bytes=row.size_bytes,
                 automatic=row.automatic,
                 deletable=row.state in ("complete", "damaged") and not (row.automatic or row.protected),
+                excluded_disks=disk_numbers(row.excluded_disks),
             )
             for row in rows
         ]

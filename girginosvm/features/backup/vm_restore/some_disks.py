@@ -1,0 +1,81 @@
+"""A restore in place that leaves some disks as they are: those that backups leave out, or all but the named ones."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.manifest import SavedDisk, VmSpec
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.vm.snapshot.changed_disks import record_added_disk, record_removed_disk
+from girginosvm.features.vm.snapshot.former_disks import has_snapshots_inside, leave_in_former_disk
+from girginosvm.features.vm.snapshot.service import require_no_snapshots
+from girginosvm.features.vm.snapshot.systems import remember_system
+from girginosvm.features.vm.vm import rows
+from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, excluded_disks
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+
+
+def choose_disks(
+    db: Reader | Tx, vm: Vm, spec: VmSpec, named: Sequence[int]
+) -> tuple[list[SavedDisk], tuple[int, ...], list[Message]]:
+    """Return the disks to restore, the numbers of those that stay, and remarks. Raises NotFound ``disk-missing``.
+
+    A disk that backups leave out now has data that none of them has, so only its number replaces it by an old one."""
+    present = [disk.n for disk in disks_of(db, vm.id)]
+    if missing := sorted(set(named) - {disk.number for disk in spec.disks}):
+        hint = phrase("girginosvm vm backup show lists its disks")
+        raise NotFound("disk-missing", phrase("the backup has no disk {number}", number=missing[0]), hint=hint)
+    if named:
+        return [disk for disk in spec.disks if disk.number in named], tuple(n for n in present if n not in named), []
+    excluded = {*excluded_disks(db, vm.id), *(disk.number for disk in spec.excluded_disks)}
+    kept = tuple(number for number in present if number in excluded)
+    remarks = [phrase("disk {number} is left out of backups, and stays as it is", number=number) for number in kept]
+    return [disk for disk in spec.disks if disk.number not in kept], kept, [*remarks, *lacking_disks(spec, kept)]
+
+
+def lacking_disks(spec: VmSpec, kept: Sequence[int] = ()) -> list[Message]:
+    """Return a remark for each disk that a backup has left out, and that the restored VM does not have."""
+    numbers = (disk.number for disk in spec.excluded_disks if disk.number not in kept)
+    return [phrase("disk {number} was left out of the backup, so the VM lacks it", number=n) for n in numbers]
+
+
+def require_replaceable(db: Reader | Tx, vm: Vm, pools: Mapping[SavedDisk, Pool], kept: Sequence[int]) -> None:
+    """Raise Conflict unless a VM can get these disks beside those that stay."""
+    if replicas.replica_nodes(db, vm.id):  # its disks leave DRBD only together
+        raise Conflict(
+            "disk-unsupported",
+            phrase("VM {name} is replicated, so a restore cannot keep its disk {number}", name=vm.name, number=kept[0]),
+            hint=phrase("run girginosvm ha unprepare {name} before the restore, or restore a copy", name=vm.name),
+        )
+    present = {disk.n: disk for disk in disks_of(db, vm.id)}
+    for saved, pool in pools.items():
+        old = present.get(saved.number)
+        if old is not None and (old.pool != pool.id or old.size_bytes > saved.size_bytes):
+            require_no_snapshots(db, vm, phrase("get a smaller disk, or one in another pool,"))
+
+
+def replace_some_disks(tx: Tx, vm: Vm, new: Sequence[Disk], kept: Sequence[int], *, purge: bool) -> None:
+    """Give a VM new disks in place of all that do not stay. It keeps its snapshots, as after a rebuild."""
+    old, excluded = {disk.n: disk for disk in disks_of(tx, vm.id) if disk.n not in kept}, excluded_disks(tx, vm.id)
+    numbers = [disk.n for disk in new]
+    if 0 in old:
+        remember_system(tx, vm)
+    for disk in old.values():
+        if disk.n in numbers and has_snapshots_inside(tx, disk):
+            rows.retain_disk(tx, vm, disk)
+            leave_in_former_disk(tx, vm, disk, keeps=not purge)
+            rows.delete_disk(tx, vm.id, disk.n)
+        else:
+            rows.release_disk(tx, vm, disk, purge=purge)
+        if disk.n not in numbers:
+            record_removed_disk(tx, vm.id, disk.n)
+    for disk in new:
+        rows.insert_disk(tx, disk)
+        rows.set_backup(tx, vm.id, disk.n, is_on=disk.n not in excluded)
+        if disk.n not in old:
+            record_added_disk(tx, vm.id, disk.n)

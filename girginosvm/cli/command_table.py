@@ -5264,6 +5264,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [
             'girginosvm vm backup restore 5d0c9a1e --name web01-check',
             'girginosvm vm backup restore 5d0c9a1e --replace',
+            'girginosvm vm backup restore 5d0c9a1e --replace --disk 1',
             'girginosvm vm backup restore 5d0c9a1e --live',
             'girginosvm vm backup restore 5d0c9a1e --pool fast --network public=lan --start',
         ],
@@ -5277,6 +5278,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'networks', 'help': 'OLD=NEW: put the interfaces of network OLD into network NEW.', 'flag': 'network', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'start', 'help': 'Start the VM when it is restored.', 'flag': 'start', 'type': 'bool', 'default': False},
             {'name': 'live', 'help': 'Start the new VM at once; it reads from the backup until its disks are complete.', 'flag': 'live', 'type': 'bool', 'default': False},
+            {'name': 'disks', 'help': 'With --replace: restore only the disk with this number, and keep the others as they are.', 'flag': 'disk', 'type': 'list', 'item': 'int', 'separated': True},
         ],
         'idempotent': True,
         'destructive': True,
@@ -5646,6 +5648,24 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'idempotent': True,
         'destructive': True,
         'preview_path': '/v1/vms/{vm}',
+    },
+    {
+        'name': 'vm disk set',
+        'method': 'POST',
+        'path': '/v1/vms/{vm}/disks/settings',
+        'kind': 'command',
+        'summary': 'Leave a disk out of backups, or back it up again',
+        'doc': 'It applies from the next backup on. A restore in place keeps a disk that is left out, and a VM that is created from a backup lacks it. The first disk is always backed up.',
+        'positionals': ['vm'],
+        'examples': [
+            'girginosvm vm disk set web01 --number 1 --no-backup',
+        ],
+        'fields': [
+            {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
+            {'name': 'number', 'help': 'Number of the disk, as `vm show` has it; the first one is 0.', 'flag': 'number', 'type': 'int', 'required': True},
+            {'name': 'backup', 'help': 'Backups of the VM have this disk.', 'flag': 'backup', 'type': 'bool', 'optional': True},
+        ],
+        'idempotent': True,
     },
     {
         'name': 'vm export',

@@ -60,6 +60,10 @@ CREATE TABLE backup_key (
   origin TEXT NOT NULL, created_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE UNIQUE INDEX backup_key_current ON backup_key (is_current) WHERE is_current;
+CREATE TABLE backup_key_hold (key TEXT PRIMARY KEY, until_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_place (
+  id TEXT PRIMARY KEY, original TEXT NOT NULL, first_index INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE backup_policy (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, destination TEXT NOT NULL, settings TEXT NOT NULL,
   next_ms INTEGER NOT NULL, opened_ms INTEGER NOT NULL DEFAULT 0, ends_ms INTEGER NOT NULL DEFAULT 0,
@@ -118,6 +122,12 @@ CREATE TABLE center_acme (
   sealed_key TEXT NOT NULL, order_number INTEGER NOT NULL, order_node TEXT NOT NULL, failures INTEGER NOT NULL,
   retry_at_ms INTEGER NOT NULL, problem_code TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT;
+CREATE TRIGGER archive_purge_failed AFTER UPDATE OF state ON center_backup WHEN new.state = 'ready' BEGIN
+  DELETE FROM center_backup WHERE id = new.id AND EXISTS (SELECT 1 FROM deleted_backup WHERE id = new.id);
+END;
+CREATE TRIGGER archive_purged AFTER DELETE ON center_backup WHEN old.state = 'deleting' BEGIN
+  DELETE FROM deleted_backup WHERE id = old.id;
+END;
 CREATE TABLE center_backup (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL, cluster TEXT NOT NULL,
   destination TEXT NOT NULL, node TEXT NOT NULL, policy TEXT NOT NULL, keep INTEGER NOT NULL, daily INTEGER NOT NULL,
@@ -184,6 +194,26 @@ CREATE TABLE customer (
 ) STRICT, WITHOUT ROWID;
 CREATE UNIQUE INDEX customer_external_id ON customer (external_id) WHERE external_id <> '';
 CREATE INDEX customer_order ON customer (created_index, id);
+CREATE TRIGGER deleted_place_forgotten AFTER DELETE ON deleted_backup BEGIN
+  DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE id = old.id);
+END;
+CREATE TABLE deleted_backup (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL, vm TEXT NOT NULL,
+  project_id TEXT NOT NULL, destination TEXT NOT NULL, repository TEXT NOT NULL, key TEXT NOT NULL,
+  taken_at_ms INTEGER NOT NULL, deleted_at_ms INTEGER NOT NULL, deleted_by TEXT NOT NULL, purge_at_ms INTEGER NOT NULL,
+  is_inherited INTEGER NOT NULL DEFAULT 0, listed_row TEXT NOT NULL
+) STRICT;
+CREATE INDEX deleted_backup_order ON deleted_backup (created_index, id);
+CREATE INDEX deleted_backup_purge ON deleted_backup (purge_at_ms, id) WHERE purge_at_ms > 0;
+CREATE INDEX deleted_backup_repository ON deleted_backup (destination, repository);
+CREATE INDEX deleted_backup_time ON deleted_backup (deleted_at_ms, id);
+CREATE TABLE deletion_rules (
+  one INTEGER PRIMARY KEY CHECK (one = 1), keep_ms INTEGER NOT NULL, former_keep_ms INTEGER NOT NULL,
+  former_until_ms INTEGER NOT NULL, admin_only INTEGER NOT NULL, has_begun INTEGER NOT NULL
+) STRICT;
+CREATE TRIGGER first_destination_added AFTER INSERT ON destination BEGIN
+  UPDATE deletion_rules SET has_begun = 1 WHERE NOT has_begun;
+END;
 CREATE TABLE destination (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, secrets TEXT NOT NULL, created_at_ms INTEGER NOT NULL
@@ -435,6 +465,7 @@ CREATE TABLE liveness_node_setting (node TEXT PRIMARY KEY, dead_after_ms INTEGER
 CREATE TABLE liveness_policy (
   id INTEGER PRIMARY KEY CHECK (id = 1), dead_after_ms INTEGER, is_inherited INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE lost_settings (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL, settings TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE lost_uplink (node TEXT NOT NULL, bridge TEXT NOT NULL, PRIMARY KEY (node, bridge)) STRICT, WITHOUT ROWID;
 CREATE TABLE machine_state (
   one INTEGER PRIMARY KEY CHECK (one = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,
@@ -921,6 +952,10 @@ CREATE TABLE reverse_name (
   PRIMARY KEY (vm, address)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE root_password (vm TEXT PRIMARY KEY, password_hash TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE scan_result (
+  destination TEXT PRIMARY KEY, scan_index INTEGER NOT NULL, operation TEXT NOT NULL, added INTEGER NOT NULL,
+  removed INTEGER NOT NULL, marked INTEGER NOT NULL, ended_at_ms INTEGER NOT NULL, has_answered INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE schedule (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, what TEXT NOT NULL, cron TEXT NOT NULL,
   keep INTEGER NOT NULL, next_ms INTEGER NOT NULL, last_ms INTEGER NOT NULL, result TEXT NOT NULL,
@@ -1267,6 +1302,12 @@ CREATE INDEX vm_group ON vm (project, anti_affinity, name, id) WHERE anti_affini
 CREATE UNIQUE INDEX vm_name ON vm (project, name);
 CREATE INDEX vm_node ON vm (node, name, id);
 CREATE INDEX vm_order ON vm (created_index, id);
+CREATE TRIGGER backup_purge_ended AFTER UPDATE OF deleter ON vm_backup WHEN new.deleter = '' BEGIN
+  DELETE FROM vm_backup WHERE id = new.id AND EXISTS (SELECT 1 FROM deleted_backup WHERE id = new.id);
+END;
+CREATE TRIGGER place_unlisted AFTER DELETE ON vm_backup BEGIN
+  DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM deleted_backup WHERE id = old.id);
+END;
 CREATE TRIGGER repository_emptied AFTER DELETE ON vm_backup BEGIN
   DELETE FROM repository_schedule WHERE destination = old.destination AND repository = old.repository
   AND NOT EXISTS (SELECT 1 FROM vm_backup b
@@ -1360,6 +1401,7 @@ CREATE TABLE vm_disk (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_disk_path ON vm_disk (path);
 CREATE INDEX vm_disk_pool ON vm_disk (pool);
+CREATE TABLE vm_excluded_disk (vm TEXT NOT NULL, n INTEGER NOT NULL, PRIMARY KEY (vm, n)) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_export (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, node TEXT NOT NULL, type TEXT NOT NULL,
   file TEXT NOT NULL, size_bytes INTEGER NOT NULL, consistency TEXT NOT NULL, created_at_ms INTEGER NOT NULL,

@@ -125,12 +125,20 @@ $(BACKUP_SERVERS)/bin/weed:
 	@command -v micromamba >/dev/null || { echo "make soak needs micromamba, for SeaweedFS and the newest rclone" >&2; exit 1; }
 	micromamba create -q -y -p $(BACKUP_SERVERS) --override-channels -c conda-forge rclone seaweedfs
 
+LOCKING_SERVERS := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/girginosvm/locking-servers
+$(LOCKING_SERVERS)/bin/minio:
+	@command -v micromamba >/dev/null || { echo "make soak needs micromamba, for MinIO" >&2; exit 1; }
+	micromamba create -q -y -p $(LOCKING_SERVERS) --override-channels -c conda-forge minio-server minio-client
+# Debian's package is only unpacked, so that the target system stays as it is.
+$(LOCKING_SERVERS)/usr/bin/restic-rest-server: | $(LOCKING_SERVERS)/bin/minio
+	build/target/run.sh sh -ec 'cd $(LOCKING_SERVERS); apt-get -q download restic-rest-server; dpkg -x restic-rest-server_*.deb .'
+
 OPENTOFU := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/girginosvm/opentofu
 $(OPENTOFU)/bin/tofu:
 	@command -v micromamba >/dev/null || { echo "make soak needs micromamba, for OpenTofu" >&2; exit 1; }
 	micromamba create -q -y -p $(OPENTOFU) --override-channels -c conda-forge opentofu terraform-provider-restapi=3.0
 
-soak: setup $(BACKUP_SERVERS)/bin/weed $(OPENTOFU)/bin/tofu ## all other tests, in turns; MINUTES=30 ONLY=backup, see docs/development/contributing.md
+soak: setup $(BACKUP_SERVERS)/bin/weed $(LOCKING_SERVERS)/usr/bin/restic-rest-server $(OPENTOFU)/bin/tofu ## all other tests, in turns; MINUTES=30 ONLY=backup, see docs/development/contributing.md
 	@exec $(PY) -m tests.support.soak --minutes "$(MINUTES)" --only "$(ONLY)" --jobs $(JOBS)
 
 lock: ## write the lock files from requirements/*.in (needs uv)

@@ -31,7 +31,7 @@ pytestmark = pytest.mark.host
 POLICY, LIFECYCLE = map(
     json.loads, re.findall(r"```json\n(.*?)```", (REPO / "docs/backups/backup-destinations.md").read_text(), re.S)
 )
-DOCUMENTED_ACTIONS = {action for statement in POLICY["Statement"] for action in statement["Action"]}
+DOCUMENTED_ACTIONS = {action for each in POLICY["Statement"] if each["Effect"] == "Allow" for action in each["Action"]}
 SERVICE = "s3.test"
 
 

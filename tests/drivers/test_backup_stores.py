@@ -11,6 +11,7 @@ import secrets
 import signal
 import subprocess
 import time
+import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -20,15 +21,16 @@ import pytest
 from girginosvm.backup.stores import Destination, open_destination
 from girginosvm.backup.stores import destination as destination_module
 from girginosvm.backup.stores.files import PARTIAL_DIRECTORY
-from girginosvm.core.backup.destination_jobs import ReadHostKey, TryDestination
-from girginosvm.core.backup.destinations import FileMissing
+from girginosvm.core.backup.destination_jobs import MeasureDestination, ReadHostKey, TryDestination
+from girginosvm.core.backup.destinations import MARKER_NAME, FileMissing
 from girginosvm.core.errors import HostError, Invalid
-from girginosvm.daemon.worker.jobs.destinations import read_host_key, try_destination
-from tests.support.backup_servers import KINDS, NEWEST_PROGRAMS, S3, OpenSsh, Server, WebDav, run_server
+from girginosvm.daemon.worker.jobs.destinations import measure_destination, read_host_key, try_destination
+from tests.support.backup_servers import KINDS, NEWEST_PROGRAMS, S3, OpenSsh, RestServer, Server, WebDav, run_server
 from tests.support.polling import poll_interval_s
 
 pytestmark = pytest.mark.host
 DATA = random.Random(1).randbytes(3 * 1024 * 1024 + 17)
+REST = ("rest", "rclone-rest")
 NAME = hashlib.sha256(DATA).hexdigest()
 
 
@@ -36,7 +38,7 @@ def on(*kinds: str, slow: tuple[str, ...] = ()) -> pytest.MarkDecorator:
     """Run a test on these servers. The long variant adds the slow ones, and repeats all with the newest rclone. A
     test on S3 then also runs on moto and SeaweedFS."""
     slow += ("moto", "seaweedfs") if "s3" in kinds else ()
-    newest = [f"newest-{kind}" for kind in (*kinds, *slow) if kind != "local"]
+    newest = [f"newest-{kind}" for kind in (*kinds, *slow) if kind not in ("local", *REST)]
     long = [pytest.param(kind, marks=pytest.mark.soak) for kind in (*slow, *newest)]
     return pytest.mark.parametrize("server", [*kinds, *long], indirect=True)
 
@@ -96,7 +98,7 @@ def failure_of(server: Server, **changes: object) -> HostError:
     return raised.value
 
 
-@on(*KINDS)
+@on(*KINDS, slow=REST)
 def test_repository_keeps_files(destination: Destination, top: str) -> None:
     store = destination.repository(f"{top}/vm/1")
     assert store.list("config") == store.list("data") == store.list("locks") == {}
@@ -130,7 +132,7 @@ def test_repository_keeps_files(destination: Destination, top: str) -> None:
     assert destination.list_files(PARTIAL_DIRECTORY) == {}
 
 
-@on(*KINDS)
+@on(*KINDS, slow=REST)
 def test_files_and_directories(destination: Destination, top: str, tmp_path: Path) -> None:
     (tmp_path / "up").write_bytes(DATA)
     destination.upload(f"{top}/center/a b.tar.zst", tmp_path / "up")
@@ -163,7 +165,7 @@ def test_restic_reads_the_same_repository(destination: Destination, top: str) ->
     assert b"already" in result.stderr
 
 
-@on(*KINDS)
+@on(*KINDS, slow=REST)
 def test_test_leaves_no_file_and_no_process(server: Server) -> None:
     try_destination(TryDestination(server.spec()), lambda *_: None)
     assert own_rclones() == []
@@ -171,7 +173,7 @@ def test_test_leaves_no_file_and_no_process(server: Server) -> None:
         assert [name for name in destination.list_files("") if "test" in name] == []
 
 
-@on("local", "webdav", slow=("ftp", "sftp", "s3"))
+@on("local", "webdav", slow=("ftp", "sftp", "s3", "rest"))
 def test_test_refuses_a_place_without_the_backups(server: Server, impatient: Destination, top: str) -> None:
     job = TryDestination(server.spec(), clusters=("other", top))
     with pytest.raises(Invalid, match="does not have the backups"):
@@ -180,7 +182,7 @@ def test_test_refuses_a_place_without_the_backups(server: Server, impatient: Des
     try_destination(job, lambda *_: None)
 
 
-@on("local", "ftp", slow=("sftp", "webdav", "s3"))
+@on("local", "ftp", slow=("sftp", "webdav", "s3", "rest"))
 def test_server_that_is_away_is_no_missing_file(
     server: Server, impatient: Destination, top: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -207,6 +209,54 @@ def test_server_that_is_away_is_no_missing_file(
             patient.write(f"{top}/later", DATA)
             assert patient.read(f"{top}/later") == DATA
     assert pauses
+
+
+def place_of(server: Server, top: str) -> tuple[dict[str, str], Path]:
+    """Return the settings of a place that one test has for itself, and its directory on the server."""
+    if isinstance(server, RestServer):
+        return {}, server.repositories
+    return {"path": top}, server.files / top
+
+
+@on("sftp", slow=("ftp", "webdav", "rest"))
+def test_server_whose_disk_is_not_mounted_gets_no_file_and_has_lost_none(server: Server, top: str) -> None:
+    place, directory = place_of(server, top)
+    assert try_destination(TryDestination(server.spec(**place), creates_marker=True), lambda *_: None).has_marker
+    with open_destination(server.spec(**place, has_marker=True), retry_s=0) as destination:
+        store = destination.repository(f"{top}/vm/1")
+        store.save("keys", NAME, DATA)
+        disk = directory.rename(directory.with_name(f"{top}-unmounted"))
+        for step in (
+            lambda: store.list("keys"),
+            lambda: store.load("keys", NAME),
+            lambda: store.save("config", "", b"new"),
+            lambda: store.delete("keys", NAME),
+            lambda: destination.delete_tree(top),
+            lambda: destination.list_directories(""),
+        ):
+            with pytest.raises(HostError, match="is the server's disk mounted"):
+                step()
+        assert not directory.exists()
+        disk.rename(directory)
+        assert store.load("keys", NAME) == DATA
+
+
+@on("sftp", slow=("ftp", "webdav", "s3", "rest"))
+def test_measurement_counts_backups_and_marks_only_a_server_that_has_them(server: Server, top: str) -> None:
+    spec, cluster = server.spec(**place_of(server, top)[0]), str(uuid.uuid4())
+    with open_destination(spec, retry_s=0) as destination:
+        destination.delete(MARKER_NAME)
+        assert not measure_destination(MeasureDestination(spec, (cluster,)), lambda *_: None).has_marker
+        destination.write(f"{cluster}/center/archive", b"12345")
+        destination.write("foreign/file", b"123")
+        for vm in "12":
+            destination.repository(f"{cluster}/vm/{vm}").save("config", "", b"1234567")
+            destination.repository(f"{cluster}/vm/{vm}").save("data", NAME, DATA)
+        measured = measure_destination(MeasureDestination(spec, (cluster,)), lambda *_: None)
+        assert measured.used_bytes == 5 + 2 * (7 + len(DATA))
+        assert measured.has_marker == destination.has_file(MARKER_NAME) == (spec.kind != "s3")
+    if spec.kind != "webdav":
+        assert bool(measured.free_bytes) == (spec.kind == "sftp")
 
 
 @on("local", "ftp", "sftp", "webdav")
@@ -250,13 +300,13 @@ def test_only_old_partial_files_are_deleted(server: Server, top: str) -> None:
         destination.delete(f"{PARTIAL_DIRECTORY}/{names[1]}")
 
 
-@on("ftp", "sftp", "webdav", slow=("s3", "seaweedfs"))
+@on("ftp", "sftp", "webdav", slow=("s3", "seaweedfs", "rest"))
 def test_wrong_password_fails_at_once_and_is_not_shown(server: Server) -> None:
     field = "secret_key" if isinstance(server, S3) else "password"
     assert "planted" not in failure_of(server, **{field: "planted-secret"}).detail
 
 
-@on("ftp", "webdav")
+@on("ftp", "webdav", slow=("rest",))
 def test_certificate_of_unknown_ca_is_refused(server: Server) -> None:
     failure = failure_of(server, ca_cert="")
     assert "certificate" in failure.detail

@@ -87,6 +87,9 @@ def test_key_is_shown_confirmed_rotated_and_removed(start_node: StartNode, tmp_p
     assert node.call("POST", f"{KEYS}/rotate", {}, key="once")["id"] == second
     assert "older" in node.call("POST", f"{KEYS}/confirm", {"recovery_key": first["key"]})["detail"]
     assert key_checks(node) == ["warn"]
+    assert node.call("DELETE", f"{KEYS}/{first['id']}")["code"] == "recovery-key-in-use"
+    file.write_text(cli(node, "key", "show").stdout)
+    assert cli(node, "key", "confirm", "--key-file", file).returncode == 0
     assert node.call("DELETE", f"{KEYS}/{second}")["code"] == "recovery-key-in-use"
     assert node.call("DELETE", f"{KEYS}/{first['id']}") == {"id": first["id"]}
     assert node.call("POST", KEYS, {"recovery_key": first["key"].lower()}) == {"id": key_id(first["key"])}

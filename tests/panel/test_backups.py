@@ -213,6 +213,11 @@ def test_destination_is_added_changed_and_removed(open_panel: Any, node: BackupN
     press(line, "Test… other")
     submit(page)
     expect_toast(page, "All nodes can use other.")
+    expect(line).to_contain_text(re.compile("0 B used, .* free, measured"))
+    choose(line, "Edit…")
+    page.get_by_label("Append-only").check()
+    submit(page)
+    expect(line).to_contain_text("The server allows deletions")
     choose(line, "Scan for backups…")
     submit(page)
     expect_toast(page, "other was scanned.")
@@ -228,6 +233,7 @@ def test_each_kind_has_the_fields_of_the_server_and_repeats_no_secret(open_panel
         "sftp": "SFTP",
         "ftp": "FTP",
         "webdav": "WebDAV",
+        "rest": "restic REST server",
         "gdrive": "Google Drive",
         "local": "Directory",
     }
@@ -237,7 +243,7 @@ def test_each_kind_has_the_fields_of_the_server_and_repeats_no_secret(open_panel
         page.get_by_role("menuitem", name=f"{text}…", exact=True).click()
         page.wait_for_selector("dialog")
         names = set(page.locator("dialog [name]").evaluate_all("fields => fields.map((field) => field.name)"))
-        assert names == {"name", *" ".join(validation._FIELDS[kind]).split()}
+        assert names == {"name", *" ".join(validation._FIELDS[kind]).split(), *validation._MODES}
         for name in names.intersection(validation.SECRETS):
             page.fill(f"dialog [name={name}]", "planted")
         expect(page.locator(".equivalent-details")).not_to_contain_text("planted")
@@ -310,6 +316,11 @@ def test_banner_stays_until_the_key_is_confirmed(open_panel: Any, node: BackupNo
     choose(lines, "Rotate…")
     submit(page)
     expect(banner).to_contain_text("The recovery key is not confirmed.")
+    expect(lines.first).to_contain_text("used once it is confirmed")
+    choose(lines.filter(has_text="for new backups"), "Rotation rule…")
+    page.get_by_label("Only after it is confirmed").uncheck()
+    submit(page)
+    expect(lines.last).to_contain_text("would be used before it is confirmed")
     press(page, "Add key…")
     submit(page, recovery_key=center_archives.SAMPLE_KEY)
     added = lines.filter(has_text="Added")

@@ -11,7 +11,9 @@ The kind "s3" is our own strict server, with object lock. moto and SeaweedFS acc
 
 from __future__ import annotations
 
+import base64
 import contextlib
+import hashlib
 import json
 import os
 import secrets
@@ -37,6 +39,7 @@ from tests.support.s3_server import Bucket, S3Server
 KINDS = ("local", "ftp", "sftp", "s3", "webdav")
 # The newest rclone and SeaweedFS, which `make soak` installs.
 NEWEST_PROGRAMS = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), "girginosvm/backup-servers/bin")
+LOCKING_SERVERS = NEWEST_PROGRAMS.parents[1] / "locking-servers"  # MinIO and rest-server, likewise
 _USER, _UID = "backups", 64_990
 _START_TIMEOUT_S = 120
 
@@ -223,6 +226,44 @@ class OpenWebDav(Server):
         return f"exec rclone serve webdav --addr 127.0.0.1:{self.port} --dir-cache-time 0s --config /dev/null files"
 
 
+class RestServer(_TlsServer):
+    """restic's own REST server. The user may use only the directory of that name, which is ``repositories``."""
+
+    options = ""
+
+    def __init__(self, state: Path) -> None:
+        super().__init__(state)
+        self.repositories = self.files / _USER
+
+    def fields(self) -> dict[str, Any]:
+        return {"kind": "rest", "url": f"https://127.0.0.1:{self.port}/{_USER}", **self._login()}
+
+    def script(self) -> str:
+        checksum = base64.b64encode(hashlib.sha1(self.password.encode()).digest()).decode()
+        (self.state / "users").write_text(f"{_USER}:{{SHA}}{checksum}\n")
+        pem = self.tls.certificate_and_key
+        return (
+            f"exec {LOCKING_SERVERS}/usr/bin/restic-rest-server --listen 127.0.0.1:{self.port} --path files "
+            f"--tls --tls-cert {pem} --tls-key {pem} --htpasswd-file users --private-repos {self.options}"
+        )
+
+
+class AppendingRestServer(RestServer):
+    options = "--append-only"
+
+
+class RcloneRest(RestServer):
+    def script(self) -> str:
+        pem = self.tls.certificate_and_key
+        options = f"--addr 127.0.0.1:{self.port} --cert {pem} --key {pem} --cache-objects=false --config /dev/null"
+        login = f"--user {_USER} --pass={shlex.quote(self.password)}"
+        return f"exec rclone serve restic {options} {login} {self.options} files"
+
+
+class AppendingRcloneRest(RcloneRest):
+    options = "--append-only"
+
+
 class S3(Server):
     """What the servers for S3 have in common."""
 
@@ -296,10 +337,43 @@ class SeaweedFs(Moto):
         )
 
 
+class MinIo(S3):
+    """Its bucket has versions and an object lock of 30 days. ``allow`` gives the key a policy; it has none at first."""
+
+    def __init__(self, state: Path) -> None:
+        super().__init__(state)
+        self.root_password = secrets.token_hex(20)
+
+    def script(self) -> str:
+        return (
+            f"MINIO_ROOT_USER=admin MINIO_ROOT_PASSWORD={self.root_password} MINIO_UPDATE=off MINIO_BROWSER=off "
+            f"exec {LOCKING_SERVERS}/bin/minio server --certs-dir certs --address 127.0.0.1:{self.port} objects"
+        )
+
+    def start(self) -> None:
+        super().start()
+        self._wait_until(lambda: not self.mc("mb", "--ignore-existing", "--with-lock", "own/backups", check=False))
+        self.mc("retention", "set", "--default", "governance", "30d", "own/backups")
+        self.mc("admin", "user", "add", "own", _USER, self.password)
+
+    def allow(self, policy: dict[str, Any]) -> None:
+        (file := self.state / "policy.json").write_text(json.dumps(policy))
+        self.mc("admin", "policy", "create", "own", "key", str(file))
+        self.mc("admin", "policy", "attach", "own", "key", "--user", _USER, check=False)  # it fails the second time
+
+    def mc(self, *arguments: str, check: bool = True) -> int:
+        """Run MinIO's client as the administrator."""
+        environment = {"MC_HOST_own": f"http://admin:{self.root_password}@127.0.0.1:{self.port}", "MC_UPDATE": "off"}
+        command = [f"{LOCKING_SERVERS}/bin/mc", "--config-dir", str(self.state / "mc"), "--quiet", *arguments]
+        return subprocess.run(command, env=environment | {"HOME": str(self.state)}, check=check).returncode
+
+
 _SERVERS = {
     **{"local": Directory, "ftp": Vsftpd, "sftp": OpenSsh, "s3": LockedBucket, "webdav": WebDav},
     **{"ftp-implicit": ImplicitVsftpd, "ftp-plain": PlainVsftpd, "ftp-single": SingleVsftpd},
-    **{"webdav-open": OpenWebDav, "s3-tls": TlsBucket, "moto": Moto, "seaweedfs": SeaweedFs},
+    **{"webdav-open": OpenWebDav, "s3-tls": TlsBucket, "moto": Moto, "seaweedfs": SeaweedFs, "minio": MinIo},
+    **{"rest": RestServer, "rest-appending": AppendingRestServer},
+    **{"rclone-rest": RcloneRest, "rclone-rest-appending": AppendingRcloneRest},
 }
 
 

@@ -260,8 +260,7 @@ class _Handler(BaseHTTPRequestHandler):
         if self.command in ("GET", "HEAD"):
             return self._read(key)
         if self.command == "DELETE":
-            self._delete(key)
-            return 204, b"", {}
+            return 204, b"", self._delete(key)
         self._require("PutObject")
         if self.headers.get("x-amz-acl"):
             self._require("PutObjectAcl")
@@ -322,7 +321,7 @@ class _Handler(BaseHTTPRequestHandler):
             _headers_of(version) | {"Content-Range": f"bytes {first}-{last}/{len(data)}"},
         )
 
-    def _delete(self, key: str) -> None:
+    def _delete(self, key: str) -> dict[str, str]:
         if "uploadId" in self.query:
             self._require("AbortMultipartUpload")
             self.bucket.uploads.pop(self.query["uploadId"], None)
@@ -335,4 +334,5 @@ class _Handler(BaseHTTPRequestHandler):
                 del self.bucket.versions[key]
         else:
             self._require("DeleteObject")
-            self.bucket.add(key, None)
+            return {"x-amz-delete-marker": "true", "x-amz-version-id": self.bucket.add(key, None).id}
+        return {}

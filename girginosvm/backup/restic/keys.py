@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -65,7 +66,8 @@ def open_repository(store: Store, password: str) -> Key:
 def prepare_repository(store: Store, password: str) -> Key:
     """Return the master key of a repository, after creating what it lacks.
 
-    That completes a creation that was interrupted, and replaces a damaged key file or ``config``.
+    That completes a creation that was interrupted, and replaces a damaged key file or ``config``. At an append-only
+    destination the damaged files stay: only restic needs the ``config``, and a backup is worth more than none.
     """
     keys, broken = _read_key_files(store, password)
     if not keys and (store.list("snapshots") or store.list("index")):
@@ -75,7 +77,7 @@ def prepare_repository(store: Store, password: str) -> Key:
     key = keys[0] if keys else Key.from_bytes(os.urandom(64))
     for _ in range(_KEY_COPIES - len(keys)):
         save_file(store, "keys", _make_key_file(key, password))
-    for name in broken:
+    for name in broken if store.mode == "normal" else ():
         store.delete("keys", name)
     _ensure_config(store, key)
     return key
@@ -88,6 +90,8 @@ def _ensure_config(store: Store, key: Key) -> None:
         plain = None
     else:
         if plain is None:
+            if store.mode != "normal":
+                return
             store.delete("config", "")
     if plain is None:
         store.save("config", "", key.seal(msgspec.json.encode(_Config(_FORMAT, os.urandom(32).hex(), _POLYNOMIAL))))
@@ -107,6 +111,12 @@ def _read_key_files(store: Store, password: str) -> tuple[list[Key], list[str]]:
             keys.append(key)
     if not keys and len(broken) < len(files):
         raise errors.wrong_key()
+    if len(set(keys)) > 1 and store.mode != "normal":
+        # Whoever may add files must not lock the backups away with a key file. No repair runs here, which would take
+        # the packs of the other key for damaged.
+        with suppress(FileMissing):
+            config = store.load("config", "")
+            keys = [key for key in keys if key.unseal(config) is not None] or keys
     if len(set(keys)) > 1:
         raise errors.damaged(phrase("its repository has key files of another repository"))
     return keys, broken

@@ -150,14 +150,16 @@ def lock_for_writing(documents: Documents, wait_s: float) -> Iterator[SharedLock
 def lock_for_reading(documents: Documents, wait_s: float) -> Iterator[None]:
     """Hold a shared lock, unless the destination is full or read-only: a restore must work then, too.
 
-    A prune cannot begin there either. If one begins later, the reader fails, and never returns wrong data.
+    If a prune begins without seeing a lock, the reader fails, and never returns wrong data.
     """
+    lock = None
     try:
-        lock = _acquire(documents, wait_s)
+        if documents.store.mode != "read-only":
+            lock = _acquire(documents, wait_s)
     except Problem as error:
         if error.code == errors.LOCKED:
             raise
-        lock = None
+    if lock is None:
         wait_for_locks(documents, wait_s, also_shared=False)
     try:
         yield

@@ -165,7 +165,7 @@ class Repository:
                 broken.append(("snapshots", name))
 
         for_each(store.list("snapshots"), examine)
-        if broken and not lock.others():  # another writer may be uploading the file
+        if broken and store.mode == "normal" and not lock.others():  # another writer may be uploading the file
             for kind, name in broken:
                 if is_broken(store, kind, name):  # that writer may have completed it, and ended
                     store.delete(kind, name)

@@ -1,4 +1,4 @@
-"""Reads and writes the files at a destination: a directory by ourselves, all other kinds through rclone."""
+"""Reads and writes the files at a destination: a directory and a REST server by ourselves, others through rclone."""
 
 from girginosvm.backup.stores.destination import Destination, open_destination
 

@@ -14,9 +14,18 @@ from pathlib import Path
 from typing import BinaryIO, Final, TypeVar
 
 from girginosvm.backup.stores.directory import DirectoryFiles
-from girginosvm.backup.stores.files import PARTIAL_DIRECTORY, Files, TransferError, destination_failed, is_abandoned
+from girginosvm.backup.stores.files import (
+    PARTIAL_DIRECTORY,
+    TEST_DIRECTORY,
+    Files,
+    TransferError,
+    destination_failed,
+    is_abandoned,
+)
 from girginosvm.backup.stores.limited import LimitedFiles
+from girginosvm.backup.stores.marked import MarkedFiles
 from girginosvm.backup.stores.rclone import RcloneFiles
+from girginosvm.backup.stores.rest import RestFiles
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.backup import retries
 from girginosvm.core.backup.destinations import DestinationMode, DestinationSpec, FileKind, Store, restriction
@@ -38,25 +47,31 @@ def open_destination(spec: DestinationSpec, bandwidth_bytes_s: int = 0, retry_s:
     A step that fails is repeated for ``retry_s``. ``bandwidth_bytes_s`` limits all threads together; 0 is no limit.
     """
     files = _open_files(spec, bandwidth_bytes_s)
-    with contextlib.closing(Destination(spec.name, files, retry_s, spec.mode)) as destination:
+    with contextlib.closing(Destination(spec.name, files, retry_s, spec.mode, is_past=bool(spec.at_ms))) as destination:
         yield destination
 
 
 def _open_files(spec: DestinationSpec, bandwidth_bytes_s: int) -> Files:
     if spec.kind == "local":
         return DirectoryFiles(Path(spec.path), bandwidth_bytes_s)
-    return LimitedFiles(spec, bandwidth_bytes_s) if spec.connections else RcloneFiles(spec, bandwidth_bytes_s)
+    kind = RestFiles if spec.kind == "rest" else LimitedFiles if spec.connections else RcloneFiles
+    files: Files = kind(spec, bandwidth_bytes_s)
+    return MarkedFiles(files, spec.location) if spec.has_marker else files
 
 
 class Destination:
     """The files below a destination, by relative paths. It can be used by several threads.
 
     Raises HostError ``destination-failed`` or ``destination-full`` when the retries are used up, and
-    ``destination-restricted`` for each change that ``mode`` forbids, whatever the server would allow.
+    ``destination-restricted`` for each change that ``mode`` forbids, whatever the server would allow. ``is_past``: it
+    is a bucket as it was at some time.
     """
 
-    def __init__(self, name: str, files: Files, retry_s: float, mode: DestinationMode = "normal") -> None:
+    def __init__(
+        self, name: str, files: Files, retry_s: float, mode: DestinationMode = "normal", *, is_past: bool = False
+    ) -> None:
         self.mode = mode
+        self.is_past = is_past
         self._name = name
         self._files = files
         self._retry_s = retry_s
@@ -103,10 +118,18 @@ class Destination:
         """Return the sizes of the files in a directory by their base names. A missing directory is empty."""
         return self._retry(lambda: self._files.list_files(directory and _checked(directory), recursive=recursive))
 
+    def has_file(self, path: str) -> bool:
+        """Return whether a file exists."""
+        return self._retry(lambda: self._files.size_of(_checked(path))) is not None
+
+    def free_bytes(self) -> int | None:
+        """Return how much more the destination takes, or None if the server does not say that."""
+        return self._retry(self._files.free_bytes)
+
     def list_directories(self, directory: str) -> list[str]:
         """Return the sorted names of the directories in a directory. The top one is the empty text."""
         names = self._retry(lambda: self._files.list_directories(directory and _checked(directory)))
-        return sorted(name for name in names if directory or name != PARTIAL_DIRECTORY)
+        return sorted(name for name in names if directory or name not in (PARTIAL_DIRECTORY, TEST_DIRECTORY))
 
     def create_directory(self, directory: str) -> None:
         """Create a directory, if restic needs it at this kind of destination."""
@@ -164,8 +187,7 @@ class Destination:
 
         Raises ``destination-restricted`` if it has another content.
         """
-        directory, _, name = path.rpartition("/")
-        if name not in self._files.list_files(directory, recursive=False):
+        if self._files.size_of(path) is None:
             return False
         stored = _Checksum()
         self._files.read(path, stored, 0, None)
@@ -256,6 +278,8 @@ class _Repository:
         return self._destination.read(self._file(kind, name), offset, length)
 
     def list(self, kind: FileKind) -> dict[str, int]:
+        if kind == "locks" and self._destination.is_past:  # nobody would ever release them
+            return {}
         if kind == "config":
             return {name: size for name, size in self._destination.list_files(self._path).items() if name == kind}
         sizes = self._destination.list_files(f"{self._path}/{kind}", recursive=kind == "data")

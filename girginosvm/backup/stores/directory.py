@@ -12,12 +12,11 @@ from typing import BinaryIO, Final
 
 from girginosvm.backup.stores.bandwidth import BandwidthLimit
 from girginosvm.backup.stores.files import BLOCK_BYTES, TransferError, new_partial_path
-from girginosvm.core.backup.destinations import MARKER_NAME, FileMissing
+from girginosvm.core.backup.destinations import MARKER_NAME, MARKER_TEXT, FileMissing
 from girginosvm.core.errors import is_disk_full
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 
-_MARKER_TEXT: Final = b"girginosvm writes backups into this directory only while this file exists.\n"
 _UNLIMITED_BLOCK_BYTES: Final = 32 * BLOCK_BYTES  # more than a pack, which is then written without a copy
 _NETWORK_FILE_SYSTEMS: Final = frozenset(
     (
@@ -44,7 +43,7 @@ def create_marker(root: Path) -> None:
     """Make a directory a destination. It is created if its parent exists. Raises OSError."""
     root.mkdir(mode=0o700, exist_ok=True)
     if not (root / MARKER_NAME).exists():
-        write_file(root / MARKER_NAME, _MARKER_TEXT)
+        write_file(root / MARKER_NAME, MARKER_TEXT)
         fsync_path(root)
         fsync_path(root.parent)
 
@@ -105,6 +104,17 @@ class DirectoryFiles:
                     elif recursive and entry.is_dir():
                         sizes |= self.list_files(f"{directory}/{entry.name}", recursive=True)
         return sizes
+
+    def size_of(self, path: str) -> int | None:
+        """See ``Files``."""
+        with self._attempt(), contextlib.suppress(FileNotFoundError):
+            return (self._root / path).stat().st_size
+        return None
+
+    def free_bytes(self) -> int | None:
+        """See ``Files``."""
+        with self._attempt():
+            return shutil.disk_usage(self._root).free
 
     def list_directories(self, directory: str) -> list[str]:
         """See ``Files``."""

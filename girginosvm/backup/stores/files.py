@@ -12,6 +12,8 @@ from girginosvm.core.texts.phrases import phrase
 
 # Files are written in this directory of the destination, and get their name when they are complete.
 PARTIAL_DIRECTORY: Final = "partial"
+# The tests of a destination write here where they may not delete in its top directory.
+TEST_DIRECTORY: Final = "girginosvm-test"
 BLOCK_BYTES: Final = 1024 * 1024
 _ABANDONED_AFTER_S: Final = 24 * 3600
 
@@ -50,6 +52,14 @@ class Files(Protocol):
 
     def list_files(self, directory: str, *, recursive: bool) -> dict[str, int]:
         """Return the sizes of the files in a directory by their base names. A missing directory is empty."""
+        ...
+
+    def size_of(self, path: str) -> int | None:
+        """Return the size of a file, or None if it does not exist."""
+        ...
+
+    def free_bytes(self) -> int | None:
+        """Return how much more the destination takes, or None if the server does not say that."""
         ...
 
     def list_directories(self, directory: str) -> list[str]:

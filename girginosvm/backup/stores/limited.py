@@ -37,6 +37,16 @@ class LimitedFiles:
         with self._connections.use():
             return self._files.list_files(directory, recursive=recursive)
 
+    def size_of(self, path: str) -> int | None:
+        """See ``Files``."""
+        with self._connections.use():
+            return self._files.size_of(path)
+
+    def free_bytes(self) -> int | None:
+        """See ``Files``."""
+        with self._connections.use():
+            return self._files.free_bytes()
+
     def list_directories(self, directory: str) -> list[str]:
         """See ``Files``."""
         with self._connections.use():

@@ -93,7 +93,7 @@ class RcloneFiles:
         try:
             self._get(path, target, offset, length)
         except TransferError:
-            size = self._size_of(path)  # rclone 1.60 answers every failure with "not found"
+            size = self.size_of(path)  # rclone 1.60 answers every failure with "not found"
             if size is None:
                 raise FileMissing(path) from None
             if size > offset:
@@ -102,6 +102,20 @@ class RcloneFiles:
     def list_files(self, directory: str, *, recursive: bool) -> dict[str, int]:
         """See ``Files``."""
         return {entry.name: entry.size for entry in self._list(directory, recursive) if not entry.is_dir}
+
+    def size_of(self, path: str) -> int | None:
+        """See ``Files``."""
+        directory, _, name = path.rpartition("/")
+        return self.list_files(directory, recursive=False).get(name)
+
+    def free_bytes(self) -> int | None:
+        """See ``Files``. FTP and S3 have no such question, and not every other server answers it."""
+        remote = self._running().remote
+        try:
+            free = msgspec.json.decode(self._call("about", fs=remote)).get("free")
+        except TransferError:
+            return None
+        return free if isinstance(free, int) and free >= 0 else None
 
     def list_directories(self, directory: str) -> list[str]:
         """See ``Files``."""
@@ -123,7 +137,7 @@ class RcloneFiles:
                 if response.status != HTTPStatus.OK:
                     raise server.to_error(f"{path}: {response.reason}")
         except TransferError as error:
-            if self._size_of(path) is not None:
+            if self.size_of(path) is not None:
                 raise server.to_error(server.logged_error(path) or str(error)) from error
 
     def delete_tree(self, directory: str) -> None:
@@ -134,7 +148,8 @@ class RcloneFiles:
             if self._list(directory, recursive=False):
                 raise
         # rclone only logs a list that has failed, and a bucket has no directory whose removal would fail then.
-        if self._spec.kind == "s3" and self._list(directory, recursive=False):
+        # MinIO goes on listing a directory that has only old versions.
+        if self._spec.kind == "s3" and self.list_paths(directory):
             raise TransferError(f"{directory}: some files were not deleted")
 
     def restic_environment(self, directory: str) -> dict[str, str]:
@@ -189,12 +204,8 @@ class RcloneFiles:
 
     def _has_room(self, size: int) -> bool:
         """SFTP has no error for a full disk, but OpenSSH reports its free space."""
-        free = msgspec.json.decode(self._call("about", fs=self._running().remote)).get("free")
-        return free is None or bool(free >= size)
-
-    def _size_of(self, path: str) -> int | None:
-        directory, _, name = path.rpartition("/")
-        return self.list_files(directory, recursive=False).get(name)
+        free = self.free_bytes()
+        return free is None or free >= size
 
     def _list(self, directory: str, recursive: bool) -> list[_Entry]:
         options = _LIST_OPTIONS | {"recurse": recursive}

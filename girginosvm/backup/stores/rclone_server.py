@@ -54,6 +54,7 @@ _HINTS: Final = (
     ),
     (re.compile(r"x509: certificate signed by unknown"), phrase("name the certificate of its CA with --ca-cert")),
 )
+_READS_OLD_VERSIONS: Final = (1, 63)
 _VERSION: Final = re.compile(r"rclone v(\d+)\.(\d+)")
 _PASSED_VARIABLES: Final = ("PATH", "SSL_CERT_FILE", "SSL_CERT_DIR")
 
@@ -70,6 +71,9 @@ class RcloneServer:
         if spec.kind == "s3" and self._version() < (1, 61):
             # It remembers the version of a file that it has uploaded, and deletes that. Object lock forbids this.
             settings.variables["RCLONE_CACHE_OBJECTS"] = "false"
+        if spec.at_ms and self._version() < _READS_OLD_VERSIONS:  # 1.60 lists the old files, but reads the present ones
+            detail = phrase("reading a bucket as it was needs rclone {version} or newer", version="1.63")
+            raise HostError("program-missing", detail, hint="dnf upgrade rclone")
         self.remote = settings.remote
         self.password = secrets.token_urlsafe(32)
         self._ports: dict[str, int] = {}

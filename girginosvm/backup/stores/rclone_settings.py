@@ -104,6 +104,7 @@ def _s3(spec: DestinationSpec) -> dict[str, str]:
         "env_auth": "false",  # rclone would ask the metadata service of a cloud
         "no_check_bucket": "true",  # the key need not have the right to create buckets
         "force_path_style": "false" if spec.bucket_in_host else "",
+        "version_at": spec.at,
         # Object lock requires a checksum, which rclone computes for a stream only if it uploads that in parts.
         "upload_cutoff": "0",
         "chunk_size": "32Mi",  # a pack is one part

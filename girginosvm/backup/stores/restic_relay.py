@@ -1,6 +1,6 @@
-"""Passes the requests of restic on to rclone, at a destination that allows only a few connections.
+"""Passes the requests of restic on to a REST server, or to rclone where only a few connections are allowed.
 
-restic cannot keep that limit by itself: it needs two connections for a prune and a further one for its locks, and it
+restic cannot keep such a limit by itself: it needs two connections for a prune and a further one for its locks, and it
 runs for hours, in which rclone is stopped whenever another worker has its turn. Requests and answers are held in
 memory as a whole, so that no connection waits for restic.
 """

@@ -36,7 +36,7 @@ _NOT_REPEATED: Final = frozenset(
     paused held priority failback probe watchdog image member cluster nodes lost done possible licensee forward network
     closed_by names cancelled dedicated disk_iops disk_mib_s network_mbit_s customer_id networks retained_disks backups
     schedule disk file pool backup protected restart_needed suspended vpc export public_url complete parts sha256
-    model size_bytes issuer counts throttled_mbit_s
+    model size_bytes issuer counts throttled_mbit_s deletion deletion_problem
     """.split()  # noqa: SIM905 - a list would take a line for each word
 )
 

@@ -22,9 +22,11 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "alert rule list": ("name", "enabled", "severity", "delay", "alerts", "text"),
     "alert silence list": ("rule", "object_name", "until", "created_by", "reason", "id"),
     "backup list": ("name", "taken_at", "state", "size_bytes", "destination", "node", "cluster"),
-    "backup key list": ("id", "current", "origin", "created_at", "confirmed_at"),
     "backup deleted list": ("id", "name", "taken_at", "destination", "deleted_at", "deleted_by", "purge_at"),
-    "backup destination list": ("name", "kind", "location", "id"),
+    "backup key list": ("id", "current", "waiting", "origin", "created_at", "confirmed_at"),
+    "backup destination list": (
+        *("name", "kind", "location", "mode", "deletion", "used_bytes", "free_bytes", "measured_at", "id"),
+    ),
     "alert channel list": ("name", "kind", "target", "state", "last_delivery_at", "last_error_at", "last_error"),
     "alert channel deliveries": ("created_at", "state", "attempts", "title", "error", "id"),
     "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s"),

@@ -18,6 +18,15 @@ def result_warnings(command: str, result: Any) -> list[str]:
     return []
 
 
+_DELETIONS: Final = {
+    "refused": "The server has refused to destroy a test file.",
+    "locked": "Warning: only object lock has kept a test file. The key may delete versions, so it can destroy all "
+    "data whose lock has ended, which new backups still need. Deny it the right s3:DeleteObjectVersion.",
+    "allowed": "Warning: the server has destroyed a test file. Whoever has the credentials can delete the backups.",
+    "unknown": "Warning: it is not proven that the server refuses a deletion.",
+}
+
+
 def result_notes(command: str, result: Any) -> list[str]:
     """Return the paragraphs that follow the result of a command on stderr."""
     if not isinstance(result, dict):
@@ -49,6 +58,8 @@ def result_notes(command: str, result: Any) -> list[str]:
             "Enter the secret in an authenticator app. The second factor is off until you confirm it: "
             f"girginosvm user totp confirm --user {result['email']} --code CODE"
         ]
+    if command == "backup key rotate" and result.get("state") == "waiting":
+        return ["Backups use the former key until you confirm the new one. Save it now: girginosvm backup key show"]
     if command == "backup key rotate":
         return ["New backups use the new key. Keep the older one too. Now save the new one: girginosvm backup key show"]
     if command == "backup key show" and not result.get("confirmed"):
@@ -98,6 +109,8 @@ def _destination_notes(result: dict[str, Any]) -> list[str]:
             "Warning: this directory is on the node's own disk. Its backups are lost with the node, and other nodes "
             "cannot restore from it."
         )
+    if deletion := result.get("deletion"):
+        notes.append(f"{_DELETIONS[deletion]} {result['deletion_problem']}".strip())
     if not result.get("key_confirmed"):
         notes.append("No backup can be restored without the recovery key. Save it now: girginosvm backup key show")
     return notes

@@ -224,6 +224,7 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup key confirm": "The recovery key[ {id}] is confirmed.",
     "backup key rm": "The recovery key {id} was removed.",
     "backup key rotate": "The recovery key {id} was created.",
+    "backup key set": "The setting for rotations of the recovery key was stored.",
     "backup policy rm": "The backup policy {policy} was deleted. Its backups stay.",
     "backup policy run": "The backup policy {name} has begun. To follow it: girginosvm backup policy show {name}",
     "backup policy set": "The backup policy {name} was stored.[ It runs next at {next_at}.]",

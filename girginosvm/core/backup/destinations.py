@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import Final, Literal, Protocol
 
 import msgspec
@@ -10,12 +11,18 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
-DestinationKind = Literal["local", "ftp", "sftp", "s3", "webdav", "gdrive"]
+DestinationKind = Literal["local", "ftp", "sftp", "s3", "webdav", "gdrive", "rest"]
 # What the cluster may do at a destination: all; add files, and delete only its locks; change nothing.
 DestinationMode = Literal["normal", "append-only", "read-only"]
 FileKind = Literal["data", "index", "snapshots", "keys", "locks", "config"]
 # A directory without this file is not used: the share that belongs there is not mounted.
 MARKER_NAME: Final = "girginosvm-destination"
+MARKER_TEXT: Final = b"girginosvm writes backups into this directory only while this file exists.\n"
+# These servers keep the files in a directory, which can be an empty mount point, too.
+MARKED_KINDS: Final = ("ftp", "sftp", "webdav", "rest")
+# What a server has done with the deletion of a test file. ``locked``: it has refused only because of object lock, so
+# the key could delete older files. ``unknown``: the test has proven nothing.
+Deletion = Literal["refused", "locked", "allowed", "unknown"]
 
 
 class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -23,7 +30,10 @@ class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
 
     ``host_key`` is the pinned key of an SFTP server, as type and Base64. ``shared`` is true for a directory on a
     network file system. ``connections`` is how many each node may open; 0 is no limit. ``read_only`` leaves
-    ``append_only`` as it is, which holds again afterwards. All from ``bucket_in_host`` on need feature level 4.
+    ``append_only`` as it is, which holds again afterwards. With ``at_ms``, a versioned bucket is read as it was at that
+    time. ``has_marker``: a server is used only while it has the marker file; a directory always needs that.
+
+    All from ``bucket_in_host`` on, and the kind ``rest``, need feature level 4.
     """
 
     kind: DestinationKind
@@ -45,11 +55,13 @@ class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
     connections: int = 0
     append_only: bool = False
     read_only: bool = False
+    at_ms: int = 0
+    has_marker: bool = False
 
     @property
     def mode(self) -> DestinationMode:
         """What the cluster may do there."""
-        return "read-only" if self.read_only else "append-only" if self.append_only else "normal"
+        return "read-only" if self.read_only or self.at_ms else "append-only" if self.append_only else "normal"
 
     @property
     def may_write(self) -> bool:
@@ -62,15 +74,22 @@ class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaul
         return self.mode == "normal"
 
     @property
+    def at(self) -> str:
+        """The time at which a bucket is read, in RFC 3339; empty: the present."""
+        return f"{datetime.fromtimestamp(self.at_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}" if self.at_ms else ""
+
+    @property
     def location(self) -> str:
         """The place as one text, for people."""
         host = f"[{self.host}]" if ":" in self.host else self.host
         server = {
             "s3": f"{self.url}/{self.bucket}" if self.url else f"s3://{self.bucket}",
             "webdav": self.url,
+            "rest": f"rest:{self.url}",
             "gdrive": f"gdrive://{self.shared_drive}".removesuffix("/"),
         }.get(self.kind, f"{self.kind}://{self.user}@{host}{f':{self.port}' if self.port else ''}")
-        return self.path if self.kind == "local" else f"{server}/{self.path}".rstrip("/")
+        place = self.path if self.kind == "local" else f"{server}/{self.path}".rstrip("/")
+        return f"{place}@{self.at}" if self.at_ms else place
 
 
 class DestinationSpec(DestinationSettings, frozen=True, kw_only=True):

@@ -19,7 +19,7 @@ from girginosvm.features.administration.cluster import verdicts
 from girginosvm.features.administration.dcim.shared_risks import SharedRisk, find_shared_risks
 from girginosvm.features.backup.check import records as backup_checks
 from girginosvm.features.backup.cluster_restore.queries import count_missing
-from girginosvm.features.backup.destination.records import current_key
+from girginosvm.features.backup.destination.records import confirms_first, current_key, waiting_key
 from girginosvm.features.backup.policy.status import LatePolicy, late_policies
 from girginosvm.features.backup.restore_test import records as restore_tests
 from girginosvm.features.cluster.membership import service as members
@@ -205,7 +205,8 @@ async def _oversized_user_data(context: NodeContext) -> tuple[str, ...]:
 def _recovery_key_facts(reader: Reader) -> facts.RecoveryKey | None:
     if (key := current_key(reader)) is None:
         return None
-    return facts.RecoveryKey(bool(key.confirmed_at_ms), members.removed_since(reader, key.created_index))
+    known_to, is_rotating = members.removed_since(reader, key.created_index), waiting_key(reader) is not None
+    return facts.RecoveryKey(bool(key.confirmed_at_ms), known_to, is_rotating, confirms_first(reader))
 
 
 def _replication_facts(reader: Reader, node: str) -> facts.Replication | None:

@@ -27,7 +27,7 @@ LEFT_OUT = {
         *("OrderLead", "ReportRelease", "RaiseLevel", "ContinueBackfill", "ReportVoters", "ReportQuorumLoss"),
     },
     "they concern no VM, and a key that backups need cannot be removed": {
-        *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey"),
+        *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey", "SetKeyRotation", "ReportDestination"),
     },
     "the owner of a VM changes nothing on its host; test_suspensions.py suspends customers": {
         *("customer", "SuspendCustomer", "UnsuspendCustomer"),

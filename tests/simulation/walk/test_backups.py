@@ -308,7 +308,7 @@ async def test_backup_after_damage_or_with_a_new_key_reads_everything(run):
     assert not run.world.archive.saved(backups(run)[1].id)[0].is_incremental
     await step(run, "RemoveVmBackup", backup=backups(run)[0].id)
     key = new_key("rotated")
-    await run.cluster.report("StoreRecoveryKey", id=key.id, text=key.text, origin=key.origin)
+    await run.cluster.report("StoreRecoveryKey", id=key.id, text=key.text, origin=key.origin, confirmed=True)
     assert not (await back_up(run)).is_incremental
     assert len(set(run.world.archive.passwords.values())) == 2
 

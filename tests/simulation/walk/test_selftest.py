@@ -7,6 +7,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.access import Actor, Role
+from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.errors import Problem
 from girginosvm.features.backup.policy.records import Selection
 from girginosvm.features.backup.policy.selection import count_vms, selected
@@ -275,3 +276,15 @@ def test_log_entries_grow_no_faster_than_the_nodes():
     on_bench(sequence, node_count=3)
     on_bench(sequence, node_count=9)
     assert entries[9] < 3.6 * entries[3]
+
+
+def test_destination_at_which_the_test_could_not_delete_its_backup_is_left_out():
+    async def sequence(bench):
+        settings = DestinationSettings(kind="local", path="/mnt/vault", shared=True, append_only=True)
+        await bench.cluster.report("StoreDestination", name="vault", settings=settings)
+        await bench.test()
+        assert [line for line in bench.lines("left-out") if "vault is append-only" in line]
+        assert bench.lines("failed") == []
+        await bench.require_clean()
+
+    on_bench(sequence, node_count=1)

@@ -8,7 +8,11 @@ import { h, shape } from "../dom.js";
 // By the page that ends each.
 const BANNERS = {
   restored: { list: "restoreState", permission: "restore.read", isOpen: (row) => row.state === "unconfirmed" },
-  key: { list: "recoveryKeys", permission: "recoverykey.read", isOpen: (key) => key.current && !key.confirmed_at },
+  key: {
+    list: "recoveryKeys",
+    permission: "recoverykey.read",
+    isOpen: (key) => key.waiting || (key.current && !key.confirmed_at),
+  },
 };
 
 function banner(page) {

@@ -32,6 +32,8 @@ function addressOf({ resource, object, node, rule }) {
   if (resource === "rack") return to("racks", object);
   if (resource === "update") return to("updates");
   if (resource === "channel") return to("alerts", "channels");
+  if (resource === "destination") return to("backups", "destinations");
+  if (object === "recovery-key") return to("backups", "key");
   // A witness has no page of its own.
   if (resource === "node" && node) return to("nodes", node);
   return to(...(CLUSTER_PAGES[object] ?? ["cluster"]));

@@ -7,7 +7,7 @@ import { menu } from "../../components/menu.js";
 import { stateMark } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { findText, loadErrorTexts, t, translateMessage } from "../../i18n.js";
+import { bytes, dateTime, findText, loadErrorTexts, t, translateMessage } from "../../i18n.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { backupPage } from "./backup_frame.js";
 import { runningWork } from "./running_work.js";
@@ -26,12 +26,16 @@ const FIELDS_BY_KIND = {
     "ca_cert",
     "insecure",
     "connections",
+    "at",
   ],
   sftp: ["host", "port", "path", "user", "password", "private_key", "host_key", "connections"],
   ftp: ["host", "port", "path", "user", "password", "ca_cert", "insecure", "connections"],
   webdav: ["url", "path", "user", "password", "ca_cert", "insecure", "connections"],
+  rest: ["url", "user", "password", "ca_cert", "insecure"],
   gdrive: ["path", "client_id", "client_secret", "drive_token", "service_account", "shared_drive"],
 };
+const MODES = ["append_only", "read_only"];
+const MARKED_KINDS = ["local", "sftp", "ftp", "webdav", "rest"];
 // The flag that takes each secret on the command line.
 const SECRET_FLAGS = {
   password: "password-file",
@@ -51,7 +55,9 @@ const kindText = (kind) => t(`destination.kind.${kind}`);
 function formOf(kind, current = {}) {
   const overrides = { name: { default: current.name } };
   const placeholders = {};
-  for (const name of FIELDS_BY_KIND[kind]) {
+  // The time of a bucket never changes, and neither does its mode.
+  const fields = [...FIELDS_BY_KIND[kind].filter((name) => name !== "at" || !current.id), ...(current.at ? [] : MODES)];
+  for (const name of fields) {
     const key = `destination-${name}`;
     const override = SECRET_FLAGS[name] ? secret(key, SECRET_FLAGS[name]) : named(key);
     if (findText(`hint.${key}-${kind}`)) override["x-form"].hint = `${key}-${kind}`;
@@ -64,14 +70,18 @@ function formOf(kind, current = {}) {
     if (current.credentials?.includes(name) || (name === "ca_cert" && current.has_ca_cert))
       placeholders[name] = () => t("destination.unchanged");
   }
-  return { only: ["name", ...FIELDS_BY_KIND[kind]], overrides, placeholders };
+  return { only: ["name", ...fields], overrides, placeholders };
 }
 
 const withoutNulls = (values) => Object.fromEntries(Object.entries(values).filter(([, value]) => value !== null));
 
-/** Say whether all nodes can use a destination. */
-async function showAccess({ name, nodes }) {
+/** Say whether all nodes can use a destination, and whether its server has refused a deletion. */
+async function showAccess({ name, nodes, deletion, deletion_problem: problem }) {
   const failed = nodes.filter((node) => !node.ok);
+  if (!failed.length && deletion) {
+    const text = `${t("destination.works", { name })} ${t(`destination.deletion.${deletion}`)}. ${problem}`.trim();
+    return deletion === "refused" ? toast(text) : toast(text, "fault");
+  }
   if (!failed.length) return toast(t(nodes.length ? "destination.works" : "destination.saved", { name }));
   await loadErrorTexts();
   const reasons = failed.map((node) => `${node.node}: ${translateMessage(node.problem_said) ?? node.problem}`);
@@ -110,7 +120,7 @@ const change = (destination) =>
 const test = (destination) =>
   dialogFor(destination, "CheckDestination", "destination-test", {
     formOptions: {
-      without: destination.kind === "local" ? [] : ["create_marker"],
+      without: MARKED_KINDS.includes(destination.kind) && destination.mode !== "read-only" ? [] : ["create_marker"],
       overrides: { create_marker: named("create-marker") },
     },
     done: showAccess,
@@ -118,18 +128,43 @@ const test = (destination) =>
 
 const scan = (destination) =>
   dialogFor(destination, "ScanDestination", "destination-scan", {
-    formOptions: { overrides: { node: { "x-form": { hint: "scan-node", empty: "destination-scan.this-node" } } } },
+    formOptions: {
+      without: destination.kind === "s3" && !destination.at ? [] : ["at"],
+      overrides: {
+        node: { "x-form": { hint: "scan-node", empty: "destination-scan.this-node" } },
+        at: named("destination-at"),
+      },
+    },
   });
 
 const remove = (destination) =>
   dialogFor(destination, "RemoveDestination", "destination-remove", { danger: true, name: destination.name });
 
+function spaceText({ used_bytes: used, free_bytes: free, measured_at: at }) {
+  if (!at) return t("destination.not-measured");
+  const words = { used: bytes(used), free: bytes(free ?? 0), time: dateTime(at) };
+  return t(free === null ? "destination.used" : "destination.used-free", words);
+}
+
+/** An append-only destination counts as safe only after its server has refused a deletion. */
+function deletionMark({ deletion, deletion_tested_at: at }) {
+  const text = t(`destination.deletion.${deletion ?? "unknown"}`);
+  const mark = stateMark(deletion === "refused" ? "done" : "attention", at ? `${text} (${dateTime(at)})` : text);
+  return h("p", { class: "backup-warning" }, mark);
+}
+
 const destinationLine = (destination) =>
   line(
     destination.name,
-    [tag(kindText(destination.kind)), destination.insecure && stateMark("attention", t("destination.insecure"))],
+    [
+      tag(kindText(destination.kind)),
+      destination.mode !== "normal" && tag(t(`destination.mode.${destination.mode}`)),
+      destination.insecure && stateMark("attention", t("destination.insecure")),
+    ],
     [
       detail(h("span", { class: "mono" }, destination.location), destination.user),
+      detail(spaceText(destination)),
+      destination.mode === "append-only" && deletionMark(destination),
       destination.own_disk && h("p", { class: "backup-warning" }, stateMark("attention", t("destination.own-disk"))),
     ],
     [
@@ -158,7 +193,7 @@ export const destinationsPage = () =>
     runningWork((operation) => operation.kind === "backup.scan"),
     loadedList({
       path: "/v1/backup-destinations?limit=1000",
-      tables: ["destination"],
+      tables: ["destination", "destination_space", "destination_deletion"],
       title: t("backups.tab.destinations"),
       lines: (destinations) => destinations.map(destinationLine),
       emptyText: t("destination.none"),

@@ -1,6 +1,6 @@
 // The recovery keys: the list, and the dialogs that show, confirm, add, rotate and remove one.
 import { h } from "../../components/dom.js";
-import { keyedDialog, secret } from "../../components/forms/keyed_dialog.js";
+import { keyedDialog, named, secret } from "../../components/forms/keyed_dialog.js";
 import { detail, line, moreMenu, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { secretDialog } from "../../components/secret_dialog.js";
@@ -16,7 +16,18 @@ const typeKey = (action, key) =>
   keyedDialog(action, key, {}, { formOptions: { overrides: { recovery_key: secret("recovery-key", "key-file") } } });
 const confirmKey = () => typeKey("ConfirmRecoveryKey", "key-confirm");
 const addKey = () => typeKey("AddRecoveryKey", "key-add");
-const rotate = () => keyedDialog("RotateRecoveryKey", "key-rotate", {}, { danger: true });
+const rotate = ({ confirm_first: waits }) =>
+  keyedDialog("RotateRecoveryKey", "key-rotate", {}, { danger: true, text: t(`key-rotate.${waits ? "waits" : "say"}`) });
+const setRotation = ({ confirm_first: current }) =>
+  keyedDialog(
+    "SetKeyRotation",
+    "key-set",
+    {},
+    {
+      formOptions: { overrides: { confirm_first: named("confirm-first", { default: current, isCurrent: true }) } },
+      isReady: (values) => Object.keys(values).length > 0,
+    },
+  );
 const remove = ({ id }) =>
   keyedDialog("RemoveRecoveryKey", "key-remove", { id }, { fixed: { id }, danger: true, name: id });
 
@@ -29,20 +40,28 @@ async function show(id = "") {
 }
 
 function keyLine(key) {
-  const isUnconfirmed = key.current && !key.confirmed_at;
+  const isUnconfirmed = (key.current || key.waiting) && !key.confirmed_at;
+  const use = key.current ? "key.current" : key.waiting ? "key.waiting" : "key.older";
   return line(
     h("span", { class: "mono" }, key.id),
-    [tag(t(key.current ? "key.current" : "key.older")), isUnconfirmed && stateMark("attention", t("key.unconfirmed"))],
+    [tag(t(use)), isUnconfirmed && stateMark("attention", t("key.unconfirmed"))],
     detail(
       t(`key.origin.${key.origin}`, { time: dateTime(key.created_at) }),
       key.confirmed_at && t("key.confirmed", { time: dateTime(key.confirmed_at) }),
+      key.current && !key.confirm_first && t("key.at-once"),
     ),
     [
       changeButton(t("key-show"), "recoverykey.show", () => show(key.id), key.id),
       isUnconfirmed && changeButton(t("key-confirm"), PERMISSION, confirmKey),
-      moreMenu(key.id, [
-        key.current ? ["key-rotate", PERMISSION, rotate] : ["backups.remove", PERMISSION, () => remove(key), true],
-      ]),
+      moreMenu(
+        key.id,
+        key.current
+          ? [
+              ["key-rotate", PERMISSION, () => rotate(key)],
+              ["key-set", PERMISSION, () => setRotation(key)],
+            ]
+          : [["backups.remove", PERMISSION, () => remove(key), true]],
+      ),
     ],
   );
 }
@@ -60,11 +79,11 @@ export const recoveryKeyPage = () =>
   backupPage("key", () => [
     loadedList({
       path: "/v1/backup-keys",
-      tables: ["backup_key"],
+      tables: ["backup_key", "backup_key_rule"],
       title: t("key.title"),
       lines: (keys) => [
         ...(keys.some((key) => key.current) ? [] : [firstKeyLine()]),
-        ...keys.toSorted((a, b) => b.current - a.current).map(keyLine),
+        ...keys.toSorted((a, b) => b.waiting - a.waiting || b.current - a.current).map(keyLine),
       ],
       button: () => changeButton(t("key-add"), PERMISSION, addKey),
       note: t("key.note"),

@@ -85,7 +85,8 @@ def _upload(spec: DestinationSpec, cluster: str, file: Path, progress: ReportPro
         progress(size, 2 * size)
         destination.download(path, copy)
         if not _are_equal(file, copy):
-            destination.delete(path)
+            if spec.may_delete:
+                destination.delete(path)
             raise archive_damaged(file.name, phrase("what was read back differs from what was written"))
         progress(2 * size, 2 * size)
 

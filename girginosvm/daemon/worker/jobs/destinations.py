@@ -1,4 +1,4 @@
-"""Tries destinations."""
+"""Tries and measures destinations."""
 
 from __future__ import annotations
 
@@ -12,20 +12,32 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from girginosvm.backup.stores import Destination, open_destination
+import msgspec
+
+from girginosvm.backup.stores import Destination, deletion, open_destination
 from girginosvm.backup.stores.connections import Connections
 from girginosvm.backup.stores.directory import create_marker, is_on_network
-from girginosvm.backup.stores.files import TransferError, destination_failed
+from girginosvm.backup.stores.files import TEST_DIRECTORY, TransferError, destination_failed
 from girginosvm.backup.stores.rclone_server import resolve_server
 from girginosvm.backup.stores.rclone_settings import port_of
-from girginosvm.core.backup.destination_jobs import HostKey, ReadHostKey, TriedDestination, TryDestination
-from girginosvm.core.backup.destinations import DestinationSpec
+from girginosvm.core.backup.destination_jobs import (
+    HostKey,
+    MeasuredDestination,
+    MeasureDestination,
+    ReadHostKey,
+    TriedDeletion,
+    TriedDestination,
+    TryDeletion,
+    TryDestination,
+)
+from girginosvm.core.backup.destinations import MARKED_KINDS, MARKER_NAME, MARKER_TEXT, DestinationSpec
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.errors import HostError, Invalid
+from girginosvm.core.ids import is_uuid
 from girginosvm.core.texts.phrases import phrase
 
 _TEST_BYTES: Final = 1024 * 1024
-_TEST_REPOSITORY: Final = "girginosvm-test"
+_MEASURING_RETRY_S: Final = 30
 _CLOSING_S: Final = 2  # a server may count a connection for a moment after it was closed
 _CONNECT_TIMEOUT_S: Final = 10
 # The order of rclone before 1.63, which cannot be told the type of the pinned key.
@@ -75,6 +87,8 @@ def _try(job: TryDestination) -> TriedDestination:
             hint=phrase("copy the files there first; to begin at an empty place, add another destination"),
         )
     is_shared = spec.kind == "local" and _prepare_directory(spec, creates_marker=job.creates_marker and spec.may_write)
+    if spec.kind in MARKED_KINDS and job.creates_marker:
+        spec = msgspec.structs.replace(spec, has_marker=False)
     with _open(spec) as destination:
         if not spec.may_write:
             destination.list_directories("")
@@ -83,13 +97,48 @@ def _try(job: TryDestination) -> TriedDestination:
             if _options_without_bucket(spec):  # the server has taken its second mention for a directory
                 reason = phrase("its endpoint contains the bucket {bucket}, so no file is listed", bucket=spec.bucket)
             raise destination_failed(spec.name, reason)
-    return TriedDestination(is_shared)
+        return TriedDestination(is_shared, _find_marker(destination, spec, creates=job.creates_marker))
+
+
+def _find_marker(destination: Destination, spec: DestinationSpec, *, creates: bool) -> bool:
+    """Return whether a server has the marker."""
+    if spec.kind not in MARKED_KINDS:
+        return False
+    if spec.has_marker or destination.has_file(MARKER_NAME):
+        return True
+    if creates and spec.may_write:
+        destination.write(MARKER_NAME, MARKER_TEXT)
+    return creates and spec.may_write
+
+
+def try_deletion(job: TryDeletion, progress: ReportProgress) -> TriedDeletion:
+    """See ``TryDeletion``."""
+    try:
+        with _one_connection(job.destination) if job.destination.kind == "s3" else contextlib.nullcontext():
+            return TriedDeletion(deletion.try_deletion(job.destination))
+    except (TransferError, HostError) as error:
+        return TriedDeletion("unknown", error.detail if isinstance(error, HostError) else str(error))
+
+
+def measure_destination(job: MeasureDestination, progress: ReportProgress) -> MeasuredDestination:
+    """See ``MeasureDestination``. It lists one repository at a time, which needs little memory, and lets other work
+    have its turn at a server with few connections."""
+    with open_destination(job.destination, retry_s=_MEASURING_RETRY_S) as destination:
+        clusters, used_bytes = list(filter(is_uuid, destination.list_directories(""))), 0
+        has_marker = _find_marker(destination, job.destination, creates=not set(clusters).isdisjoint(job.clusters))
+        for directory in (
+            f"{cluster}/{name}" for cluster in clusters for name in destination.list_directories(cluster)
+        ):
+            used_bytes += sum(destination.list_files(directory).values())
+            for name in destination.list_directories(directory):
+                used_bytes += sum(destination.list_files(f"{directory}/{name}", recursive=True).values())
+        return MeasuredDestination(used_bytes, destination.free_bytes(), has_marker)
 
 
 def _has_backups(spec: DestinationSpec, clusters: tuple[str, ...]) -> bool:
     if spec.kind == "local":  # it may have no marker yet, and must not get one if it is refused
         return any(os.path.isdir(Path(spec.path, cluster)) for cluster in clusters)
-    with _open(spec) as destination:
+    with _open(msgspec.structs.replace(spec, has_marker=False)) as destination:
         return not set(clusters).isdisjoint(destination.list_directories(""))
 
 
@@ -110,7 +159,7 @@ def _keeps_files(destination: Destination) -> bool:
     data = secrets.token_bytes(_TEST_BYTES)
     directory, name = "", f"girginosvm-test-{secrets.token_hex(8)}"
     if destination.mode == "append-only":
-        directory, name = f"{_TEST_REPOSITORY}/locks", hashlib.sha256(data).hexdigest()
+        directory, name = f"{TEST_DIRECTORY}/locks", hashlib.sha256(data).hexdigest()
     path = f"{directory}/{name}".lstrip("/")
     destination.write(path, data)
     try:

@@ -39,7 +39,7 @@ def write_backup(job: WriteBackup, progress: ReportProgress) -> WrittenBackup:
     spec, tag = job.repository, f"backup={job.backup}"
     with open_destination(spec.destination, job.bandwidth_bytes_s) as destination, contextlib.ExitStack() as stack:
         repository = Repository.open(destination.repository(spec.path), spec.password, create=True)
-        if job.is_repeated:
+        if job.is_repeated and spec.destination.may_delete:
             repository.forget(snapshot.id for snapshot in repository.snapshots() if tag in snapshot.tags)
         disks = {name: stack.enter_context(open_disk(disk)) for name, disk in job.disks.items()}
         summary = repository.write_snapshot(disks, job.files, job.parent, (f"vm={job.vm_name}", tag), progress)

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from typing import NamedTuple
 
+from girginosvm.core.backup.destinations import restriction
 from girginosvm.core.backup.vm_jobs import DeleteRepository
 from girginosvm.core.errors import HostError
 from girginosvm.core.texts.messages import Message
@@ -203,6 +204,9 @@ class NodePart:
         async with self._case(name) as guest:
 
             async def back_up() -> Message:
+                if not destination.settings.may_delete:  # the test could not remove its backup
+                    reason = restriction(name, destination.mode)
+                    raise StepError("left-out", reason, f"girginosvm backup destination test {name}")
                 # First without a VM: the clean-up could never confirm that a place which it cannot reach is empty.
                 spec = await load_destination(context, destination.id)
                 await context.workers.run(DeleteRepository(spec, f"{context.cluster}/vm/{self._run.id}"))

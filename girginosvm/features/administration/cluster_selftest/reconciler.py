@@ -108,7 +108,8 @@ class ClusterSelftestReconciler:
         destination = await load_destination(context, own.destination)
         keys = await context.read(all_keys)
         for path in sorted({repository_path(context.cluster, own.id, key) for key in keys}):
-            await context.workers.run(DeleteRepository(destination, path))
+            if destination.may_delete:  # its mode may have changed during the test
+                await context.workers.run(DeleteRepository(destination, path))
         await context.propose(ForgetSelftestRepository(id=own.id))
 
 

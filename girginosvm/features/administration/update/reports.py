@@ -21,6 +21,8 @@ from girginosvm.features.administration.update.records import (
     node_updates,
 )
 from girginosvm.features.backup.center_backup.service import request_center_backup
+from girginosvm.features.backup.destination.records import find_destination
+from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.state.tx import Tx
 
@@ -57,6 +59,8 @@ class StartUpdate(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         service.require_no_update(tx)
+        if (destination := find_destination(tx, self.backup_to)) is not None:
+            require_writable(tx, destination.id)
         if self.from_release == self.to_release:
             raise service.installed_error(self.to_release)
         tx.execute("DELETE FROM update_node WHERE true")
@@ -138,8 +142,9 @@ class AdvanceUpdate(Command, frozen=True, kw_only=True):
 
 
 def _back_up(tx: Tx, update: Update, node: str) -> None:
-    """Request the backup. It goes to the node's directory if its destination was removed meanwhile."""
-    destination = tx.value("SELECT id FROM destination WHERE id = ?", (update.backup_to,)) or ""
+    """Request the backup. It goes to the node's directory if its destination is gone or read-only by now."""
+    row = find_destination(tx, update.backup_to)
+    destination = row.id if row and row.settings.may_write else ""
     backup = request_center_backup(tx, node=node, destination=destination)
     service.change_update(tx, backup=backup.name, backup_operation=backup.operation, why="")
 

@@ -102,6 +102,8 @@ class CenterBackupReconciler:
             await asyncio.to_thread(local_files.delete_archive, context.settings.root, row.name)
             return
         destination = await load_destination(context, row.destination)
+        if not destination.may_delete and not row.size_bytes:  # a cancelled archive; it stays if it has arrived
+            return
         job = DeleteArchive(destination=destination, cluster=context.cluster, name=row.name)
         if not await context.workers.run(job) and not row.taken_at_ms:
             raise backup_missing(row.name)

@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.core.backup.archives import archive_name
 from girginosvm.features.backup.center_backup.records import StoredBackup, select_backups
 from girginosvm.features.backup.deleted import service as deleted
+from girginosvm.features.backup.destination.service import may_write, require_writable
 from girginosvm.features.cluster.membership.service import membership_of
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.shared.restore_pause import is_paused
@@ -23,6 +24,8 @@ def request_center_backup(tx: Tx, *, node: str, destination: str = "", policy: s
     When the backup is complete, those of ``policy`` on that destination are deleted except for the newest ``keep``;
     0 keeps all. If it fails, its operation has the reason, and its row is deleted.
     """
+    if destination:
+        require_writable(tx, destination)
     backup = tx.new_id()
     name = archive_name(tx.log_time_ms, backup)
     operation = operations.start(
@@ -43,6 +46,8 @@ def insert_backup(tx: Tx, backup: str, name: str, node: str, **columns: str | in
 
 def remove_center_backup(tx: Tx, backup: StoredBackup) -> str:
     """Delete an archive, and return the ID of the operation. At a destination, its file stays for some days."""
+    if backup.destination:
+        require_writable(tx, backup.destination)
     operation = start_deletion(tx, backup)
     if backup.destination and backup.state == "ready" and deleted.is_delayed(tx, backup.destination):
         operations.finish(tx, backup.id, DELETION)
@@ -73,6 +78,8 @@ def backups_of_policy(tx: Tx, policy: str, destination: str) -> list[StoredBacku
 
 def apply_retention(tx: Tx, newest: StoredBackup) -> None:
     """Delete the backups of its policy that a complete backup makes superfluous."""
+    if newest.destination and not may_write(tx, newest.destination):  # it has become read-only meanwhile
+        return
     if newest.policy and newest.keep and not is_paused(tx):
         others = [row for row in backups_of_policy(tx, newest.policy, newest.destination) if row.id != newest.id]
         for backup in others[newest.keep - 1 :]:

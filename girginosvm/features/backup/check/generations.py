@@ -12,16 +12,28 @@ from typing import Final
 
 from girginosvm.core.backup.destinations import RecoveryKey
 from girginosvm.features.backup.check.wishes import is_full
-from girginosvm.features.backup.destination.service import repository_path
+from girginosvm.features.backup.destination.service import may_delete, repository_path
 from girginosvm.features.backup.vm_backup.records import BackupRun
 from girginosvm.state.records import Database
 
 _NUMBER: Final = re.compile(r"\.n([0-9]{1,6})(?:\.|$)")
+_NEEDS_REPAIR: Final = """SELECT 1 FROM repository_schedule
+WHERE destination = ? AND repository = ? AND place IN ('', ?) AND needs_repair"""
 _PATHS: Final = "SELECT DISTINCT repository FROM vm_backup WHERE vm = ? AND +destination = ? ORDER BY repository"
 
 
 def repository_for(db: Database, cluster: str, run: BackupRun, key: RecoveryKey) -> str:
     """Return the path of the repository that a run writes to. A repeated attempt gets the same one."""
     numbers = (_NUMBER.search(path) for path in db.column(_PATHS, (run.vm, run.destination)))
-    number = max((int(match[1]) for match in numbers if match), default=1) + is_full(db, run.id)
+    number = max((int(match[1]) for match in numbers if match), default=1)
+    number += is_full(db, run.id) or _stays_damaged(db, run, _path(cluster, run, number, key))
+    return _path(cluster, run, number, key)
+
+
+def _stays_damaged(db: Database, run: BackupRun, path: str) -> bool:
+    """Whether a repository has damage that new backups would share, and that the cluster may not repair."""
+    return not may_delete(db, run.destination) and bool(db.value(_NEEDS_REPAIR, (run.destination, path, run.node)))
+
+
+def _path(cluster: str, run: BackupRun, number: int, key: RecoveryKey) -> str:
     return repository_path(cluster, run.vm if number == 1 else f"{run.vm}.n{number}", key)

@@ -15,6 +15,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.check import service
 from girginosvm.features.backup.check.records import WEEK_MS, BackupCheck, Site, backups_at, find_check, schedule_of
 from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.destination.service import may_delete
 from girginosvm.features.backup.vm_backup.records import find_backup, get_backup
 from girginosvm.features.backup.vm_backup.reports import MAX_ATTEMPTS, Failure, NodeId, work_ended
 from girginosvm.features.backup.vm_backup.service import (
@@ -172,12 +173,13 @@ class ReportBackupCheck(Command, frozen=True, kw_only=True):
 
     def _record_result(self, tx: Tx, check: BackupCheck) -> None:
         """Mark the backups of which everything has been read now, and plan the next weekly check."""
-        schedule = replace(schedule_of(tx, check.site), failed=False, needs_repair=False)
+        stays_damaged = self.needs_repair and not may_delete(tx, check.destination)
+        schedule = replace(schedule_of(tx, check.site), failed=False, needs_repair=stays_damaged)
         verified_index = self.examined_index if check.part in (WHOLE, ONE_BACKUP) else 0
         verified_index = schedule.round_index if check.part == PARTS else verified_index
         stored = backups_at(tx, check.site)
         intact = [each.id for each in stored if each.created_index <= verified_index and each.id not in self.damaged]
-        clear_damage(tx, [each.id for each in stored if each.damage == MAY_SHARE_DAMAGE])
+        clear_damage(tx, [each.id for each in stored if each.damage == MAY_SHARE_DAMAGE and not stays_damaged])
         if intact:
             mark_verified(tx, intact)
             _log(tx, check, "vm.backups-verified", count=len(intact))

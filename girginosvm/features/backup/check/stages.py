@@ -60,6 +60,11 @@ class CheckStages:
             found = await context.workers.run(job, operation=check.operation)
         examined_index = max((backup.created_index for backup in backups), default=0)
         self._note_damage(backups, found.damaged)
+        if (
+            not repository.destination.may_delete
+        ):  # no repair and no prune; after damage, backups begin a new repository
+            self._report = replace(self._report, examined_index=examined_index, needs_repair=found.needs_repair)
+            return
         if found.needs_repair:
             # The backups that the repair may still save are not marked yet.
             notice = replace(self._report, damaged=(), examined_index=examined_index, needs_repair=True, is_last=False)

@@ -8,12 +8,13 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.backup.destinations import DestinationSettings
-from girginosvm.core.errors import Conflict, InUse, field_error
+from girginosvm.core.errors import Conflict, InUse, Invalid, field_error
 from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination import records
-from girginosvm.features.backup.destination.service import DestinationRef, record_mode
+from girginosvm.features.backup.destination.service import DestinationRef, store_settings
+from girginosvm.features.backup.destination.validation import parse_time
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
@@ -42,18 +43,20 @@ class StoreDestination(Command, frozen=True, kw_only=True):
 
     def needs_version(self) -> int:
         settings = self.settings
-        return 2 if settings.bucket_in_host or settings.connections or settings.mode != "normal" else 1
+        is_new = settings.bucket_in_host or settings.connections or settings.has_marker or settings.kind == "rest"
+        return 2 if is_new or settings.mode != "normal" else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         _require_free_name(tx, self.name, self.id)
+        if self.settings.at_ms > tx.log_time_ms:  # the bucket would still change
+            detail = phrase("the time {time} has not come yet; without a zone it is UTC", time=self.settings.at)
+            raise Invalid("destination-invalid", detail, errors=(field_error("/at", detail),))
         settings = msgspec.json.encode(self.settings).decode()
         secrets = msgspec.json.encode(self.secrets, order="sorted").decode()
         if self.id:
-            former = records.get_destination(tx, self.id)
-            destination, kind = former.id, "destination.changed"
-            sql = "UPDATE destination SET name = ?, settings = ?, secrets = ? WHERE id = ?"
-            tx.execute(sql, (self.name, settings, secrets, destination))
-            record_mode(tx, former)
+            destination, kind = records.get_destination(tx, self.id).id, "destination.changed"
+            tx.execute("UPDATE destination SET name = ?, secrets = ? WHERE id = ?", (self.name, secrets, destination))
+            store_settings(tx, records.get_destination(tx, destination), self.settings)
         else:
             destination, kind = tx.new_id(), "destination.added"
             tx.insert(
@@ -68,6 +71,20 @@ class StoreDestination(Command, frozen=True, kw_only=True):
             )
         tx.event(kind, "destination", destination, event_text(kind, name=self.name, location=self.settings.location))
         return {"destination": destination}
+
+
+def destination_at(tx: Tx, destination: str, time: str) -> str:
+    """Return the ID of a read-only destination that shows a bucket as it was at a time. It is added if necessary."""
+    row = records.get_destination(tx, destination)
+    if row.kind != "s3":
+        detail = phrase("destination {name} is no S3 bucket, so it has no earlier versions", name=row.name)
+        raise Invalid("destination-invalid", detail, errors=(field_error("/at", detail),))
+    settings = msgspec.structs.replace(row.settings, at_ms=parse_time(time), append_only=False, read_only=True)
+    if known := [each for each in records.all_destinations(tx) if each.settings.location == settings.location]:
+        return known[0].id
+    digits = "".join(filter(str.isdigit, settings.at))
+    name = f"{row.name[:44].rstrip('-')}-at-{digits[:8]}-{digits[8:]}"
+    return StoreDestination(name=name, settings=settings, secrets=row.sealed_secrets).apply(tx)["destination"]
 
 
 @action(

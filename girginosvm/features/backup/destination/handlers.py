@@ -3,18 +3,29 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from typing import Any, Final, TypeVar
 
 import msgspec
 
 from girginosvm.core.access import Actor
-from girginosvm.core.backup.destination_jobs import ReadHostKey, TryDestination
+from girginosvm.core.backup.destination_jobs import ReadHostKey, TriedDeletion, TryDeletion, TryDestination
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.backup.jobs import Job
-from girginosvm.core.errors import HostError, Problem, SafetyCheckFailed, Unavailable, field_error
+from girginosvm.core.errors import (
+    HostError,
+    NoQuorum,
+    OutcomeUnknown,
+    Problem,
+    SafetyCheckFailed,
+    Unavailable,
+    field_error,
+)
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.backup.destination import records, requests, service
 from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.destination.reconciler import request_measurement
+from girginosvm.features.backup.destination.reports import ReportDestination
 from girginosvm.features.backup.destination.responses import CheckedDestination, DestinationAccess
 from girginosvm.features.backup.destination.validation import fingerprint_of, with_changes
 from girginosvm.features.cluster.node.other_nodes import ask_node
@@ -30,15 +41,12 @@ _NODE_TIMEOUT_S: Final = _JOB_TIMEOUT_S + _CATCH_UP_S + 2
 _POLL_S: Final = 0.05
 # The name of each type of host key in the files of OpenSSH.
 _KEY_FILES: Final = {"ssh-rsa": "rsa", "ssh-ed25519": "ed25519"}
-# The clusters that have intact backups at a destination. With a node as ?2, only those on its own disk.
-_CLUSTERS_SQL: Final = """SELECT cluster FROM vm_backup
-WHERE destination = ?1 AND ?2 IN ('', node) AND snapshot <> '' AND damage = ''
-UNION SELECT cluster FROM center_backup WHERE destination = ?1 AND ?2 IN ('', node) AND state = 'ready'"""
 
 
 async def add_destination(context: NodeContext, request: requests.AddDestination, actor: Actor) -> CheckedDestination:
     """Store a new destination that works on this node, and try it on the others."""
-    spec = with_changes(DestinationSpec(id="", name=request.name, kind=request.kind), _given_fields(request))
+    given = _given_fields(request) | {"at": request.at}
+    spec = with_changes(DestinationSpec(id="", name=request.name, kind=request.kind), given)
     # If the name is taken, the command is refused, or it repeats the answer to its idempotency key.
     if await context.read(lambda reader: records.find_destination(reader, spec.name)) is None:
         spec = await _try_settings(context, service.on_this_node(context, spec), is_new_place=True)
@@ -56,12 +64,12 @@ async def set_destination(context: NodeContext, request: requests.SetDestination
     given = _given_fields(request)
     spec = msgspec.structs.replace(with_changes(old, given), name=request.name or old.name)
     if given in ({}, {"read_only": True}):
-        return await _describe(context, await _propose(spec), [])
-    is_new_place = spec.path != old.path
+        return await _describe(context, await _propose(context, spec), [])
+    is_new_place = spec.location != old.location
     clusters: tuple[str, ...] = ()
-    if spec.location != old.location:  # at a mistyped place, checks and scans would take all backups for lost
+    if is_new_place:  # at a mistyped place, checks and scans would take all backups for lost
         node = context.node if old.kind == "local" and not old.shared else ""
-        clusters = tuple(await context.read(lambda reader: reader.column(_CLUSTERS_SQL, (old.id, node))))
+        clusters = await context.read(lambda reader: records.clusters_with_backups(reader, old.id, node))
     return await _store(context, await _try_settings(context, spec, is_new_place, clusters), actor, is_new_place)
 
 
@@ -69,7 +77,10 @@ async def check_destination(
     context: NodeContext, request: requests.CheckDestination, actor: Actor
 ) -> CheckedDestination:
     """Try a destination on all nodes. Raises HostError ``destination-failed`` if one of them cannot use it."""
-    results = await _check_nodes(context, request.destination, actor, request.create_marker, with_this_node=True)
+    results, deletion = await asyncio.gather(
+        _check_nodes(context, request.destination, actor, request.create_marker, with_this_node=True),
+        _try_deletion(context, request.destination),
+    )
     if failed := [result for result in results if not result.ok]:
         reasons = (
             phrase("{subject}: {reason}", subject=result.node, reason=result.problem_said or result.problem)
@@ -82,7 +93,7 @@ async def check_destination(
             reasons=clauses(reasons),
         )
         raise HostError("destination-failed", detail)
-    return await _describe(context, request.destination, results)
+    return await _describe(context, request.destination, results, deletion)
 
 
 async def check_access(context: NodeContext, request: requests.CheckAccess, actor: Actor) -> DestinationAccess:
@@ -98,6 +109,7 @@ async def check_access(context: NodeContext, request: requests.CheckAccess, acto
         await _run(context, spec, TryDestination(spec, request.create_marker))
     except Problem as problem:
         return _failure(context.node_name, problem)
+    request_measurement(context, spec.id)
     return DestinationAccess(node=context.node_name, ok=True)
 
 
@@ -109,13 +121,30 @@ def _given_fields(request: requests.DestinationFields) -> dict[str, Any]:
 async def _try_settings(
     context: NodeContext, spec: DestinationSpec, is_new_place: bool, clusters: tuple[str, ...] = ()
 ) -> DestinationSpec:
-    """Return the destination with what only this test finds out: the host key, and whether a directory is shared."""
+    """Return the destination with what only this test finds out: the host key, the marker, a shared directory."""
     if spec.kind == "sftp" and " " not in spec.host_key:
         spec = msgspec.structs.replace(spec, host_key=await _confirmed_host_key(context, spec))
     if is_new_place:
         spec = msgspec.structs.replace(spec, shared=False)
     tried = await _run(context, spec, TryDestination(spec, creates_marker=is_new_place, clusters=clusters))
-    return msgspec.structs.replace(spec, shared=tried.is_shared)
+    return msgspec.structs.replace(spec, shared=tried.is_shared, has_marker=tried.has_marker)
+
+
+async def _try_deletion(context: NodeContext, destination: str) -> TriedDeletion | None:
+    """Find out and record whether the server of an append-only destination refuses a deletion."""
+    row = await context.read(lambda reader: records.get_destination(reader, destination))
+    if row.mode != "append-only":
+        return None
+    spec = service.on_this_node(context, service.to_spec(row, context.decrypt))
+    try:
+        tried = await _run(context, spec, TryDeletion(spec))
+    except HostError as error:
+        tried = TriedDeletion("unknown", error.detail)
+    with contextlib.suppress(NoQuorum, OutcomeUnknown, Unavailable):  # a test needs no quorum
+        await context.propose(
+            ReportDestination(id=row.id, node=context.node, revision=row.revision, deletion=tried.result)
+        )
+    return tried
 
 
 async def _confirmed_host_key(context: NodeContext, spec: DestinationSpec) -> str:
@@ -147,17 +176,22 @@ async def _run(context: NodeContext, spec: DestinationSpec, job: Job[R]) -> R:
         raise HostError("destination-failed", detail) from None
 
 
-async def _propose(spec: DestinationSpec) -> str:
+async def _propose(context: NodeContext, spec: DestinationSpec) -> str:
+    settings = await context.read(lambda reader: service.storable(reader, spec.settings))
     result = await propose_as_user(
-        StoreDestination(id=spec.id, name=spec.name, settings=spec.settings, secrets=spec.secrets)
+        StoreDestination(id=spec.id, name=spec.name, settings=settings, secrets=spec.secrets)
     )
     return str(result["destination"])
 
 
 async def _store(context: NodeContext, spec: DestinationSpec, actor: Actor, is_new_place: bool) -> CheckedDestination:
-    destination = await _propose(spec)
-    others = await _check_nodes(context, destination, actor, is_new_place, with_this_node=False)
-    return await _describe(context, destination, [DestinationAccess(node=context.node_name, ok=True), *others])
+    destination = await _propose(context, spec)
+    others, deletion = await asyncio.gather(
+        _check_nodes(context, destination, actor, is_new_place, with_this_node=False),
+        _try_deletion(context, destination),
+    )
+    results = [DestinationAccess(node=context.node_name, ok=True), *others]
+    return await _describe(context, destination, results, deletion)
 
 
 async def _check_nodes(
@@ -181,7 +215,9 @@ def _failure(node: str, problem: Problem) -> DestinationAccess:
     return DestinationAccess(node=node, ok=False, problem=problem.detail, problem_said=problem.detail_message)
 
 
-async def _describe(context: NodeContext, destination: str, nodes: list[DestinationAccess]) -> CheckedDestination:
+async def _describe(
+    context: NodeContext, destination: str, nodes: list[DestinationAccess], deletion: TriedDeletion | None = None
+) -> CheckedDestination:
     row, key = await context.read(lambda db: (records.get_destination(db, destination), records.current_key(db)))
     return CheckedDestination(
         id=row.id,
@@ -190,6 +226,8 @@ async def _describe(context: NodeContext, destination: str, nodes: list[Destinat
         own_disk=row.is_on_own_disk,
         key_confirmed=bool(key and key.confirmed_at_ms),
         nodes=sorted(nodes, key=lambda result: result.node),
+        deletion=deletion.result if deletion else None,
+        deletion_problem=deletion.problem if deletion else "",
     )
 
 

@@ -10,7 +10,7 @@ import msgspec
 from girginosvm.features.backup.destination import records
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
-from girginosvm.features.backup.destination.service import to_spec
+from girginosvm.features.backup.destination.service import storable, to_spec
 from girginosvm.state.records import Database
 
 _MAX_NAME_LENGTH: Final = 63
@@ -39,4 +39,4 @@ def as_new_destination(db: Database, command: StoreDestination) -> StoreDestinat
     while name in known:
         number += 1
         name = f"{command.name[: _MAX_NAME_LENGTH - len(str(number)) - 1]}-{number}"
-    return msgspec.structs.replace(command, name=name)
+    return msgspec.structs.replace(command, name=name, settings=storable(db, command.settings))

@@ -19,11 +19,13 @@ from girginosvm.features.shared.user_commands import propose_as_user
 
 
 async def show_key(context: NodeContext, request: requests.ShowRecoveryKey, actor: Actor) -> ShownRecoveryKey:
-    """Return a key after its display was recorded.
+    """Return a key after its display was recorded. Without an ID, it is the one that the user has to save next.
 
     Root on the node also gets it without a quorum, when it is needed most; root could read it from the files anyway.
     """
-    key = await (service.load_key(context, request.id) if request.id else service.ensure_key(context))
+    waiting = None if request.id else await context.read(records.waiting_key)
+    wanted = waiting.id if waiting else request.id
+    key = await (service.load_key(context, wanted) if wanted else service.ensure_key(context))
     try:
         await propose_as_user(RecordKeyDisplay(id=key.id))
     except (NoQuorum, OutcomeUnknown, Unavailable):

@@ -21,13 +21,20 @@ def find_id(reader: Reader, text: str) -> str | None:
     return row.id if row else None
 
 
-def _to_destination(row: records.StoredDestination) -> Destination:
-    settings = row.settings
+def _to_destination(reader: Reader, row: records.StoredDestination) -> Destination:
+    settings, space, test = row.settings, records.space_of(reader, row.id), records.deletion_test_of(reader, row.id)
     values = msgspec.structs.asdict(settings) | {
         "id": row.id,
         "name": row.name,
         "location": settings.location,
         "mode": settings.mode,
+        "at": settings.at or None,
+        "has_marker": settings.has_marker or row.kind == "local",
+        "deletion": test.result if test else None,
+        "deletion_tested_at": rfc3339(test.tested_at_ms) if test else None,
+        "used_bytes": sum(each.used_bytes for each in space) if space else None,
+        "free_bytes": min((each.free_bytes for each in space if each.free_bytes is not None), default=None),
+        "measured_at": rfc3339(min(each.measured_at_ms for each in space)) if space else None,
         "port": settings.port or None,
         "host_key": settings.host_key and fingerprint_of(settings.host_key),
         "has_ca_cert": bool(settings.ca_cert),
@@ -38,10 +45,12 @@ def _to_destination(row: records.StoredDestination) -> Destination:
     return msgspec.convert(values, Destination)
 
 
-def _to_key(row: records.StoredKey) -> ListedRecoveryKey:
+def _to_key(reader: Reader, row: records.StoredKey) -> ListedRecoveryKey:
     return ListedRecoveryKey(
         id=row.id,
         current=row.is_current,
+        waiting=row == records.waiting_key(reader),
+        confirm_first=records.confirms_first(reader),
         origin=row.origin,
         created_at=rfc3339(row.created_at_ms),
         confirmed_at=rfc3339(row.confirmed_at_ms) if row.confirmed_at_ms else None,
@@ -61,7 +70,7 @@ class ListDestinations(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Destinations:
         request, columns = msgspec.structs.replace(self, sort=self.sort or "name"), {"name": "name", "kind": "kind"}
         rows, cursor = load_page(records.StoredDestination, reader, "SELECT * FROM destination", columns, request)
-        return Destinations([_to_destination(row) for row in rows], cursor, reader.applied_index)
+        return Destinations([_to_destination(reader, row) for row in rows], cursor, reader.applied_index)
 
 
 @action(
@@ -78,7 +87,7 @@ class ShowDestination(Query, frozen=True, kw_only=True):
     destination: DestinationRef
 
     def fetch(self, reader: Reader) -> Destination:
-        return _to_destination(records.get_destination(reader, self.destination))
+        return _to_destination(reader, records.get_destination(reader, self.destination))
 
 
 @action(
@@ -95,7 +104,7 @@ class ListRecoveryKeys(ListQuery, frozen=True, kw_only=True):
         request = msgspec.structs.replace(self, sort=self.sort or "-current")
         columns = {"id": "id", "current": "is_current", "origin": "origin"}
         rows, cursor = load_page(records.StoredKey, reader, "SELECT * FROM backup_key", columns, request)
-        return RecoveryKeys([_to_key(row) for row in rows], cursor, reader.applied_index)
+        return RecoveryKeys([_to_key(reader, row) for row in rows], cursor, reader.applied_index)
 
 
 @action(
@@ -111,4 +120,4 @@ class DescribeRecoveryKey(Query, frozen=True, kw_only=True):
     id: KeyId
 
     def fetch(self, reader: Reader) -> ListedRecoveryKey:
-        return _to_key(records.get_key(reader, self.id))
+        return _to_key(reader, records.get_key(reader, self.id))

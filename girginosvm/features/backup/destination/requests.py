@@ -25,10 +25,11 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     host: Annotated[_Text | None, field("ftp, sftp: name or address of the server.")] = None
     port: Annotated[Annotated[int, field("", ge=1, le=65535)] | None, field("ftp, sftp: its port.")] = None
     url: Annotated[
-        _Text | None, field("webdav: address of the directory. s3: of the service, unless it is AWS.", flag="endpoint")
+        _Text | None,
+        field("webdav, rest: address of the directory. s3: of the service, unless it is AWS.", flag="endpoint"),
     ] = None
-    user: Annotated[_Text | None, field("ftp, sftp, webdav: user name.")] = None
-    password: Annotated[_Text | None, field("ftp, sftp, webdav: password.", secret="seal")] = None
+    user: Annotated[_Text | None, field("ftp, sftp, webdav, rest: user name.")] = None
+    password: Annotated[_Text | None, field("ftp, sftp, webdav, rest: password.", secret="seal")] = None
     private_key: Annotated[
         _File | None, field("sftp: private key without a passphrase.", secret="seal", file="private-key")
     ] = None
@@ -49,11 +50,11 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
         _File | None, field("gdrive: key of a service account, JSON.", secret="seal", file="service-account")
     ] = None
     shared_drive: Annotated[_Text | None, field("gdrive: ID of a shared drive.")] = None
-    ca_cert: Annotated[_File | None, field("ftp, s3, webdav: certificate of the server's CA, PEM.", file="ca-cert")] = (
-        None
-    )
+    ca_cert: Annotated[
+        _File | None, field("ftp, s3, webdav, rest: certificate of the server's CA, PEM.", file="ca-cert")
+    ] = None
     insecure: Annotated[
-        bool | None, field("ftp, s3, webdav: connect without TLS. Others can then read the credentials.")
+        bool | None, field("ftp, s3, webdav, rest: connect without TLS. Others can then read the credentials.")
     ] = None
     connections: Annotated[
         Annotated[int, field("", ge=0, le=100)] | None,
@@ -80,10 +81,12 @@ class DestinationFields(AgentRequest, frozen=True, kw_only=True):
     ),
 )
 class AddDestination(DestinationFields, frozen=True, kw_only=True):
-    """It is added only if the connected node can write, read and delete a file there. Then all other nodes try that."""
+    """It is added only if the connected node can write, read and delete a file there. Then all other nodes try that.
+    A read-only destination is only listed."""
 
     name: Name
-    kind: Annotated[DestinationKind, field("How it is reached.")]
+    kind: Annotated[DestinationKind, field("How it is reached; rest is restic's REST server.")]
+    at: Annotated[_Text | None, field("s3: only read, and show a versioned bucket as it was at this time.")] = None
 
 
 @action(
@@ -103,7 +106,7 @@ class SetDestination(DestinationFields, frozen=True, kw_only=True):
 
 
 _CreatesMarker = Annotated[
-    bool, field("For a directory: create it and its marker file where they are missing, as on a new node.")
+    bool, field("Create the marker file where it is missing, and a directory, too, as on a new node.")
 ]
 
 
@@ -115,7 +118,8 @@ _CreatesMarker = Annotated[
     response=CheckedDestination,
 )
 class CheckDestination(AgentRequest, frozen=True, kw_only=True):
-    """It fails if one node cannot do that, and names the reason of each."""
+    """It fails if one node cannot do that, and names the reason of each. At an append-only destination, it also tries
+    whether the server refuses a deletion. Afterwards the space is measured again."""
 
     destination: DestinationRef
     create_marker: _CreatesMarker = False
@@ -146,7 +150,7 @@ class ShowRecoveryKey(AgentRequest, frozen=True, kw_only=True):
     """Keep it outside the cluster: without it, no backup can be restored after the cluster is lost. Each display is
     recorded as an event."""
 
-    id: Annotated[str, field("ID of an older key; empty: the current one.", max_length=64)] = ""
+    id: Annotated[str, field("ID of a key; empty: the newest one of this cluster.", max_length=64)] = ""
 
 
 @action(
@@ -191,7 +195,7 @@ class AddRecoveryKey(AgentRequest, frozen=True, kw_only=True):
     status=201,
 )
 class RotateRecoveryKey(AgentRequest, frozen=True, kw_only=True):
-    """The next backup of each VM begins a new repository, and sends all its data. Older backups still need the older
-    key, so keep your copy of it."""
+    """The new key is used once you have confirmed it, unless `backup key set` says otherwise. The next backup of each
+    VM then begins a new repository, and sends all its data. Older backups still need the older key, so keep it."""
 
     idempotent = True

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.backup.destinations import DestinationKind, DestinationMode
+from girginosvm.core.backup.destinations import Deletion, DestinationKind, DestinationMode
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.destination.records import KeyOrigin
 
@@ -12,7 +12,12 @@ from girginosvm.features.backup.destination.records import KeyOrigin
 class Destination(msgspec.Struct, frozen=True, kw_only=True):
     """``credentials``: the names of the secrets that are stored. ``host_key``: the fingerprint of the pinned key.
     ``own_disk``: it is a directory on no network file system, so other nodes cannot restore from it.
-    ``connections``: how many each node may open to it; 0 is no limit. ``mode``: what the cluster may do there."""
+    ``connections``: how many each node may open to it; 0 is no limit. ``mode``: what the cluster may do there.
+    ``at``: the time at which a bucket is read. ``has_marker``: it is used only while it has the marker file.
+
+    ``deletion``: what the server of an append-only one has done with the deletion of a test file. ``used_bytes``: the
+    backups of all clusters there, without old versions. Where each node has a directory, it is their sum,
+    ``free_bytes`` is the least of a node, and ``measured_at`` the oldest time."""
 
     id: str
     name: str
@@ -36,6 +41,13 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True):
     mode: DestinationMode
     append_only: bool
     read_only: bool
+    at: str | None
+    has_marker: bool
+    deletion: Deletion | None
+    deletion_tested_at: str | None
+    used_bytes: int | None
+    free_bytes: int | None
+    measured_at: str | None
     own_disk: bool
     credentials: list[str]
     created_at: str
@@ -59,7 +71,10 @@ class DestinationAccess(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CheckedDestination(msgspec.Struct, frozen=True, kw_only=True):
-    """A destination with the result of each node. ``key_confirmed``: a copy of the recovery key is confirmed."""
+    """A destination with the result of each node. ``key_confirmed``: a copy of the recovery key is confirmed.
+
+    ``deletion``: what the server of an append-only one has just done with the deletion of a test file.
+    """
 
     id: str
     name: str
@@ -67,13 +82,18 @@ class CheckedDestination(msgspec.Struct, frozen=True, kw_only=True):
     own_disk: bool
     key_confirmed: bool
     nodes: list[DestinationAccess]
+    deletion: Deletion | None = None
+    deletion_problem: str = ""
 
 
 class ListedRecoveryKey(msgspec.Struct, frozen=True, kw_only=True):
-    """``current``: new backups use it. ``confirmed_at``: when an administrator has shown to have a copy."""
+    """``current``: new backups use it. ``waiting``: they will once it is confirmed. ``confirmed_at``: when an
+    administrator has shown to have a copy. ``confirm_first``: the cluster's setting, that a rotated key waits."""
 
     id: str
     current: bool
+    waiting: bool
+    confirm_first: bool
     origin: KeyOrigin
     created_at: str
     confirmed_at: str | None

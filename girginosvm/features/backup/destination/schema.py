@@ -20,4 +20,20 @@ CREATE UNIQUE INDEX backup_key_current ON backup_key (is_current) WHERE is_curre
 """,
         level=3,
     ),
+    # ``node`` is empty unless each node has a directory of its own. ``backup_key_rule`` has a row if a rotated key is
+    # used only after its confirmation.
+    SchemaChange(
+        2,
+        """
+CREATE TABLE destination_space (
+  destination TEXT NOT NULL, node TEXT NOT NULL, used_bytes INTEGER NOT NULL, free_bytes INTEGER,
+  measured_at_ms INTEGER NOT NULL, PRIMARY KEY (destination, node)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE destination_deletion (
+  destination TEXT PRIMARY KEY, result TEXT NOT NULL, tested_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_key_rule (confirm_first INTEGER PRIMARY KEY CHECK (confirm_first = 1)) STRICT;
+""",
+        level=4,
+    ),
 )

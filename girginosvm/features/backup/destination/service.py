@@ -7,7 +7,7 @@ from typing import Annotated
 
 import msgspec
 
-from girginosvm.core.backup.destinations import DestinationSpec, RecoveryKey, restriction
+from girginosvm.core.backup.destinations import DestinationSettings, DestinationSpec, RecoveryKey, restriction
 from girginosvm.core.backup.recovery_keys import generate_key, key_id
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
@@ -18,6 +18,7 @@ from girginosvm.features.backup.destination.records import KeyOrigin, StoredDest
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 DestinationRef = Annotated[
     str, field("Destination, by name or ID.", resource="destination", min_length=1, max_length=63)
@@ -57,17 +58,25 @@ def _restricted(row: StoredDestination) -> Conflict:
 def make_read_only(tx: Tx, destination: str) -> None:
     """Let the cluster change nothing at a destination from now on. Only a command of feature level 4 may call this."""
     row = records.get_destination(tx, destination)
-    settings = msgspec.json.encode(msgspec.structs.replace(row.settings, read_only=True)).decode()
-    tx.execute("UPDATE destination SET settings = ? WHERE id = ?", (settings, row.id))
-    record_mode(tx, row)
+    store_settings(tx, row, msgspec.structs.replace(row.settings, read_only=True))
 
 
-def record_mode(tx: Tx, former: StoredDestination) -> None:
-    """Write an event if the mode of a destination is no longer that of this row."""
-    row = records.get_destination(tx, former.id)
-    if row.mode != former.mode:
-        kind = f"destination.{row.mode}"
+def store_settings(tx: Tx, row: StoredDestination, settings: DestinationSettings) -> None:
+    """Change the settings of a destination. What is known about the former place or key is forgotten."""
+    tx.execute("UPDATE destination SET settings = ? WHERE id = ?", (msgspec.json.encode(settings).decode(), row.id))
+    if settings.location != row.settings.location or settings.shared != row.settings.shared:
+        tx.execute("DELETE FROM destination_space WHERE destination = ?", (row.id,))
+    if msgspec.structs.replace(row.settings, has_marker=settings.has_marker) != settings:
+        tx.execute("DELETE FROM destination_deletion WHERE destination = ?", (row.id,))
+    if settings.mode != row.mode:
+        kind = f"destination.{settings.mode}"
         tx.event(kind, "destination", row.id, event_text(kind, name=row.name))
+
+
+@since(level=4, before=lambda db, settings: msgspec.structs.replace(settings, has_marker=False))
+def storable(db: Database, settings: DestinationSettings) -> DestinationSettings:
+    """Return the settings, without the marker below feature level 4. The first measurement finds it again."""
+    return settings
 
 
 async def load_destination(context: NodeContext, destination: str) -> DestinationSpec:

@@ -19,6 +19,7 @@ from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.parsing.pem import clean_pem, parse_ca_cert
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase, reason_of
+from girginosvm.features.shared.timestamps import parse_time_ms
 
 SECRETS: Final = ("password", "private_key", "secret_key", "client_secret", "drive_token", "service_account")
 # The fields that each kind needs, and those that it may have.
@@ -26,8 +27,9 @@ _FIELDS: Final = {
     "local": ("path", ""),
     "ftp": ("host user password", "port path ca_cert insecure connections"),
     "sftp": ("host user", "port path password private_key host_key connections"),
-    "s3": ("bucket access_key secret_key", "url bucket_in_host region path ca_cert insecure connections"),
+    "s3": ("bucket access_key secret_key", "url bucket_in_host region path ca_cert insecure connections at"),
     "webdav": ("url", "user password path ca_cert insecure connections"),
+    "rest": ("url", "user password ca_cert insecure"),
     "gdrive": ("path", "client_id client_secret drive_token service_account shared_drive"),
 }
 _MODES: Final = ("append_only", "read_only")
@@ -36,6 +38,7 @@ _SIGN_INS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "sftp": {"password": (), "private_key": ()},
     "gdrive": {"drive_token": ("client_id", "client_secret"), "service_account": ("shared_drive",)},
 }
+_YEAR_3000_MS: Final = 32_503_680_000_000
 _HOST_NAME: Final = re.compile(r"[a-z0-9_]([a-z0-9_.-]{0,251}[a-z0-9])?")
 _WORD: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
 _HOST_LABEL: Final = re.compile(r"[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
@@ -53,7 +56,9 @@ def with_changes(spec: DestinationSpec, given: Mapping[str, Any]) -> Destination
     for name in given:
         if given[name] and name not in (*needed, *optional, *_MODES):
             raise _invalid(name, phrase("a destination of the kind {kind} does not have it", kind=spec.kind))
-    changes = {name: _parse(name, value) for name, value in given.items()}
+    changes = {name: _parse(name, value) for name, value in given.items() if name != "at"}
+    if given.get("at"):
+        changes |= {"at_ms": parse_time(given["at"]), "read_only": True}
     values = msgspec.structs.asdict(spec) | spec.secrets
     if any(changes.get(name) for name in _SIGN_INS.get(spec.kind, ())):
         values |= dict.fromkeys(_SIGN_INS[spec.kind], "")
@@ -68,6 +73,17 @@ def with_changes(spec: DestinationSpec, given: Mapping[str, Any]) -> Destination
         _check_bucket_in_host(values["url"], values["bucket"])
     secrets = {name: text for name in SECRETS if (text := values.pop(name, ""))}
     return DestinationSpec(**values | {"secrets": secrets})
+
+
+def parse_time(text: str) -> int:
+    """Return the time of ``--at``, in milliseconds of a whole second. Raises Invalid ``destination-invalid``."""
+    try:
+        time_ms = parse_time_ms(text) // 1000 * 1000
+    except (ValueError, OverflowError):
+        time_ms = 0
+    if not 0 < time_ms < _YEAR_3000_MS:
+        raise _invalid("at", phrase("expected a time such as 2026-05-18T03:00:00Z"))
+    return time_ms
 
 
 def fingerprint_of(host_key: str) -> str:

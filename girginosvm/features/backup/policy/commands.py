@@ -14,6 +14,7 @@ from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.backup.policy import legacy, windows
 from girginosvm.features.backup.policy.queries import BackupPolicy, PolicyRef, describe
 from girginosvm.features.backup.policy.records import RESOURCE, Policy, Selection, Settings, find_policy, get_policy
@@ -156,6 +157,8 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         if old is None:
             self._check_new(tx)
         destination = get_destination(tx, self.destination or (old.destination if old else "")).id
+        if old is None or destination != old.destination:
+            require_writable(tx, destination)
         settings = self._settings(tx, old)
         is_on_schedule = old is not None and old.settings.enabled and old.settings.cron == settings.cron
         tx.execute(

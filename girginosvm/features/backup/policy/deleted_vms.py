@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.action import Command, action
+from girginosvm.features.backup.destination.service import may_write
 from girginosvm.features.backup.policy.records import Policy
 from girginosvm.features.backup.policy.steps import MAX_DELETIONS, Answer, NodeId, PolicyName, get_active_policy
 from girginosvm.features.backup.vm_backup.service import remove_backup
@@ -25,7 +26,7 @@ ORDER BY vm_deleted_at_ms, id LIMIT {MAX_DELETIONS}"""
 def expired_backups(db: Database, policy: Policy) -> list[str]:
     """Return the IDs of the next backups of deleted VMs that the policy deletes."""
     values = policy.name, policy.deleted_before_ms, policy.destination, policy.spared_index, policy.opened_ms
-    return db.column(_EXPIRED_SQL, values)
+    return db.column(_EXPIRED_SQL, values) if may_write(db, policy.destination) else []
 
 
 @action(

@@ -18,6 +18,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.center_backup import service as center_backups
 from girginosvm.features.backup.center_backup.records import select_backups
 from girginosvm.features.backup.check.wishes import add_wish
+from girginosvm.features.backup.destination.service import may_write
 from girginosvm.features.backup.policy import legacy, selection, windows
 from girginosvm.features.backup.policy.records import CENTER, Policy, Settings, find_policy
 from girginosvm.features.backup.policy.retention import Candidate, Dating, by_own_time, expired
@@ -133,6 +134,8 @@ class AttemptPolicyBackup(Command, frozen=True, kw_only=True):
     def _request(self, tx: Tx, policy: Policy, *, is_first: bool) -> str:
         """Return the operation of the backup, or an empty text if it was refused."""
         if self.vm == CENTER:
+            if not may_write(tx, policy.destination):
+                return ""
             return center_backups.request_center_backup(
                 tx, node=self.node, destination=policy.destination, policy=policy.name
             ).operation
@@ -180,7 +183,9 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
         )
         if policy is None or attempt is None:
             return {"changed": False}
-        if self.vm == CENTER:
+        if not may_write(tx, policy.destination):
+            pass  # it has become read-only since the backup
+        elif self.vm == CENTER:
             _delete_center_backups(tx, policy, attempt["subject_id"])
         else:
             _delete_vm_backups(tx, policy, self.vm, attempt["created_at_ms"])

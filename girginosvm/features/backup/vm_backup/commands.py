@@ -10,6 +10,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.check.wishes import add_wish
 from girginosvm.features.backup.deleted.service import require_administrator
+from girginosvm.features.backup.destination.records import all_destinations
 from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.backup.vm_backup import runs, service
 from girginosvm.features.backup.vm_backup.records import get_backup
@@ -53,7 +54,8 @@ class RunVmBackup(Command, frozen=True, kw_only=True):
 
 
 def _only_destination(tx: Tx) -> str:
-    destinations = tx.column("SELECT id FROM destination ORDER BY id LIMIT 2")
+    rows = all_destinations(tx)
+    destinations = [row.id for row in [each for each in rows if each.settings.may_write] or rows]
     if len(destinations) == 1:
         return str(destinations[0])
     if destinations:

@@ -13,6 +13,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.backup.deleted.records import deleted_in, find_deleted
+from girginosvm.features.backup.destination.commands import destination_at
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.backup.vm_backup.losses import record_absence
@@ -43,8 +44,8 @@ class ScanStarted(msgspec.Struct, frozen=True):
     audit="scan destination {destination}",
     response=ScanStarted,
     status=202,
-    levels=(3,),
-    examples=("girginosvm backup scan s3-prod",),
+    levels=(3, 4),
+    examples=("girginosvm backup scan s3-prod", "girginosvm backup scan s3-prod --at 2026-05-18T03:00:00Z"),
 )
 class ScanDestination(Command, frozen=True, kw_only=True):
     """Backups that `vm backup list` lacks are added to it, also those of another cluster if its recovery key was added.
@@ -55,8 +56,18 @@ class ScanDestination(Command, frozen=True, kw_only=True):
     node: Annotated[
         str, field("Node that reads the destination; empty: the one that is asked.", resource="node", max_length=63)
     ] = ""
+    at: Annotated[
+        str,
+        field(
+            "Add a read-only destination that shows a versioned bucket at this time, and scan that.",
+            max_length=64,
+            since=2,
+        ),
+    ] = ""
 
     def apply(self, tx: Tx) -> ScanStarted:
+        if self.at:
+            return ScanDestination(destination=destination_at(tx, self.destination, self.at), node=self.node).apply(tx)
         name, node = get_destination(tx, self.destination).name, nodes.get_node(tx, self.node or tx.node)
         if nodes.unreachable_name(tx, node.id):
             raise Conflict("node-unheard", phrase("node {name} is unreachable", name=node.name))

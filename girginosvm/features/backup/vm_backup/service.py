@@ -14,6 +14,7 @@ from girginosvm.core.texts.messages import event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.backup.destination.records import all_destinations, get_destination
+from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.backup.vm_backup import places, runs
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup, find_run, get_backup
 from girginosvm.features.cluster.node import service as nodes
@@ -55,7 +56,7 @@ def request_backup(
     """
     row = get_vm(tx, vm, allow_deleting=False)
     require_usable(tx, row)
-    get_destination(tx, destination)
+    require_writable(tx, destination)
     if row.adopted:
         detail = phrase("VM {name} was adopted: girginosvm does not back it up", name=row.name)
         raise Conflict("vm-adopted", detail, hint=f"girginosvm vm convert {row.name}")

@@ -83,10 +83,15 @@ class CenterCertificate(msgspec.Struct, frozen=True):
 
 
 class RecoveryKey(msgspec.Struct, frozen=True):
-    """The key of new backups. ``known_to``: the nodes that were removed since it was made."""
+    """The key of new backups. ``known_to``: the nodes that were removed since it was made.
+
+    ``is_rotating``: a new key waits for its confirmation. ``confirms_first``: each rotated key does that.
+    """
 
     is_confirmed: bool
     known_to: tuple[str, ...] = ()
+    is_rotating: bool = False
+    confirms_first: bool = True
 
 
 class ClockOffset(msgspec.Struct, frozen=True):

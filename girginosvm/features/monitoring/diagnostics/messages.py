@@ -101,6 +101,9 @@ MESSAGES: Final = {
     "after the cluster is lost",
     "recovery-key.known": "removed nodes still have the recovery key: {names}",
     "recovery-key.ok": "a copy of it is confirmed",
+    "recovery-key.waiting": "a new recovery key waits for its confirmation; until then, backups use the former one",
+    "recovery-key.at-once": "a copy of it is confirmed, but a rotated key would be used before that; to change it: "
+    "girginosvm backup key set --confirm-first",
     "key.age": "last changed {days} days ago",
     "clock.ok": "the clocks of all other nodes ({count}) differ by less than {seconds} s",
     "clock.log": "the cluster's time is {minutes} min ahead of this node's clock. Either this clock is slow, or a "

@@ -18,7 +18,11 @@ def check_recovery_key(facts: Facts) -> list[Check]:
     results = []
     if not key.is_confirmed:
         results.append(check_result("recovery key", "warn", "recovery-key.unconfirmed", "recovery-key"))
+    elif key.is_rotating:
+        results.append(check_result("recovery key", "warn", "recovery-key.waiting", "recovery-key"))
     if key.known_to:
         names = ", ".join(key.known_to)
         results.append(check_result("recovery key", "warn", "recovery-key.known", "recovery-key.known", names=names))
+    if not results and not key.confirms_first:  # no warning, which would change the exit code in upgraded clusters
+        return [check_result("recovery key", "ok", "recovery-key.at-once")]
     return results or [check_result("recovery key", "ok", "recovery-key.ok")]

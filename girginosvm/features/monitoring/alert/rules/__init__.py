@@ -11,6 +11,7 @@ from girginosvm.features.monitoring.alert.rules import (
     backups,
     channels,
     databases,
+    destinations,
     drills,
     findings,
     licences,
@@ -27,7 +28,7 @@ from girginosvm.state.records import Database
 
 _MODULES: Final = (
     *(nodes, databases, racks, findings, storage, vms, drills),
-    *(updates, licences, portal, backups, channels, quotas),
+    *(updates, licences, portal, backups, destinations, channels, quotas),
 )
 RULES: Final = {rule.name: rule for module in _MODULES for rule in module.RULES}
 

@@ -11,13 +11,24 @@ from girginosvm.backup.stores import open_destination
 from girginosvm.backup.stores.directory import create_marker
 from girginosvm.core.backup.destination_jobs import TryDestination
 from girginosvm.core.backup.destinations import DestinationSettings, DestinationSpec
-from girginosvm.core.errors import Conflict, HostError
+from girginosvm.core.errors import Conflict, HostError, Invalid, Unavailable
 from girginosvm.daemon.worker.jobs.destinations import try_destination
 from girginosvm.features.backup.destination import service
 from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.validation import with_changes
+from girginosvm.features.backup.vm_backup.scan_commands import ScanDestination
 from tests.support.feature_engine import Engine
-from tests.support.repositories import DISK, MIB, PASSWORD, MemoryDisk, open_repository, restored_checksum
+from tests.support.repositories import (
+    DISK,
+    MIB,
+    PASSWORD,
+    MemoryDisk,
+    change_byte,
+    files_of,
+    open_repository,
+    restored_checksum,
+)
 
 
 def spec_of(root: Path, **mode: bool) -> DestinationSpec:
@@ -96,3 +107,48 @@ def test_mode_is_stored_from_level_four_on() -> None:
     service.require_writable(engine.reader, destination)
     with pytest.raises(Conflict, match="nas is append-only"):
         service.require_deletable(engine.reader, destination)
+
+
+def test_key_file_that_was_added_does_not_lock_the_backups_away(tmp_path: Path, snapshot: str) -> None:
+    with open_destination(spec_of(tmp_path, append_only=True)) as destination:
+        open_repository(other := destination.repository("other"))
+        store = destination.repository("vm")
+        for name in other.list("keys"):
+            store.save("keys", name, other.load("keys", name))
+        assert restored_checksum(open_repository(store), snapshot) == MemoryDisk(MIB).checksum
+
+
+def test_damaged_files_stop_no_backup_where_they_cannot_be_replaced(tmp_path: Path, snapshot: str) -> None:
+    for file in (files_of(tmp_path / "vm", "keys")[0], files_of(tmp_path / "vm", "index")[0], tmp_path / "vm/config"):
+        change_byte(file, 20)
+    before = contents(tmp_path)
+    with open_destination(spec_of(tmp_path, append_only=True)) as destination:
+        open_repository(destination.repository("vm")).write_snapshot({DISK: MemoryDisk(MIB)}, {}, snapshot)
+    assert before.items() < contents(tmp_path).items()
+
+
+def test_scan_at_a_time_adds_one_read_only_destination_for_a_bucket(engine: Engine) -> None:
+    def add(name: str, **settings: str) -> str:
+        command = StoreDestination(
+            name=name, settings=DestinationSettings(**settings), secrets={"secret_key": "sealed"}
+        )
+        return str(engine.run(command)["destination"])
+
+    engine.furnish()
+    bucket, directory = add("a" * 63, kind="s3", bucket="backups"), add("nas", kind="local", path="/mnt")
+    for destination, at, reason in (
+        (directory, "2026-05-18", "no S3 bucket"),
+        (bucket, "yesterday", "expected a time"),
+        (bucket, "2999-01-01", "has not come yet"),
+    ):
+        with pytest.raises(Invalid, match=reason):
+            engine.run(ScanDestination(destination=destination, at=at))
+    started = engine.run(ScanDestination(destination=bucket, at="2026-05-18 06:00:00.9+03:00"))
+    past = get_destination(engine.reader, started["destination"])
+    assert (past.name, past.settings.location) == (
+        f"{'a' * 44}-at-20260518-030000",
+        "s3://backups@2026-05-18T03:00:00Z",
+    )
+    assert (past.mode, past.sealed_secrets) == ("read-only", {"secret_key": "sealed"})
+    with pytest.raises(Unavailable, match=f"{past.name} is being scanned"):
+        engine.run(ScanDestination(destination=bucket, at="2026-05-18T03:00Z"))

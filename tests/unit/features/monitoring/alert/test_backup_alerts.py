@@ -6,7 +6,7 @@ from girginosvm.features.backup.center_backup.reports import ArchiveFacts, Repor
 from girginosvm.features.backup.check.commands import VerifyVmBackup
 from girginosvm.features.backup.check.records import site_of
 from girginosvm.features.backup.check.reports import BeginCheckStage, ReportBackupCheck, StartWeeklyCheck
-from girginosvm.features.backup.destination.key_commands import RecordKeyConfirmation
+from girginosvm.features.backup.destination.key_commands import RecordKeyConfirmation, SetKeyRotation
 from girginosvm.features.backup.destination.records import current_key
 from girginosvm.features.backup.destination.service import new_key
 from girginosvm.features.backup.vm_backup.records import get_backup
@@ -139,16 +139,17 @@ async def test_restore_test_that_never_begins_is_late_or_fails(cluster, watch):
     assert await listed_after(watch, HOUR_S) == []
 
 
-@pytest.mark.xfail(
-    reason="backups use a new recovery key that nobody has saved, without an alert", raises=AssertionError
-)
-async def test_rotated_key_is_used_only_when_it_is_confirmed_or_has_an_alert(engine, cluster, watch):
-    saved = engine.run(new_key("first"))["id"]
-    engine.run(RecordKeyConfirmation(id=saved))
+async def test_key_in_use_has_an_alert_until_it_is_confirmed(engine, cluster, watch):
+    keep_rules(engine, "recovery-key-unconfirmed")
+    alert, saved = [("recovery-key-unconfirmed", "recovery-key")], engine.run(new_key("first"))["id"]
+    assert await listed_after(watch, 2 * HOUR_S) == []
     cluster.create_vm("web")
     cluster.set(all_vms=True, center=True, keep_last=1)
     cluster.run_window()
+    assert await listed_after(watch, 2 * HOUR_S) == alert
+    engine.run(RecordKeyConfirmation(id=saved))
     engine.run(new_key("rotated"))
-    cluster.run_window()
-    rules = [rule for rule, _ in await listed_after(watch, 20 * HOUR_S)]
-    assert current_key(engine.reader).id == saved or any("key" in rule for rule in rules)
+    assert (await listed_after(watch, 2 * HOUR_S), current_key(engine.reader).id) == ([], saved)
+    engine.run(SetKeyRotation(confirm_first=False))
+    engine.run(new_key("rotated"))
+    assert await listed_after(watch, 2 * HOUR_S) == alert

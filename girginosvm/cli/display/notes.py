@@ -22,7 +22,7 @@ _DELETIONS: Final = {
     "refused": "The server has refused to destroy a test file.",
     "locked": "Warning: only object lock has kept a test file. The key may delete versions, so it can destroy all "
     "data whose lock has ended, which new backups still need. Deny it the right s3:DeleteObjectVersion.",
-    "allowed": "Warning: the server has destroyed a test file. Whoever has the credentials can delete the backups.",
+    "allowed": "Warning: the server has destroyed a test file. The credentials of the cluster can delete the backups.",
     "unknown": "Warning: it is not proven that the server refuses a deletion.",
 }
 

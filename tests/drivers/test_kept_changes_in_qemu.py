@@ -77,32 +77,27 @@ async def start_by_hand(node: QemuExportHost, vm: DomainSpec) -> None:
     await node.call(vm, lambda domain: domain.create())
 
 
-async def with_empty_snapshot(node: QemuExportHost) -> DomainSpec:
-    vm = await node.create_vm()
-    await node.drivers.snapshots.create(SnapshotSpec(vm=vm.id, id="empty", disks=vm.disks))
-    await node.write(vm, 0, "a")
-    await node.back_up(vm, "one")
-    return vm
-
-
-def revert_by_hand(node: QemuExportHost, vm: DomainSpec) -> None:
-    """qemu-img leaves the bitmaps of the file as they are."""
-    node.lab_host.run("qemu-img", "snapshot", "-a", "empty", vm.disks[0].path)
-    node.written[vm.disks[0].path][:] = bytes(DISK_BYTES)
-    assert any(bitmap.is_complete for bitmap in list_bitmaps(vm.disks[0].path).values())
+async def write_unrecorded(node: QemuExportHost, vm: DomainSpec) -> None:
+    """Change a stopped disk so that its carrier misses the write, and still looks complete."""
+    path = vm.disks[0].path
+    (carrier,) = list_bitmaps(path)
+    node.lab_host.run("qemu-img", "bitmap", "--disable", path, carrier)
+    await node.write_while_off(vm, "x", 6 * MIB)
+    node.lab_host.run("qemu-img", "bitmap", "--enable", path, carrier)
+    assert list_bitmaps(path)[carrier].is_complete
 
 
 @pytest.mark.parametrize("then", ["nothing", "start", "start by hand", "run by hand"])
 @pytest.mark.parametrize("agent", ["runs", "is away"])
-async def test_revert_by_hand_ends_the_list(node: QemuExportHost, agent: str, then: str) -> None:
-    vm = await with_empty_snapshot(node)
+async def test_write_that_no_bitmap_has_ends_the_list(node: QemuExportHost, agent: str, then: str) -> None:
+    vm = await backed_up_vm(node)
     record = node.runtime / "changes" / f"{vm.id}.json"
     before = record.read_bytes()
     await node.shut_down(vm)
     await node.restart_agent()
     if agent == "is away":
         record.write_bytes(before)
-    revert_by_hand(node, vm)
+    await write_unrecorded(node, vm)
     if then != "nothing":
         await (start if then == "start" else start_by_hand)(node, vm)
     if then == "run by hand":
@@ -276,9 +271,9 @@ async def test_failed_migration_keeps_the_changes_on_the_source(node: QemuExport
 async def test_migration_does_not_bring_back_a_list_that_has_ended(
     node: QemuExportHost, target: QemuExportHost
 ) -> None:
-    vm = await with_empty_snapshot(node)
+    vm = await backed_up_vm(node)
     await node.shut_down(vm)
-    revert_by_hand(node, vm)
+    await write_unrecorded(node, vm)
     await start_by_hand(node, vm)
     vm = await node.migrate(vm, target, await target.create_disk("vda"))
     await start(target, vm)
@@ -289,11 +284,9 @@ async def test_carrier_of_a_migration_that_was_stored_no_longer_counts(
     node: QemuExportHost, target: QemuExportHost
 ) -> None:
     vm = await backed_up_vm(node)
-    new = await target.create_disk("vda")
-    target.lab_host.run("qemu-img", "snapshot", "-c", "empty", new.path)
-    vm = await node.migrate(vm, target, new)
+    vm = await node.migrate(vm, target, await target.create_disk("vda"))
     await target.drivers.domains.power_off(vm.id, generation=1)
-    revert_by_hand(target, vm)
+    await write_unrecorded(target, vm)
     await start_by_hand(target, vm)
     assert await target.back_up(vm, "two", "one") == [None]
     await target.write(vm, 0, "b")

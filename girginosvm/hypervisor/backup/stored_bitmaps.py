@@ -65,7 +65,7 @@ def read_ranges(path: str, bitmap: StoredBitmap) -> tuple[ByteRange, ...]:
 async def delete_bitmaps(disk: DiskSpec) -> None:
     """Delete the bitmaps of backups in a disk that no QEMU has open. Raises HostError.
 
-    qemu-img does not change the size of a disk with a bitmap that was in use at a crash."""
+    qemu-img reverts no disk that has a bitmap, and enlarges none whose bitmap was in use at a crash."""
     try:
         names = await asyncio.to_thread(list_bitmaps, disk.path) if disk.format == "qcow2" else {}
     except OSError:  # the caller's own work on the file reports that better

@@ -31,6 +31,7 @@ SINGLE_NODE_FILES = (
     "disk_copies.py",
     "downloads.py",
     "pieces.py",
+    "lease_watch.py",
     "link_steps.py",
     "live_pull.py",
     "node_part.py",

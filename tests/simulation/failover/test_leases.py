@@ -185,7 +185,7 @@ def test_all_vms_stay_connected_when_guard_of_standby_node_stops_and_nft_is_slow
 
 def test_protection_returns_if_the_lease_was_old_only_between_two_checks(monkeypatch):
     """The checks are 10 s apart here. Both find a fresh lease, and the rounds between them find an old one."""
-    monkeypatch.setattr("girginosvm.features.replication.replica.reconciler._LEASE_INTERVAL_S", 10)
+    monkeypatch.setattr("girginosvm.features.replication.protection.lease_watch._INTERVAL_S", 10)
 
     async def scenario(cluster):
         vm = await cluster.create_vm()

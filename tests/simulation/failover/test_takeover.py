@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from functools import partial
 
+import msgspec
 import pytest
 
 from girginosvm.features.ha.failover.commands import UnprepareVm
@@ -12,8 +13,8 @@ from girginosvm.features.ha.failover.failover import DecideFailover
 from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa, PauseFailover, ReportHaSettings
 from girginosvm.features.ha.failover.queries import ListDecisions
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
+from girginosvm.features.replication.protection import plan
 from girginosvm.features.replication.protection.failover_policy import Policy
-from girginosvm.features.replication.replica import plan
 from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.vm.migration import source
 from girginosvm.features.vm.migration.commands import MigrateVm
@@ -531,11 +532,11 @@ def test_version_whose_removal_opens_the_interfaces_is_caught(monkeypatch):
     async def no_wait(*_):
         pass
 
-    def remove_at_once(*arguments, closed, original=plan._plan_removal):
-        return original(*arguments, closed=False)
+    def remove_at_once(desired, *arguments, original=plan.plan_removal):
+        return original(msgspec.structs.replace(desired, closes_interfaces=False), *arguments)
 
     monkeypatch.setattr(source, "wait_for_old_guest", no_wait)
     assert simulate(partial(request_after_takeover, unprepare))
-    monkeypatch.setattr(plan, "_plan_removal", remove_at_once)
+    monkeypatch.setattr(plan, "plan_removal", remove_at_once)
     with pytest.raises(BrokenPromise, match="two hosts answer"):
         simulate(partial(request_after_takeover, unprepare))

@@ -12,7 +12,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation.records import Operation
 from girginosvm.features.ha.drill.proof_records import DrillRun, Result, find_run
 from girginosvm.features.ha.failover.queries import protection_of
-from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.automatic.plan import have_free_slot
 from girginosvm.features.vm.vm.service import get_vm
@@ -67,7 +67,7 @@ def due_comparison(db: Reader | Tx, node: str) -> str:
 def is_obsolete(db: Reader | Tx, run: DrillRun) -> bool:
     """Return whether a drill is no longer about the VM as it is. A comparison continues wherever the VM is."""
     vm = get_vm(db, run.vm)
-    if vm.deletion or set(replicas.replica_nodes(db, run.vm)) != {run.home, run.standby} - {""}:
+    if vm.deletion or set(protections.nodes_of(db, run.vm)) != {run.home, run.standby} - {""}:
         return True
     return run.depth != "compare" and (vm.power != "on" or (vm.node != run.home and not run.moved_index))
 

@@ -7,7 +7,7 @@ from girginosvm.core.registry import Feature
 from girginosvm.features.ha.drill import proof_schema, proof_service
 from girginosvm.features.vm.schedule.attached_actions import ATTACHED, AttachedAction
 
-ATTACHED["drill"] = AttachedAction(proof_service.require_replicated, proof_service.begin_scheduled_drill)
+ATTACHED["drill"] = AttachedAction(proof_service.require_prepared, proof_service.begin_scheduled_drill)
 
 MANIFEST: Final = Feature(
     name="proof",

@@ -11,7 +11,8 @@ from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.records import Operation
 from girginosvm.features.ha.drill.proof_records import KIND, DrillRun, Result, find_run
-from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.protection import fences
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.vm.schedule.attached_actions import Depth
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.records import Vm
@@ -19,10 +20,10 @@ from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
 
 
-def require_replicated(tx: Tx, vm: Vm, depth: Depth) -> None:
-    """Raise an error unless a VM has the replicated disks that a drill needs."""
+def require_prepared(tx: Tx, vm: Vm, depth: Depth) -> None:
+    """Raise an error unless a VM can fail over, and has what a drill of this depth needs."""
     hint = f"girginosvm ha prepare {vm.name}"
-    if not replicas.uses_replicas(tx, vm.id):
+    if not fences.can_fail_over(tx, vm.id):
         raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=vm.name), hint=hint)
     if depth == "compare" and not tx.value("SELECT verifiable FROM replica_set WHERE vm = ?", (vm.id,)):
         detail = phrase("the copies of VM {name} are from before release 0.3.0, and cannot be compared", name=vm.name)
@@ -36,7 +37,7 @@ def lacks_guest(tx: Tx, vm: Vm, depth: Depth) -> bool:
 
 def begin_drill(tx: Tx, vm: Vm, depth: Depth) -> str:
     """Let the nodes of a VM carry out a drill, and return its operation. Raises the reason before any change."""
-    require_replicated(tx, vm, depth)
+    require_prepared(tx, vm, depth)
     require_not_migrating(tx, vm)
     tasks.require_no_task(tx, vm)
     if lacks_guest(tx, vm, depth):
@@ -45,7 +46,7 @@ def begin_drill(tx: Tx, vm: Vm, depth: Depth) -> str:
     # A comparison takes hours, and runs beside the other drills.
     if tx.one("SELECT 1 FROM drill_run WHERE vm = ? AND (depth = 'compare') = ?", (vm.id, depth == "compare")):
         raise Unavailable("vm-busy", phrase("another drill of VM {name} is under way", name=vm.name), retry_after_s=10)
-    standby = replicas.other_node(tx, vm.id, vm.node)
+    standby = protections.standby_node(tx, vm.id, vm.node)
     run = DrillRun(vm=vm.id, depth=depth, created_index=tx.index, at_ms=tx.log_time_ms, home=vm.node, standby=standby)
     tx.insert("drill_run", **msgspec.structs.asdict(run))
     return operations.start(

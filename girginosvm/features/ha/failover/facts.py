@@ -19,8 +19,10 @@ from girginosvm.features.ha.failover.decision import FailoverFacts
 from girginosvm.features.ha.failover.records import WatchedVm
 from girginosvm.features.ha.failover.standby import unmet_needs
 from girginosvm.features.replication.firmware import tpm_service as tpm
+from girginosvm.features.replication.protection import fences
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes
-from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.protection.service import ALL_NODES, NODES, PROTECTIONS, REPORTS
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
 from girginosvm.features.vm.migration.start import address_conflict
@@ -35,20 +37,20 @@ _RATE_WINDOW_MS: Final = 60_000
 VMS_SQL: Final = f"""
 SELECT vm.id, vm.created_index, vm.name, vm.node, ifnull(node.name, vm.node) AS node_name,
   vm.memory_bytes - ifnull((SELECT huge_bytes FROM vm_pinning WHERE vm = vm.id AND node = r.node), 0) AS memory_bytes,
-  ifnull(r.node, '') AS standby, ifnull(other.name, '') AS standby_name, s.vm IS NOT NULL AS replicated,
+  ifnull(r.node, '') AS standby, ifnull(other.name, '') AS standby_name, s.vm IS NOT NULL AS prepared,
   ifnull(s.protected, 0) AS protected, ifnull(s.epoch, 0) AS epoch, ifnull(h.paused, 0) AS paused,
   ifnull(h.priority, 0) AS priority, ifnull(h.held_until_ms, 0) AS held_until_ms,
   ifnull(h.counted_from_ms, 0) AS counted_from_ms, ifnull(c.disk, 'missing') AS standby_disk,
-  ifnull(c.connection = 'connected', 0) AS connected, away.since_ms AS unreachable_at_ms,
+  ifnull(c.is_connected, 0) AS connected, away.since_ms AS unreachable_at_ms,
   EXISTS (SELECT 1 FROM node_away WHERE node = r.node) AS standby_away,
   {activity.has_work("vm.id", activity.MIGRATION)} AS migrating,
   vm.power = 'on' AND vm.doomed = '' AND NOT EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id
     AND f.generation = vm.generation AND f.state = 'stopped' AND f.reason = 'shutdown') AS running,
   ifnull(other.memory_bytes - other.reserve_bytes, 0) + {overcommit_sql("other")} - ifnull(load.memory_bytes, 0)
     - ifnull((SELECT bytes FROM ({IDLE_HUGE_PAGES}) idle WHERE idle.node = r.node), 0) AS free_bytes
-FROM vm LEFT JOIN replica_set s ON s.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id
-LEFT JOIN replica r ON r.vm = vm.id AND r.node <> vm.node AND r.removing = 0
-LEFT JOIN replica_found c ON c.vm = vm.id AND c.node = r.node
+FROM vm LEFT JOIN {PROTECTIONS} s ON s.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id
+LEFT JOIN {NODES} r ON r.vm = vm.id AND r.node <> vm.node
+LEFT JOIN {REPORTS} c ON c.vm = vm.id AND c.node = r.node
 LEFT JOIN node ON node.id = vm.node LEFT JOIN node_away away ON away.node = vm.node
 LEFT JOIN node other ON other.id = r.node LEFT JOIN node_load load ON load.node = r.node"""
 
@@ -62,7 +64,7 @@ def load_vm(db: Reader | Tx, vm: str) -> WatchedVm:
 
 
 def vms_of_unreachable_nodes(reader: Reader, standby: str, suspects: Collection[str] = ()) -> list[WatchedVm]:
-    """Return the VMs of unreachable nodes that ``standby`` has a copy of, in the order in which it takes them over.
+    """Return the VMs of unreachable nodes whose standby node is ``standby``, in the order in which it takes them over.
 
     ``suspects`` are the IDs of further VMs to return.
     """
@@ -74,14 +76,20 @@ def vms_of_unreachable_nodes(reader: Reader, standby: str, suspects: Collection[
     )
 
 
+def names_of_vms_with_standby(reader: Reader, node: str) -> list[str]:
+    """Return the names of the VMs on a node that their standby nodes could run."""
+    names = reader.mapping(
+        f"SELECT id, name FROM vm WHERE node = ? AND EXISTS (SELECT 1 FROM {NODES} r WHERE r.vm = vm.id "
+        "AND r.node <> vm.node) AND doomed = '' ORDER BY name, id",
+        (node,),
+    )
+    return [name for vm, name in names.items() if fences.can_fail_over(reader, vm)]
+
+
 @since(level=3, before=legacy.protected_vms)
 def protected_vms(reader: Reader, standby: str) -> dict[str, str]:
     """Return the node of each protected VM that ``standby`` may take over by the fast or the slow rule."""
-    return reader.mapping(
-        "SELECT vm.id, vm.node FROM replica r JOIN replica_set s ON s.vm = r.vm JOIN vm ON vm.id = r.vm "
-        "WHERE r.node = ? AND vm.node <> r.node AND r.removing = 0 AND s.protected ORDER BY vm.id",
-        (standby,),
-    )
+    return protections.protected_by(reader, standby)
 
 
 @since(level=4, before=legacy.vms_with_uplinks)
@@ -94,7 +102,7 @@ def vms_with_uplinks(reader: Reader, standby: str, vms: Iterable[str]) -> frozen
 def closed_failovers(db: Reader | Tx, node: str, vm: str = "") -> dict[str, int]:
     """Return, by VM, the number of each failover to a node whose history lacks the opening of the interfaces."""
     rows = db.all(
-        "SELECT d.vm, d.number FROM replica r JOIN vm ON vm.id = r.vm AND vm.node = r.node JOIN ha_decision d "
+        f"SELECT d.vm, d.number FROM {ALL_NODES} r JOIN vm ON vm.id = r.vm AND vm.node = r.node JOIN ha_decision d "
         "ON d.number = (SELECT max(number) FROM ha_decision WHERE vm = r.vm) WHERE r.node = ? AND ? IN ('', r.vm) "
         "AND d.promoted_at_ms > 0 AND d.opened_at_ms = 0 AND d.facts ->> 'rule' IS NOT NULL ORDER BY d.vm",
         (node, vm),
@@ -146,8 +154,8 @@ def _complete_facts(db: Reader | Tx, row: WatchedVm, facts: FailoverFacts) -> Fa
         return facts
     return msgspec.structs.replace(
         facts,
-        was_in_sync=not replicas.lacks_writes(db, row.id, row.standby),
-        absent_voters=db.value("SELECT absent_voters FROM replica_set WHERE vm = ? AND NOT protected", (row.id,)) or "",
+        was_in_sync=not fences.lacks_writes(db, row.id, row.standby),
+        absent_voters=protections.absent_voters(db, row.id),
     )
 
 

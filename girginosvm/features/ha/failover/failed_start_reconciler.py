@@ -6,6 +6,7 @@ from functools import partial
 from typing import Final
 
 from girginosvm.features.ha.failover.failed_starts import RETRY_FOR_MS, MoveAfterFailedStart, failed_starts
+from girginosvm.features.replication.protection.service import REPORT_TABLES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -20,7 +21,7 @@ class FailedStartReconciler:
     """Measures how long each VM has failed to start. It asks only when the standby node can take the VM."""
 
     name = "failed-starts"
-    watched_tables = ("network_problem", "ha_policy", *own_vms("vm_found", "replica_found", "ha_vm"))
+    watched_tables = ("network_problem", "ha_policy", *own_vms("vm_found", *REPORT_TABLES, "ha_vm"))
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

@@ -1,4 +1,4 @@
-"""Moves a replicated VM that cannot start on its node to its standby node, while automatic failover is on."""
+"""Moves a VM that cannot start on its node to its standby node, while automatic failover is on."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from girginosvm.features.ha.failover.failover import count_failover, record_deci
 from girginosvm.features.ha.failover.policy import change_vm
 from girginosvm.features.ha.planned_move import failback_service as failback
 from girginosvm.features.replication.protection.failover_policy import load_policy
+from girginosvm.features.replication.protection.service import PROTECTIONS, REPORTS
 from girginosvm.features.replication.replica.failures import BOOT_WAIT
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.start import start_migration
@@ -29,11 +30,11 @@ MAX_MOVES: Final = 2
 RETRY_FOR_MS: Final = 30_000
 _FAILED_STARTS: Final = f"""SELECT * FROM (
   SELECT vm.id, vm.generation, ifnull(h.start_moves, 0) AS moves, coalesce(nullif(f.problem, ''),
-    (SELECT nullif(problem, '') FROM replica_found WHERE vm = vm.id AND node = vm.node AND is_primary = 0
+    (SELECT nullif(problem, '') FROM {REPORTS} WHERE vm = vm.id AND node = vm.node AND NOT may_write
       AND problem_code <> '{BOOT_WAIT}'),
     (SELECT min(problem) FROM vm_nic JOIN network_problem p USING (network) WHERE vm = vm.id AND p.node = vm.node)
   ) AS problem
-  FROM replica_set s JOIN vm ON vm.id = s.vm JOIN vm_found f ON f.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id
+  FROM {PROTECTIONS} s JOIN vm ON vm.id = s.vm JOIN vm_found f ON f.vm = vm.id LEFT JOIN ha_vm h ON h.vm = vm.id
   WHERE vm.node = ?1 AND ?2 IN ('', vm.id) AND f.state IN ('stopped', 'crashed')
     AND vm.id NOT IN ({activity.vms_with(activity.TASK)} UNION SELECT vm FROM vm_leftover)
 ) WHERE problem IS NOT NULL AND moves < {MAX_MOVES} ORDER BY id"""

@@ -17,9 +17,8 @@ from girginosvm.features.ha.failover.facts import closed_failovers, load_facts, 
 from girginosvm.features.ha.failover.policy import change_vm
 from girginosvm.features.ha.failover.records import StoredDecision, WatchedVm
 from girginosvm.features.ha.planned_move import failback_service as failback
-from girginosvm.features.replication.protection import service as protections
+from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection.failover_policy import Policy, load_policy
-from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.vm.migration.takeover import discard_guests
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.records import Vm
@@ -119,7 +118,7 @@ def take_from_connected_host(tx: Tx, vm: str) -> OperationStarted:
     reason = message("ha.forced", node=facts.node, standby=facts.standby)
     record_decision(tx, row, facts, Decision("failover", reason), contact_at_ms=0)
     started = take_over(tx, get_vm(tx, vm), row.standby, kind="vm.promote", force=False)
-    replicas.record_lone_writes(tx, vm)
+    fences.record_lone_writes(tx, vm)
     tx.event("vm.promoted", "vm", vm, event_text("vm.promoted", name=row.name, node=facts.standby, old=facts.node))
     return started
 
@@ -137,7 +136,7 @@ def _with_rule(db: Reader | Tx, facts: FailoverFacts, rule: Rule) -> FailoverFac
 @since(version=2)
 def _outdate_old_copy(tx: Tx, vm: str) -> None:
     """Record that the new node writes alone, since it sends no other entry before it does."""
-    replicas.record_lone_writes(tx, vm)
+    fences.record_lone_writes(tx, vm)
 
 
 @action(
@@ -205,18 +204,14 @@ def is_recorded(db: Reader | Tx, row: WatchedVm, decision: Decision) -> bool:
 
 
 def take_over(tx: Tx, row: Vm, node: str, *, kind: str, force: bool) -> OperationStarted:
-    """Give a VM to the node that has the other copy of its disks, and start an operation of this ``kind``."""
+    """Give a VM to its standby node ``node``, and start an operation of this ``kind``."""
     failback.remember_node(tx, row.id)
     vm, old, power = row.id, row.node, _power_after_takeover(tx, row)
     cancel_task(tx, vm, "overtaken", "the VM was taken over by its standby node")
     was_on, row = row.power == "on", get_vm(tx, vm)
     if was_on and row.power == "off":  # its revert was interrupted
         power = "off"
-    # Only a protected VM is known to have no acknowledged write on its old node alone. Otherwise a user has to choose.
-    is_protected = tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND protected = 1", (vm,)) is not None
-    replicas.discard_copy(tx, vm, old if is_protected and not force else "")
-    protections.end_protection(tx, vm)
-    replicas.force_primary(tx, vm, node if force else "")
+    fences.record_takeover(tx, vm, old=old, new=node, force=force)
     discard_guests(tx, row, node)
     rows.assume_state(tx, vm, "stopped", "host failed")
     started = request_change(

@@ -14,6 +14,7 @@ from girginosvm.features.cluster.membership import service as members
 from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.ha.failover.commands import CreateReplicas, PrepareVm
+from girginosvm.features.ha.failover.facts import names_of_vms_with_standby
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.needed_copies import needed_copy_error, vms_that_need
@@ -47,7 +48,7 @@ def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
 
     Raises NoQuorum ``no-leader`` if this node is ``isolated``: then it does not know whether the member is reachable.
     """
-    if movable := replicas.names_of_vms_to_take_over(reader, member):
+    if movable := names_of_vms_with_standby(reader, member):
         raise SafetyCheckFailed(
             "vm-has-copy",
             phrase(

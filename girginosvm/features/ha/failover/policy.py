@@ -5,9 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.replication.protection import service as protections
+from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection.failover_policy import Policy, load_policy
-from girginosvm.features.replication.replica import service as replicas
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
@@ -36,8 +35,7 @@ def change_policy(tx: Tx, **changes: int) -> Policy:
 def disarm_after_recovery(tx: Tx) -> None:
     """Turn failover off, since a recovered log may lack the entry with which a node began to write alone."""
     change_policy(tx, armed=False)
-    protections.end_all_protections(tx)
-    replicas.forget_discards(tx)
+    fences.distrust_log(tx)
 
 
 def change_vm(tx: Tx, vm: str, **columns: int) -> None:

@@ -163,10 +163,10 @@ class ReportHaSettings(Command, frozen=True, kw_only=True):
         return change_policy(tx, **{name: value for name, value in values.items() if value != getattr(before, name)})
 
 
-def require_replicated(tx: Tx, vm: str) -> None:
-    """Raise NotFound unless the disks of a VM are replicated."""
+def require_prepared(tx: Tx, vm: str) -> None:
+    """Raise NotFound unless a VM is prepared for a failover."""
     row = load_vm(tx, vm)
-    if not row.replicated:
+    if not row.prepared:
         detail = phrase("the disks of VM {name} are not replicated", name=row.name)
         raise NotFound(
             "not-replicated", detail, hint=phrase("replicate them first: girginosvm ha prepare {name}", name=row.name)
@@ -174,14 +174,14 @@ def require_replicated(tx: Tx, vm: str) -> None:
 
 
 def failover_settings(tx: Tx, vm: str) -> VmFailoverSettings:
-    """Return the settings of a VM for failover. One that is not replicated has the defaults."""
+    """Return the settings of a VM for failover. One that is not prepared has the defaults."""
     row = load_vm(tx, vm)
     return VmFailoverSettings(row.name, row.paused, row.held_until_ms > tx.log_time_ms, row.priority)
 
 
-def change_replicated_vm(tx: Tx, vm: str, kind: str, **columns: int) -> VmFailoverSettings:
+def change_prepared_vm(tx: Tx, vm: str, kind: str, **columns: int) -> VmFailoverSettings:
     """Change columns of ``ha_vm``, and write an event of this ``kind``."""
-    require_replicated(tx, vm)
+    require_prepared(tx, vm)
     change_vm(tx, vm, **columns)
     settings = failover_settings(tx, vm)
     tx.event(kind, "vm", vm, event_text(kind, name=settings.vm, priority=settings.priority))
@@ -203,7 +203,7 @@ class PauseFailover(Command, frozen=True, kw_only=True):
     vm: VmRef
 
     def apply(self, tx: Tx) -> VmFailoverSettings:
-        return change_replicated_vm(tx, self.vm, "vm.ha-paused", paused=1)
+        return change_prepared_vm(tx, self.vm, "vm.ha-paused", paused=1)
 
 
 @action(
@@ -221,7 +221,7 @@ class ResumeFailover(Command, frozen=True, kw_only=True):
     vm: VmRef
 
     def apply(self, tx: Tx) -> VmFailoverSettings:
-        return change_replicated_vm(tx, self.vm, "vm.ha-resumed", paused=0)
+        return change_prepared_vm(tx, self.vm, "vm.ha-resumed", paused=0)
 
 
 @action(
@@ -241,7 +241,7 @@ class EndHold(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> VmFailoverSettings:
         has_probe, row = guest_probes.end_hold(tx, self.vm), load_vm(tx, self.vm)
-        if has_probe and not row.replicated:
+        if has_probe and not row.prepared:
             tx.event("vm.hold-ended", "vm", self.vm, event_text("vm.hold-ended", name=row.name))
             return failover_settings(tx, self.vm)
-        return change_replicated_vm(tx, self.vm, "vm.hold-ended", held_until_ms=0, counted_from_ms=tx.log_time_ms)
+        return change_prepared_vm(tx, self.vm, "vm.hold-ended", held_until_ms=0, counted_from_ms=tx.log_time_ms)

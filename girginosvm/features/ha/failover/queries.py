@@ -37,6 +37,7 @@ from girginosvm.features.replication.firmware import tpm_service as tpm
 from girginosvm.features.replication.firmware import uefi_service as uefi
 from girginosvm.features.replication.liveness.service import gap_warnings
 from girginosvm.features.replication.protection.failover_policy import Policy, dead_after_ms, lease_wait_ms, load_policy
+from girginosvm.features.replication.protection.service import PREPARED_VMS, REPORTS
 from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.shared.needed_copies import needed_node
 from girginosvm.features.shared.timestamps import readable_time, rfc3339
@@ -45,9 +46,9 @@ from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 
-_REPLICATED: Final = f"{VMS_SQL} WHERE vm.id IN (SELECT vm FROM replica_set)"
+_PREPARED: Final = f"{VMS_SQL} WHERE vm.id IN ({PREPARED_VMS})"
 _FLAPPING: Final = (
-    f"{_REPLICATED} AND (h.held_until_ms > ? OR EXISTS (SELECT 1 FROM ha_decision d WHERE d.vm = vm.id "
+    f"{_PREPARED} AND (h.held_until_ms > ? OR EXISTS (SELECT 1 FROM ha_decision d WHERE d.vm = vm.id "
     "AND action = 'failover' AND d.at_ms > max(?, ifnull(h.counted_from_ms, 0)))) "
     f"OR vm.id IN ({guest_probes.FLAPPING_SQL})"
 )
@@ -68,11 +69,11 @@ def _time(at_ms: int) -> str:
 
 
 def with_cause(reader: Reader, row: WatchedVm, reason: Message) -> Message:
-    """Replace the reason "no lease" by the problem that the VM's node has reported about its copy, if there is one.
+    """Replace the reason "no lease" by the problem that the VM's node has reported about its disks, if there is one.
 
     A VM without protection usually lacks its lease, so that reason is only the default.
     """
-    sql = "SELECT problem FROM replica_found WHERE vm = ? AND node = ? AND problem <> ''"
+    sql = f"SELECT problem FROM {REPORTS} WHERE vm = ? AND node = ? AND problem <> ''"
     report = reader.one(sql, (row.id, row.node)) if reason.code == "ha.no-lease" else None
     return message("ha.problem", node=row.node_name, why=report["problem"]) if report else reason
 
@@ -105,8 +106,8 @@ def _uplink_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
 
 
 def all_protections(reader: Reader) -> list[responses.Protection]:
-    """The protection of each VM with replicated disks."""
-    return _protections(reader, reader.load(WatchedVm, _REPLICATED + " ORDER BY vm.id"))
+    """The protection of each prepared VM."""
+    return _protections(reader, reader.load(WatchedVm, _PREPARED + " ORDER BY vm.id"))
 
 
 def protection_of(reader: Reader, vm: str) -> responses.Protection:
@@ -240,7 +241,7 @@ class ListProtections(ListQuery, frozen=True, kw_only=True):
     """All VMs with replicated disks. For each one that would not be taken over now, it says why."""
 
     def fetch(self, reader: Reader) -> responses.Protections:
-        return _list_protections(reader, self, _REPLICATED)
+        return _list_protections(reader, self, _PREPARED)
 
 
 @action(

@@ -1,4 +1,4 @@
-"""Asks for a decision about each VM whose node seems to have failed, if this node has the other copy of its disks."""
+"""Asks for a decision about each VM whose node seems to have failed, if this is its standby node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,6 @@ import msgspec
 
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Unavailable
 from girginosvm.core.host.leases import ObservedLease
-from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.ha.failover.decision import Decision, decide
 from girginosvm.features.ha.failover.facts import (
     closed_failovers,
@@ -26,8 +25,11 @@ from girginosvm.features.ha.failover.policy import load_node_policy
 from girginosvm.features.ha.failover.policy_commands import ReportHaSettings
 from girginosvm.features.ha.failover.records import WatchedVm
 from girginosvm.features.replication.liveness.monitor import silent_nodes
+from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection.failover_policy import Policy, load_policy
+from girginosvm.features.replication.protection.fence import ObservedFence
 from girginosvm.features.replication.protection.own_takeovers import own_takeovers
+from girginosvm.features.replication.protection.service import PROTECTION_TABLES, REPORT_TABLES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -66,7 +68,7 @@ class FailoverReconciler:
     """
 
     name = "ha"
-    watched_tables = ("node_away", "replica_set", "replica_found", "ha_policy", "ha_vm")
+    watched_tables = ("node_away", *PROTECTION_TABLES, *REPORT_TABLES, "ha_policy", "ha_vm")
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -131,11 +133,10 @@ class FailoverReconciler:
         await self._context.propose(ReportNetworkOpen(vm=vm, node=self._context.node))
 
     async def _decide_all(self, state: _State, queue: WorkQueue) -> float:
-        host = self._context.host
-        replicas = {replica.vm: replica for replica in await host.replicas.observe()}
-        leases, now_ms = await host.leases.observe(), self._context.clock.monotonic_ms()
+        observed = await fences.observe(self._context)
+        leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
         commands = {
-            row.id: self._command(row, replicas.get(row.id), leases.get(row.id, ObservedLease()), state.policy, now_ms)
+            row.id: self._command(row, observed.get(row.id), leases.get(row.id, ObservedLease()), state.policy, now_ms)
             for row in state.rows
         }
         for vm in await self._lasting_offers(state.rows, leases, now_ms):
@@ -165,7 +166,7 @@ class FailoverReconciler:
         return min(ms for ms in waits_ms if ms > 0) / 1000
 
     def _command(
-        self, row: WatchedVm, replica: ObservedReplica | None, lease: ObservedLease, policy: Policy, now_ms: int
+        self, row: WatchedVm, fence: ObservedFence | None, lease: ObservedLease, policy: Policy, now_ms: int
     ) -> DecideFailover:
         """Return what this node knows about a VM, with the rule by which it asks for it, if any."""
         stale_ms = policy.stale_after_s * 1000
@@ -174,8 +175,8 @@ class FailoverReconciler:
             vm=row.id,
             node=self._context.node,
             epoch=row.epoch,
-            disk=replica.known_disk if replica else "missing",
-            connected=replica is not None and replica.is_connected,
+            disk=fence.disk if fence else "missing",
+            connected=fence is not None and fence.is_connected,
             lease_left_ms=max(left_ms, lease.granted_ms + stale_ms - now_ms),
         )
         if not row.protected or self._context.host_shutdown.has_begun():
@@ -219,7 +220,7 @@ class FailoverReconciler:
     async def _propose(self, command: DecideFailover) -> None:
         context = self._context
         await own_takeovers(context).ask(command.vm, command.epoch, context.propose(command))
-        context.hurry("replica")
+        fences.hurry(context)
         if command.rule == "fast":
             self._asked.add((command.vm, command.epoch))
         if command.vm in self._overdue:

@@ -13,7 +13,7 @@ class WatchedVm(Record, frozen=True, kw_only=True):
     memory_bytes: int  # what it would need on the standby node
     standby: str  # empty if it has none
     standby_name: str
-    replicated: bool
+    prepared: bool
     protected: bool
     epoch: int
     paused: bool

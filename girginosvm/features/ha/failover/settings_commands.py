@@ -11,7 +11,7 @@ from girginosvm.core.errors import Invalid
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.ha.failover import settings_legacy
-from girginosvm.features.ha.failover.policy_commands import change_replicated_vm, failover_settings, require_replicated
+from girginosvm.features.ha.failover.policy_commands import change_prepared_vm, failover_settings, require_prepared
 from girginosvm.features.ha.failover.responses import VmFailoverSettings
 from girginosvm.features.ha.guest_probe import service as guest_probes
 from girginosvm.features.ha.planned_move import failback_service as failback
@@ -71,9 +71,9 @@ class ChangeHaSettings(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> VmFailoverSettings:
         if self.priority is not None:
-            change_replicated_vm(tx, self.vm, "vm.priority-set", priority=self.priority)
+            change_prepared_vm(tx, self.vm, "vm.priority-set", priority=self.priority)
         if self.failback is not None:
-            require_replicated(tx, self.vm)
+            require_prepared(tx, self.vm)
             failback.set_automatic(tx, self.vm, is_on=self.failback)
         if self.probe is not None:
             guest_probes.set_probe(tx, self.vm, self.probe)

@@ -8,6 +8,8 @@ from typing import Final
 import msgspec
 
 from girginosvm.features.replication.firmware.uefi_transfer import logged_variables
+from girginosvm.features.replication.protection import fences
+from girginosvm.features.replication.protection.service import ALL_NODES, NODES, PROTECTIONS
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host.load_desired import desired_vm, moving_vms, standby_vms
@@ -15,8 +17,8 @@ from girginosvm.state.reader import Reader
 
 # From this feature level on, a standby node keeps the interfaces of a VM closed.
 _LEVEL: Final = 3
-_COPIES: Final = """SELECT s.vm, protected FROM replica r JOIN replica_set s ON s.vm = r.vm JOIN vm ON vm.id = r.vm
-  WHERE r.node = ?1 AND vm.node <> ?1 AND removing = 0 AND ?2 IN ('', r.vm) ORDER BY r.vm"""
+_STANDBY_OF: Final = f"""SELECT s.vm, protected FROM {NODES} r JOIN {PROTECTIONS} s ON s.vm = r.vm
+  JOIN vm ON vm.id = r.vm WHERE r.node = ?1 AND vm.node <> ?1 AND ?2 IN ('', r.vm) ORDER BY r.vm"""
 _OWN_VMS: Final = """SELECT id, power = 'on' AND doomed = '' FROM vm
   WHERE id IN (SELECT value FROM json_each(?)) AND +node = ? ORDER BY id"""
 
@@ -31,25 +33,25 @@ class Candidate(msgspec.Struct, frozen=True):
 
 class WarmStandbyRows(msgspec.Struct, frozen=True):
     """``starting`` are the VMs of this node that are to run. The files of those ``in_use`` belong to the VM itself,
-    since it is here, arrives or has just left. ``copies`` are all VMs of whose disks this node has a copy."""
+    since it is here, arrives or has just left. ``prepared`` are all VMs in whose protection it has a part."""
 
     candidates: dict[str, Candidate]
     starting: frozenset[str]
     in_use: frozenset[str]
-    copies: frozenset[str]
+    prepared: frozenset[str]
 
 
 def load_warm_standbys(
     reader: Reader, context: NodeContext, only_vm: str = "", known: Collection[str] = ()
 ) -> WarmStandbyRows:
     """Return the rows for all VMs, or those for one. ``known`` are VMs that may have a warm standby here. Other VMs of
-    this node are left out, unless it has a copy of their disks."""
+    this node are left out, unless they are prepared for a failover."""
     node = context.node
-    copies = frozenset(reader.column("SELECT vm FROM replica WHERE node = ? ORDER BY vm", (node,)))
-    ids = msgspec.json.encode([only_vm] if only_vm else copies.union(known)).decode()
+    prepared = frozenset(reader.column(f"SELECT vm FROM {ALL_NODES} WHERE node = ? ORDER BY vm", (node,)))
+    ids = msgspec.json.encode([only_vm] if only_vm else prepared.union(known)).decode()
     own, (_, moving) = reader.mapping(_OWN_VMS, (ids, node)), moving_vms(reader, node)
     is_enabled = reader.level >= _LEVEL and context.settings.ha_warm_standby
-    protected = reader.mapping(_COPIES, (node, only_vm)) if is_enabled else {}
+    protected = reader.mapping(_STANDBY_OF, (node, only_vm)) if is_enabled else {}
     vms: tuple[DesiredVm, ...] = ()
     if protected:
         vms = (desired_vm(reader, context, only_vm),) if only_vm else standby_vms(reader, context)
@@ -57,11 +59,11 @@ def load_warm_standbys(
         candidates={
             vm.id: Candidate(vm, logged_variables(reader, context, vm.id, vm.firmware), bool(protected[vm.id]))
             for vm in vms
-            if vm.id in protected and vm.id not in moving and _can_wait(vm)
+            if vm.id in protected and vm.id not in moving and _can_wait(vm) and fences.can_fail_over(reader, vm.id)
         },
         starting=frozenset(vm for vm, is_on in own.items() if is_on and vm not in moving),
         in_use=moving.union(own),
-        copies=copies,
+        prepared=prepared,
     )
 
 
@@ -70,4 +72,4 @@ def _can_wait(vm: DesiredVm) -> bool:
     if vm.power != "on" or vm.deletion or vm.adopted or vm.options.tpm or vm.iso_waiting_for:
         return False
     # QEMU cannot attach a SATA disk later.
-    return vm.options.disk_bus == "virtio" and all(disk.is_replicated for disk in vm.disks)
+    return vm.options.disk_bus == "virtio"

@@ -13,6 +13,7 @@ from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.warm_standbys import ObservedWarmStandby, WarmStandbySpec
 from girginosvm.features.cluster.node.kvm import kvm_status
 from girginosvm.features.ha.failover.warm_standby_load_desired import Candidate, WarmStandbyRows, load_warm_standbys
+from girginosvm.features.replication.protection.service import NODE_TABLES, PROTECTION_TABLES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -45,9 +46,8 @@ class WarmStandbyReconciler:
     name = "warm_standby"
     watched_tables = (
         "network",
-        *own_vms(
-            "replica", "replica_set", "vm", "vm_disk", "vm_nic", "vm_option", "vm_uefi", "vm_migration", "vm_leftover"
-        ),
+        *own_vms(*NODE_TABLES, *PROTECTION_TABLES),
+        *own_vms("vm", "vm_disk", "vm_nic", "vm_option", "vm_uefi", "vm_migration", "vm_leftover"),
     )
     resync_s = 30.0
 
@@ -71,7 +71,7 @@ class WarmStandbyReconciler:
         standbys, leases = await context.host.warm_standbys.observe(), await context.host.leases.observe()
         warm_standbys(context).usable = frozenset(vm for vm, standby in standbys.items() if not standby.defect)
         # An earlier process may have written a seed, and nothing else.
-        for vm in (*rows.candidates, *standbys, *(() if self._has_observed else rows.copies)):
+        for vm in (*rows.candidates, *standbys, *(() if self._has_observed else rows.prepared)):
             self._states.setdefault(vm, _LocalState(context.clock.monotonic_ms()))
         self._has_observed = True
         due = []

@@ -17,6 +17,7 @@ from girginosvm.features.ha.guest_probe.records import ProbedVm, probed_on
 from girginosvm.features.network.network.definition import guest_gateway
 from girginosvm.features.network.network.ipv6 import guest_address
 from girginosvm.features.network.network.records import Interface, interfaces
+from girginosvm.features.replication.protection import fences
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -112,12 +113,12 @@ class GuestProbeReconciler:
             await self._context.propose(ReportGuestProbe(vm=row.vm, node=row.node, probe=row.probe, state=state))
 
     async def _activity(self, row: ProbedVm, guest: _Guest) -> GuestActivity | None:
-        """Return the counters of a guest, or None if it may be silent because DRBD has suspended its writes."""
+        """Return the counters of a guest, or None if it may be silent because its fence has suspended its writes."""
         host = self._context.host
         activity = await host.guest_probes.activity(row.vm)
-        if row.replicated and activity == guest.watch.activity:
-            is_suspended = any(replica.vm == row.vm and replica.suspended for replica in await host.replicas.observe())
-            return None if is_suspended else activity
+        if row.prepared and activity == guest.watch.activity:
+            fence = (await fences.observe(self._context)).get(row.vm)
+            return None if fence and fence.is_suspended else activity
         return activity
 
     async def _reset(self, row: ProbedVm, guest: _Guest) -> None:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.features.replication.protection.service import PROTECTIONS
 from girginosvm.features.shared import activity
 from girginosvm.state.records import Database, Record
 
 _PROBED: Final = f"""SELECT p.*, vm.name, vm.node, vm.generation,
-  EXISTS (SELECT 1 FROM replica_set WHERE vm = vm.id) AS replicated,
+  EXISTS (SELECT 1 FROM {PROTECTIONS} WHERE vm = vm.id) AS prepared,
   vm.power = 'on' AND vm.doomed = ''
     AND EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id AND f.state = 'running' AND f.generation = vm.generation)
     AND NOT {activity.has_work("vm.id", *activity.CHANGES)} AS undisturbed
@@ -27,7 +28,7 @@ class ProbedVm(Record, frozen=True, kw_only=True):
     held_until_ms: int
     unanswered_at_ms: int
     hung_at_ms: int
-    replicated: bool
+    prepared: bool
     undisturbed: bool
 
     @property

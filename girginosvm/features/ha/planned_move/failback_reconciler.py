@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.features.ha.planned_move.failback_commands import FailBackAutomatically
 from girginosvm.features.ha.planned_move.failback_service import automatic_returns
+from girginosvm.features.replication.protection.service import PROTECTION_TABLES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.migration.automatic.mover import Mover
@@ -22,7 +23,7 @@ class FailbackReconciler:
     """Measures how long each such VM has been protected. A migration that fails makes that time begin again."""
 
     name = "failback"
-    watched_tables = ("former_node", "failback_vm", "replica_set")
+    watched_tables = ("former_node", "failback_vm", *PROTECTION_TABLES)
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:

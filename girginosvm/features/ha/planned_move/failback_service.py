@@ -5,18 +5,18 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.replication.protection.service import NODES, PROTECTIONS
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
-# A condition for the rows of ``former_node``: its copy has not been replaced by one on a third node.
-_HAS_COPY: Final = """EXISTS (SELECT 1 FROM replica r
-  WHERE r.vm = former_node.vm AND r.node = former_node.node AND r.removing = 0)"""
-_AUTOMATIC: Final = f"""SELECT vm.id, s.epoch FROM former_node JOIN failback_vm USING (vm) JOIN replica_set s USING (vm)
-  JOIN vm ON vm.id = s.vm LEFT JOIN ha_vm h ON h.vm = vm.id
-  WHERE former_node.node = ?1 AND vm.node <> ?1 AND {_HAS_COPY} AND s.protected AND ifnull(h.held_until_ms, 0) <= ?2
+# A condition for the rows of ``former_node``: no third node has become the standby node in its place.
+_HAS_PART: Final = f"EXISTS (SELECT 1 FROM {NODES} r WHERE r.vm = former_node.vm AND r.node = former_node.node)"
+_AUTOMATIC: Final = f"""SELECT vm.id, s.epoch FROM former_node JOIN failback_vm USING (vm)
+  JOIN {PROTECTIONS} s USING (vm) JOIN vm ON vm.id = s.vm LEFT JOIN ha_vm h ON h.vm = vm.id
+  WHERE former_node.node = ?1 AND vm.node <> ?1 AND {_HAS_PART} AND s.protected AND ifnull(h.held_until_ms, 0) <= ?2
   AND NOT EXISTS (SELECT 1 FROM vm_nic n JOIN network ON network.id = n.network
     JOIN lost_uplink u ON u.bridge = network.bridge WHERE n.vm = vm.id AND u.node = ?1)
   ORDER BY vm.id"""
@@ -25,12 +25,12 @@ _AUTOMATIC: Final = f"""SELECT vm.id, s.epoch FROM former_node JOIN failback_vm 
 @since(level=3)
 def remember_node(tx: Tx, vm: str) -> None:
     """Record the node of a VM that is about to leave it because of a failure, unless it returns to its former one."""
-    tx.execute(f"DELETE FROM former_node WHERE vm = ? AND NOT {_HAS_COPY}", (vm,))
+    tx.execute(f"DELETE FROM former_node WHERE vm = ? AND NOT {_HAS_PART}", (vm,))
     tx.execute("INSERT INTO former_node SELECT id, node FROM vm WHERE id = ? ON CONFLICT DO NOTHING", (vm,))
 
 
 def set_automatic(tx: Tx, vm: str, *, is_on: bool) -> None:
-    """Set whether a replicated VM returns to its former node by itself."""
+    """Set whether a prepared VM returns to its former node by itself."""
     name = get_vm(tx, vm, allow_deleting=False).name
     if is_on:
         tx.execute("INSERT INTO failback_vm VALUES (?) ON CONFLICT DO NOTHING", (vm,))
@@ -49,7 +49,7 @@ def former_node(db: Reader | Tx, vm: str) -> str:
     """Return the name of the node that a VM can return to after a failover, or an empty text."""
     sql = (
         "SELECT node.name FROM former_node JOIN node ON node.id = former_node.node JOIN vm ON vm.id = former_node.vm "
-        f"WHERE vm.id = ? AND vm.node <> node.id AND {_HAS_COPY}"
+        f"WHERE vm.id = ? AND vm.node <> node.id AND {_HAS_PART}"
     )
     return str(db.value(sql, (vm,)) or "")
 
@@ -59,7 +59,7 @@ def displaced_vms(db: Reader | Tx, node: str) -> list[Vm]:
     return db.load(
         Vm,
         "SELECT vm.* FROM former_node JOIN vm ON vm.id = former_node.vm "
-        f"WHERE former_node.node = ?1 AND vm.node <> ?1 AND vm.doomed = '' AND {_HAS_COPY} ORDER BY vm.name, vm.id",
+        f"WHERE former_node.node = ?1 AND vm.node <> ?1 AND vm.doomed = '' AND {_HAS_PART} ORDER BY vm.name, vm.id",
         (node,),
     )
 

@@ -7,8 +7,9 @@ from typing import Final
 import msgspec
 
 from girginosvm.features.ha.planned_move import host_shutdown_legacy
+from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection.failover_policy import load_policy
-from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.protection.service import ALL_NODES, PROTECTIONS
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.handover import can_hand_over
 from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of
@@ -19,16 +20,16 @@ from girginosvm.state.versions import since
 
 CORDON_HOLDER: Final = "shutdown"
 # A guest that has shut itself down stays off, so it need not move.
-_LEAVING: Final = f"""SELECT vm.* FROM replica_set s JOIN vm ON vm.id = s.vm LEFT JOIN ha_vm h ON h.vm = vm.id
+_LEAVING: Final = f"""SELECT vm.* FROM {PROTECTIONS} s JOIN vm ON vm.id = s.vm LEFT JOIN ha_vm h ON h.vm = vm.id
   WHERE vm.node = ?1 AND ?2 IN ('', vm.id) AND vm.power = 'on' AND vm.doomed = '' AND NOT ifnull(h.paused, 0)
   AND NOT {activity.has_work("vm.id", activity.MIGRATION)}
   AND NOT EXISTS (SELECT 1 FROM vm_found f WHERE f.vm = vm.id AND f.generation = vm.generation
     AND f.state = 'stopped' AND f.reason = 'shutdown')
   ORDER BY ifnull(h.priority, 0) DESC, vm.memory_bytes, vm.id"""
 # A migration ends only when the VM runs on its target, which may need the vote of this node until then.
-_MOVING: Final = """SELECT count(*) FROM vm WHERE id IN (
-    SELECT m.vm FROM vm_migration m JOIN replica_set USING (vm) WHERE ?1 IN (source, target) AND source <> target)
-  OR id IN (SELECT vm FROM replica WHERE node = ?1) AND node NOT IN (SELECT node FROM node_away)
+_MOVING: Final = f"""SELECT count(*) FROM vm WHERE id IN (
+    SELECT m.vm FROM vm_migration m JOIN {PROTECTIONS} USING (vm) WHERE ?1 IN (source, target) AND source <> target)
+  OR id IN (SELECT vm FROM {ALL_NODES} WHERE node = ?1) AND node NOT IN (SELECT node FROM node_away)
     AND EXISTS (SELECT 1 FROM operation o WHERE o.subject_id = vm.id AND o.state = 'running' AND o.kind = 'vm.migrate')
 """
 
@@ -59,18 +60,18 @@ def is_shutting_down(db: Reader | Tx, node: str) -> bool:
 
 @since(level=3, before=host_shutdown_legacy.takes_part_in_failover)
 def takes_part_in_failover(reader: Reader, node: str) -> bool:
-    """Return whether automatic failover is on, and the node has replicated disks. Other hosts just go off."""
-    return load_policy(reader).armed and reader.one("SELECT 1 FROM replica WHERE node = ?", (node,)) is not None
+    """Return whether automatic failover is on, and a prepared VM has this node. Other hosts just go off."""
+    return load_policy(reader).armed and reader.one(f"SELECT 1 FROM {ALL_NODES} WHERE node = ?", (node,)) is not None
 
 
 def leaving_vms(db: Reader | Tx, node: str, vm: str = "") -> list[Vm]:
     """Return the VMs of a node that a failover would start elsewhere and that are not moving; or only ``vm``."""
     rows = db.load(Vm, _LEAVING, (node, vm)) if load_policy(db).armed else []
-    return [row for row in rows if replicas.uses_replicas(db, row.id)]
+    return [row for row in rows if fences.can_fail_over(db, row.id)]
 
 
 def count_moving(reader: Reader, node: str) -> int:
-    """Return the number of migrations that a host waits for. Those of VMs without replicated disks do not count."""
+    """Return the number of migrations that a host waits for. Those of VMs that are not prepared do not count."""
     return int(reader.value(_MOVING, (node,)))
 
 

@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.features.ha.failover.facts import load_vm
 from girginosvm.features.ha.planned_move import lost_devices_legacy
 from girginosvm.features.replication.protection.failover_policy import load_policy
+from girginosvm.features.replication.protection.service import ALL_NODES, NODES, PROTECTIONS, REPORTS
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
@@ -17,10 +18,11 @@ _LOST_BRIDGE: Final = """(SELECT min(u.bridge) FROM vm_nic n JOIN network ON net
   JOIN lost_uplink u ON u.bridge = network.bridge WHERE n.vm = vm.id AND u.node = {node})"""
 _LOSSES: Final = f"""SELECT * FROM (
   SELECT vm.id, vm.generation, ifnull({_LOST_BRIDGE.format(node="vm.node")}, '') AS bridge,
-    own.detached AND c.disk = 'missing' AS has_lost_disk, ifnull(h.priority, 0) AS priority
-  FROM replica own JOIN vm ON vm.id = own.vm AND vm.node = own.node JOIN vm_found f ON f.vm = vm.id
-  JOIN replica_found c ON c.vm = vm.id AND c.node = vm.node LEFT JOIN ha_vm h ON h.vm = vm.id
-  JOIN replica other ON other.vm = vm.id AND other.node <> vm.node AND other.removing = 0
+    c.disk = 'missing' AND EXISTS (SELECT 1 FROM replica WHERE vm = vm.id AND node = vm.node AND detached)
+      AS has_lost_disk, ifnull(h.priority, 0) AS priority
+  FROM {ALL_NODES} own JOIN vm ON vm.id = own.vm AND vm.node = own.node JOIN vm_found f ON f.vm = vm.id
+  JOIN {REPORTS} c ON c.vm = vm.id AND c.node = vm.node LEFT JOIN ha_vm h ON h.vm = vm.id
+  JOIN {NODES} other ON other.vm = vm.id AND other.node <> vm.node
   WHERE own.node = ?1 AND ?2 IN ('', vm.id) AND f.state = 'running'
     AND {_LOST_BRIDGE.format(node="other.node")} IS NULL
 ) WHERE has_lost_disk OR bridge <> '' ORDER BY priority DESC, id"""
@@ -51,12 +53,12 @@ def losses(db: Reader | Tx, node: str, vm: str = "") -> tuple[Loss, ...]:
 def watched_bridges(reader: Reader, node: str) -> dict[str, str]:
     """Return the kind of network of each bridge whose uplink a node watches, also for VMs that may come to it.
 
-    There can be thousands of VPCs, so they count only for VMs that have a copy of their disks on the node.
+    There can be thousands of VPCs, so they count only for prepared VMs that are on the node, or would come to it.
     """
     return reader.mapping(
-        "SELECT bridge, kind FROM (SELECT bridge, kind, id IN (SELECT n.network FROM replica JOIN vm_nic n USING (vm) "
-        "WHERE replica.node = ? AND removing = 0) AS has_copy FROM network) "
-        "WHERE has_copy OR kind <> 'vpc' ORDER BY has_copy DESC, bridge LIMIT ?",
+        "SELECT bridge, kind FROM (SELECT bridge, kind, "
+        f"id IN (SELECT n.network FROM {NODES} r JOIN vm_nic n USING (vm) WHERE r.node = ?) AS is_used FROM network) "
+        "WHERE is_used OR kind <> 'vpc' ORDER BY is_used DESC, bridge LIMIT ?",
         (node, MAX_BRIDGES),
     )
 
@@ -65,7 +67,7 @@ def protected_bridges(reader: Reader, node: str) -> dict[str, set[str]]:
     """Return, by ID, the bridges of each protected VM of a node that is to run."""
     bridges: dict[str, set[str]] = {}
     for row in reader.all(
-        "SELECT vm.id, ifnull(network.bridge, '') AS bridge FROM vm JOIN replica_set s ON s.vm = vm.id "
+        f"SELECT vm.id, ifnull(network.bridge, '') AS bridge FROM vm JOIN {PROTECTIONS} s ON s.vm = vm.id "
         "LEFT JOIN vm_nic n ON n.vm = vm.id LEFT JOIN network ON network.id = n.network "
         "WHERE vm.node = ? AND s.protected AND vm.power = 'on' ORDER BY vm.id, n.n",
         (node,),

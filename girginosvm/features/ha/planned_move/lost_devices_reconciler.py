@@ -13,6 +13,7 @@ from girginosvm.features.ha.planned_move.losses import Loss, losses, lost_uplink
 from girginosvm.features.ha.planned_move.lost_devices_commands import MoveAfterLostDevice, ReportLostUplinks
 from girginosvm.features.ha.planned_move.offers import Offers
 from girginosvm.features.network.network.load_desired import empty_routing
+from girginosvm.features.replication.protection.service import NODE_TABLES, NODES, REPORT_TABLES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -29,13 +30,13 @@ _WATCH: Final = "watch"
 
 
 class _State(NamedTuple):
-    """``kinds``: the kind of network of each bridge to watch. ``has_copies``: the node has replicated disks."""
+    """``kinds``: the kind of network of each bridge to watch. ``has_part``: a prepared VM has this node."""
 
     kinds: dict[str, str]
     routing: RoutingSpec
     reported: tuple[str, ...]
     losses: tuple[Loss, ...]
-    has_copies: bool
+    has_part: bool
 
 
 class _Observed(NamedTuple):
@@ -47,7 +48,7 @@ class LostDeviceReconciler:
     """Measures how long each loss has lasted. It asks only when the standby node can take the VM."""
 
     name = "lost_devices"
-    watched_tables = ("lost_uplink", "network", "ha_policy", *own_vms("replica", "replica_found", "ha_vm"))
+    watched_tables = ("lost_uplink", "network", "ha_policy", *own_vms(*NODE_TABLES, *REPORT_TABLES, "ha_vm"))
     resync_s = 15.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -63,10 +64,10 @@ class LostDeviceReconciler:
         state, is_cut_off = await context.read(self._load), False
         with queue.isolate("uplinks"):
             observed = await self._observe(state)
-            self._last_round = (state, observed) if state.has_copies else None
-            is_cut_off = state.has_copies and not observed.has_leader
+            self._last_round = (state, observed) if state.has_part else None
+            is_cut_off = state.has_part and not observed.has_leader
             await self._offers.renew(observed.lost_bridges, has_leader=not is_cut_off)
-            if state.has_copies:
+            if state.has_part:
                 queue.keep_running(_WATCH, self._wait_for_change)
             if observed.lost_bridges != state.reported:
                 if _REPORT not in active:
@@ -86,7 +87,7 @@ class LostDeviceReconciler:
             empty_routing(reader, self._context),
             lost_uplinks(reader, node),
             losses(reader, node),
-            has_copies=reader.one("SELECT 1 FROM replica WHERE node = ? AND removing = 0 LIMIT 1", (node,)) is not None,
+            has_part=reader.one(f"SELECT 1 FROM {NODES} WHERE node = ? LIMIT 1", (node,)) is not None,
         )
 
     async def _observe(self, state: _State) -> _Observed:

@@ -15,6 +15,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.ha.failover.commands import start_new_copy
 from girginosvm.features.ha.failover.standby import choose_standby
 from girginosvm.features.ha.reprotection.lost_copies import busy_nodes, lost_copies
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import replacement
 from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.vm.vm.records import Vm
@@ -78,10 +79,10 @@ class GiveUpNewCopy(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)
-        epoch = tx.value("SELECT epoch FROM replica_set WHERE vm = ?", (self.vm,))
+        protection = protections.find_protection(tx, self.vm)
         node = tx.value("SELECT node FROM vm WHERE id = ?", (self.vm,))
         step = replacement.describe_wait(tx, self.vm)
-        if step is None or (node, epoch) != (self.node, self.epoch):
+        if step is None or protection is None or (node, protection.epoch) != (self.node, self.epoch):
             return {"accepted": False}
         reason = phrase("nothing was copied for {minutes} minutes ({step})", minutes=self.minutes, step=step)
         return {"accepted": replacement.give_up_new_copy(tx, self.vm, "replica-not-ready", reason)}

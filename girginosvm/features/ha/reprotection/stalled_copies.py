@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.features.replication.protection.service import PROTECTIONS
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.versions import since
@@ -42,10 +43,11 @@ def new_copies(db: Reader, node: str) -> list[NewCopy]:
     """Return the new copies that a node has to send, and that it can give up."""
     return db.load(
         NewCopy,
-        "SELECT r.vm, vm.name, r.node AS target, s.port, s.epoch, "
+        "SELECT r.vm, vm.name, r.node AS target, s.port, p.epoch, "
         "NOT EXISTS (SELECT 1 FROM replica_found WHERE vm = r.vm AND node = r.node) "
         "AND NOT EXISTS (SELECT 1 FROM node_away WHERE node = r.node) AS is_being_created "
         "FROM replica_incomplete JOIN replica r USING (vm, node) JOIN replica_set s ON s.vm = r.vm "
+        f"JOIN {PROTECTIONS} p ON p.vm = r.vm "
         "JOIN vm ON vm.id = r.vm WHERE vm.node = ?1 AND r.node <> ?1 AND r.removing = 0 "
         "AND NOT EXISTS (SELECT 1 FROM replica WHERE vm = r.vm AND node = ?1 AND detached) ORDER BY r.vm",
         (node,),

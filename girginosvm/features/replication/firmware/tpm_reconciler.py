@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from girginosvm.core.errors import NoQuorum, OutcomeUnknown, PreconditionFailed, Unavailable
 from girginosvm.features.replication.firmware.tpm_service import POSTPONED
 from girginosvm.features.replication.firmware.tpm_transfer import WatchedTpm, next_report, watched_tpms
+from girginosvm.features.replication.protection.service import PROTECTION_TABLES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -24,10 +25,10 @@ _CHARACTERS_PER_MS: Final = 3
 
 
 class TpmReconciler:
-    """Polls the TPM of each replicated VM in a task of its own, since libvirt has no event for a change."""
+    """Polls the TPM of each prepared VM in a task of its own, since libvirt has no event for a change."""
 
     name = "tpm"
-    watched_tables = own_vms("replica_set", "vm_option", "vm_migration", "vm_tpm")
+    watched_tables = own_vms(*PROTECTION_TABLES, "vm_option", "vm_migration", "vm_tpm")
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

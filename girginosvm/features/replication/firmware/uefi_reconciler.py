@@ -6,6 +6,7 @@ import asyncio
 from typing import Final
 
 from girginosvm.features.replication.firmware.uefi_transfer import WatchedVm, as_postponed, next_report, watched_vms
+from girginosvm.features.replication.protection.service import PROTECTION_TABLES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -17,10 +18,10 @@ _REPORT_INTERVAL_MS: Final = 60_000
 
 
 class UefiReconciler:
-    """Polls the variables of replicated and migrating VMs, since libvirt has no event for a change."""
+    """Polls the variables of prepared and migrating VMs, since libvirt has no event for a change."""
 
     name = "uefi"
-    watched_tables = own_vms("replica_set", "vm_migration", "vm_uefi")
+    watched_tables = own_vms(*PROTECTION_TABLES, "vm_migration", "vm_uefi")
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:

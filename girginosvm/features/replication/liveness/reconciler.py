@@ -17,6 +17,7 @@ from girginosvm.features.replication.liveness.monitor import NodeMonitor
 from girginosvm.features.replication.liveness.service import GAP_MEMORY_MS, gaps_of_boot
 from girginosvm.features.replication.liveness.watched_nodes import WatchedNodes, load_watched_nodes
 from girginosvm.features.replication.protection.failover_policy import chosen_dead_after_ms
+from girginosvm.features.replication.protection.service import NODE_TABLES, PROTECTION_TABLES
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -29,8 +30,8 @@ class LivenessReconciler:
 
     name = "liveness"
     watched_tables = (
-        "replica_set",
-        "replica",
+        *PROTECTION_TABLES,
+        *NODE_TABLES,
         "member",
         "member_vote",
         "ha_policy",

@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.host.probes import ProbePath
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.features.cluster.membership.votes import reported_voters
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.protection.failover_policy import dead_after_ms, load_policy
 from girginosvm.state.reader import Reader
 
@@ -43,11 +44,7 @@ def load_watched_nodes(reader: Reader, node: str) -> WatchedNodes:
     if not silence_ms:
         return WatchedNodes()
     hosts: dict[str, tuple[str, ...]] = {}
-    for vm, host in reader.mapping(
-        "SELECT vm.id, vm.node FROM replica r JOIN replica_set s ON s.vm = r.vm JOIN vm ON vm.id = r.vm "
-        "WHERE r.node = ? AND r.removing = 0 AND s.protected AND vm.node <> r.node ORDER BY vm.id",
-        (node,),
-    ).items():
+    for vm, host in protections.protected_by(reader, node).items():
         hosts[host] = (*hosts.get(host, ()), vm)
     return WatchedNodes(
         hosts=hosts,

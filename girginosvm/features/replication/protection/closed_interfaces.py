@@ -6,15 +6,15 @@ import asyncio
 from functools import partial
 
 from girginosvm.core.host.leases import ObservedLease
+from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection.failover_policy import load_policy
-from girginosvm.features.replication.replica.service import uses_replicas
 from girginosvm.features.shared.context import NodeContext
 
 
 async def wait_for_old_guest(context: NodeContext, vm: str) -> None:
     """Return when no other host can have a lease for the addresses of a VM, so that they may go to a third one.
 
-    It waits for the end of the last grant, and not for the interfaces to open, which a broken DRBD can prevent.
+    It waits for the end of the last grant, and not for the interfaces to open, which a broken storage can prevent.
     """
     while (left_ms := await _granted_left_ms(context, vm)) > 0:  # noqa: ASYNC110 - the guard may still be granting
         await asyncio.sleep(left_ms / 1000)
@@ -22,8 +22,8 @@ async def wait_for_old_guest(context: NodeContext, vm: str) -> None:
 
 async def _granted_left_ms(context: NodeContext, vm: str) -> int:
     lease = (await context.host.leases.observe()).get(vm, ObservedLease())
-    # After a boot there is no lease until DRBD is up.
-    may_have_granted = lease.spec.closed if lease.spec else await context.read(partial(uses_replicas, vm=vm))
+    # After a boot there is no lease until the storage is up.
+    may_have_granted = lease.spec.closed if lease.spec else await context.read(partial(fences.can_fail_over, vm=vm))
     if not may_have_granted:
         return 0
     if await context.read(lambda reader: reader.value("SELECT node FROM vm WHERE id = ?", (vm,))) != context.node:

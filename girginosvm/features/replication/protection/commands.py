@@ -1,7 +1,7 @@
 """Commands with which a VM's node records whether the standby node may take the VM over.
 
-While a VM is *protected*, the standby node has every acknowledged write: DRBD suspends all writes when the copies lose
-their connection. Both nodes can then send an entry. With ``ReportUnprotected`` the VM's node continues alone, with
+While a VM is *protected*, the standby node has every acknowledged write: the fence suspends all writes that it would
+lack. Both nodes can then send an entry. With ``ReportUnprotected`` the VM's node continues alone, with
 ``DecideFailover`` the standby node takes over. The first one in the log makes the other one fail.
 """
 
@@ -14,8 +14,8 @@ from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection import service as protections
-from girginosvm.features.replication.replica import service as replicas
 from girginosvm.state.tx import Tx
 
 Vm = Annotated[str, field("ID of the VM.", max_length=64)]
@@ -74,5 +74,5 @@ class ReportUnprotected(Command, frozen=True, kw_only=True):
         _own_protection(tx, self.vm, self.node)
         protections.end_protection(tx, self.vm)
         if not self.connected:  # `drbd promote` has to know it, also if the node fails before its next report
-            replicas.record_lone_writes(tx, self.vm)
+            fences.record_lone_writes(tx, self.vm)
         return {"vm": self.vm}

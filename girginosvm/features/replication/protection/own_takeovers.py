@@ -1,6 +1,6 @@
-"""Tells the replica reconciler of the takeovers that this process has just asked for.
+"""Tells the steps of a protection of the takeovers that this process has just asked for.
 
-A node becomes the primary only after an entry of its own, so that an old database starts nothing. The answer to
+A node begins to write only after an entry of its own, so that an old database starts nothing. The answer to
 ``DecideFailover`` is such an entry, and saves a second one.
 """
 
@@ -25,7 +25,7 @@ class OwnTakeovers:
         self._requests: dict[str, tuple[int, int, asyncio.Future[bool]]] = {}  # epoch, time and answer, by VM
 
     async def ask(self, vm: str, epoch: int, proposal: Awaitable[object]) -> None:
-        """Wait for the proposal of a decision about a VM whose replicated disks have this epoch."""
+        """Wait for the proposal of a decision about a VM whose protection has this epoch."""
         answer: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         self._requests[vm], is_taken = (epoch, self._clock.monotonic_ms(), answer), False
         try:

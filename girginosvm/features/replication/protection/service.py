@@ -64,6 +64,11 @@ def standby_node(db: Database, vm: str, own_node: str) -> str:
     return next((node for node in nodes_of(db, vm) if node != own_node), "")
 
 
+def other_nodes(db: Database, vm: str, own_node: str) -> list[str]:
+    """Return the standby node of a VM that is on ``own_node``, and the former ones that have yet to clean up."""
+    return db.column(f"SELECT node FROM {ALL_NODES} WHERE vm = ? AND node <> ? ORDER BY node", (vm, own_node))
+
+
 def protected_by(db: Database, standby: str) -> dict[str, str]:
     """Return, by ID, the node of each protected VM that ``standby`` would take over."""
     return db.mapping(

@@ -6,17 +6,10 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
-from girginosvm.features.network.network.service import routed_addresses
-from girginosvm.features.replication.protection.failover_policy import (
-    Policy,
-    has_enough_nodes,
-    lease_wait_ms,
-    load_policy,
-)
-from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.protection.load_desired import load_protections
+from girginosvm.features.replication.protection.plan import DesiredProtection
 from girginosvm.features.replication.replica.addresses import replication_addresses
 from girginosvm.features.replication.replica.disks import changes_volumes, volumes_on
 from girginosvm.features.replication.replica.plan import DesiredReplica
@@ -40,13 +33,8 @@ class _OwnCopy(ReplicaSet, frozen=True, kw_only=True):
     created: bool
     detached: bool
     vm_node: str
-    can_be_protected: bool
-    moves: bool
-    is_handed_over: bool
-    stops: bool
     is_replaced: bool
     is_restorable: bool
-    awaits_promotion: bool
     is_held: bool
     attach_requested: bool | None = None
     undecided: bool = False
@@ -79,32 +67,18 @@ def load_replicas(reader: Reader, context: NodeContext, vm: str = "") -> Replica
     """
     rows = reader.load(
         _OwnCopy,
-        "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, ifnull(vm.power = 'off' OR vm.doomed <> '', 1) AS stops, "
-        "ifnull(vm.doomed = '' AND m.vm IS NULL AND NOT ifnull(h.paused, 0), 0) AS can_be_protected, "
+        "SELECT r.*, s.*, ifnull(vm.node, '') AS vm_node, "
         "EXISTS (SELECT 1 FROM expected_vm e WHERE e.vm = r.vm AND e.is_held) AS is_held, "
-        "old.vm IS NOT NULL AS is_replaced, ifnull(old.waits, 0) AS is_restorable, "
-        "o.vm IS NOT NULL AS is_handed_over, ifnull(m.source <> m.target AND o.vm IS NULL, 0) AS moves, "
-        "ifnull((SELECT promoted_at_ms = 0 AND facts ->> 'rule' IS NOT NULL "
-        "AND d.standby = (SELECT name FROM node WHERE id = vm.node) FROM ha_decision d "
-        "WHERE d.vm = r.vm AND action = 'failover' ORDER BY d.number DESC LIMIT 1), 0) AS awaits_promotion "
-        "FROM replica r JOIN replica_set s ON s.vm = r.vm "
-        "LEFT JOIN vm ON vm.id = r.vm LEFT JOIN vm_migration m ON m.vm = r.vm "
-        "LEFT JOIN vm_handover o ON o.vm = r.vm LEFT JOIN replica_replaced old ON old.vm = r.vm AND old.node = r.node "
-        "LEFT JOIN ha_vm h ON h.vm = r.vm WHERE r.node = ? AND ? IN ('', r.vm) ORDER BY r.vm",
+        "old.vm IS NOT NULL AS is_replaced, ifnull(old.waits, 0) AS is_restorable "
+        "FROM replica r JOIN replica_set s ON s.vm = r.vm LEFT JOIN vm ON vm.id = r.vm "
+        "LEFT JOIN replica_replaced old ON old.vm = r.vm AND old.node = r.node "
+        "WHERE r.node = ? AND ? IN ('', r.vm) ORDER BY r.vm",
         (context.node, vm),
     )
     reports = reader.load(ObservedCopy, "SELECT * FROM replica_found WHERE node = ? ORDER BY vm", (context.node,))
     found = {row.vm: row for row in reports}
-    policy = load_policy(reader)
-    policy = msgspec.structs.replace(policy, armed=policy.armed and has_enough_nodes(reader))
-    wait_ms = lease_wait_ms(reader)
-    return ReplicaRows(tuple(_desired(reader, context, row, policy, wait_ms) for row in rows), found)
-
-
-@since(level=3, before=lambda reader: False)
-def _closes_interfaces(reader: Reader) -> bool:
-    """An older release would not close them when its VM is taken over."""
-    return True
+    protections = load_protections(reader, context.node, vm)
+    return ReplicaRows(tuple(_desired(reader, context, row, protections[row.vm]) for row in rows), found)
 
 
 @since(level=4, before=lambda reader: False)
@@ -126,7 +100,7 @@ def _with_port_of(host: str, member_address: str) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy, wait_ms: int) -> DesiredReplica:
+def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, protection: DesiredProtection) -> DesiredReplica:
     vm = row.vm
     # After a recovery of the cluster, the other copy can be on a node that is no longer a member.
     copies = reader.load(
@@ -155,50 +129,35 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, policy: Policy
     other = None if row.is_replaced else reader.load_one(_OtherCopy, _OTHER_COPY, (vm, context.node))
     # The end of a migration chooses the copy of the VM's node. That choice does not count once this copy has failed.
     is_needed = row.vm_node != context.node and other is not None and other.detached
-    lease = LeaseSpec(
-        vm=vm,
-        role="none",
-        address=next((copy.address for copy in copies if copy.node == context.node), ""),
-        peer_address=next((copy.address for copy in copies if copy.node != context.node), ""),
+    lease = msgspec.structs.replace(
+        protection.lease,
         second_address=second.get(context.node, ""),
         second_peer_address=next((address for node, address in second.items() if node != context.node), ""),
-        secret="",
-        taps=tuple(reader.column("SELECT tap FROM vm_nic WHERE vm = ? ORDER BY n", (vm,))),
-        routed=routed_addresses(reader, vm),
-        wait_ms=wait_ms,
     )
-    is_taken_over = row.awaits_promotion and row.vm_node == context.node
+    protection = msgspec.structs.replace(
+        protection,
+        lease=lease,
+        is_removed=protection.is_removed or row.is_replaced,
+        wants_protection=protection.wants_protection and not changes_volumes(reader, vm),
+    )
     return DesiredReplica(
+        **msgspec.structs.asdict(protection),
         spec=spec,
         pools=tuple(context.host_path(disk.pool_path) for disk in disks),
-        name=row.name,
-        is_removed=row.removing or row.is_replaced,
         is_replaced=row.is_replaced,
         is_restorable=row.is_restorable,
         is_kept=row.keeps,
-        has_vm=row.vm_node == context.node,
-        has_two_primaries=row.moves,
-        is_handed_over=row.is_handed_over,
-        is_new=not replicas.uses_replicas(reader, vm),
         is_known=row.created,
         was_detached=row.detached,
         attempt=row.attempt,
         discarded_node="" if is_needed and row.discards == context.node else row.discards,
-        is_forced=row.forced == context.node == row.vm_node and not row.moves,
-        wants_protection=policy.armed and row.can_be_protected and not changes_volumes(reader, vm),
-        is_protected=row.protected,
-        epoch=row.epoch,
-        lease=lease,
-        is_stopping=row.stops,
+        is_forced=row.forced == context.node == row.vm_node and not protection.is_moving,
         attach_requested=row.attach_requested,
         waits_for_other=row.undecided and other is not None,
         other_waits=other is not None and other.undecided,
         # A failover sets ``wrote_alone`` in advance, while the old node may still be writing to both copies.
-        other_is_behind=other is None or other.detached or (row.wrote_alone and not is_taken_over),
-        closes_interfaces=_closes_interfaces(reader),
-        is_taken_over=is_taken_over,
-        other_may_lack_write=row.vm_node != context.node and (row.awaits_promotion or not _is_other_alone(reader, row)),
-        stale_after_ms=policy.stale_after_s * 1000,
+        other_is_behind=other is None or other.detached or (row.wrote_alone and not protection.is_taken_over),
+        other_may_lack_write=not protection.has_vm and (protection.is_taken_away or not _is_other_alone(reader, row)),
         can_end_discarding=_can_end_discarding(reader),
         is_held=row.is_held and not row.forced,
     )

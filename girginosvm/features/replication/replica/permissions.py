@@ -8,9 +8,9 @@ is no longer needed.
 from __future__ import annotations
 
 from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.features.replication.protection.plan import EndProtection
 from girginosvm.features.replication.replica.plan import (
     DesiredReplica,
-    EndProtection,
     Promote,
     Reconnect,
     Remove,

@@ -21,6 +21,7 @@ from girginosvm.core.errors import (
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.pool_space import is_full
 from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.features.replication.protection.lease_watch import LeaseWatch, active_subjects
 from girginosvm.features.replication.replica import permissions
 from girginosvm.features.replication.replica import plan as plans
 from girginosvm.features.replication.replica.failures import (
@@ -31,6 +32,7 @@ from girginosvm.features.replication.replica.failures import (
     next_failure,
     reported_failure,
 )
+from girginosvm.features.replication.replica.fence import DRBD
 from girginosvm.features.replication.replica.load_desired import ReplicaRows, load_replicas
 from girginosvm.features.replication.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replication.replica.records import ObservedCopy
@@ -43,9 +45,7 @@ from girginosvm.features.shared.work_queue import WorkQueue
 # Progress of a synchronization is reported in steps, since each report is an entry of the log.
 _PERCENT_STEP: Final = 5
 _CHECK_INTERVAL_S: Final = 2.0
-_LEASE_INTERVAL_S: Final = 0.5
 _QUORUM_RETRY_S: Final = 0.5
-_OPENING: Final = " opening"  # after the ID of a VM, the subject of the task that opens its interfaces
 _REPORTED: Final = (
     "is_primary",
     "disk",
@@ -81,32 +81,29 @@ class ReplicaReconciler:
         self._context = context
         self._states: dict[str, LocalState] = {}
         self._problems: dict[str, Problem] = {}
-        self._openings_ms: list[int] = []
-        self._fresh_leases: set[str] = set()  # IDs of VMs, as the last round or check has seen them
+        self._leases = LeaseWatch(context, DRBD)
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one round. Returns the seconds until the next one while something changes without an event."""
-        active = queue.active()  # read first: what is observed of these VMs may be older than the end of their task
-        active |= {subject.removesuffix(_OPENING) for subject in active if not queue.is_backing_off(subject)}
+        active = active_subjects(queue)  # first: what is observed of these VMs may be older than the end of their task
         rows: ReplicaRows = await self._context.read(partial(load_replicas, context=self._context))
         for vm in self._states.keys() - {desired.spec.vm for desired in rows.desired} - active:
             del self._states[vm]
         if not rows.desired:
             return None
-        for subject, follow in (("events", self._follow_events), ("leases", self._follow_leases)):
+        for subject, follow in (("events", self._follow_events), ("leases", self._leases.follow)):
             if subject not in active:
                 queue.submit(subject, follow)
         observation = asyncio.ensure_future(self._observe(rows, queue))
         try:
-            while await self._opening_is_due_before(observation):
+            while await self._leases.opening_is_due_before(observation):
                 active |= self._open_interfaces(rows, await self._context.host.leases.observe(), active, queue)
             observed = await observation
         finally:
             observation.cancel()
-        leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
-        self._fresh_leases = _fresh_leases(leases, now_ms)
+        leases, now_ms = await self._leases.observe()
         active |= self._open_interfaces(rows, leases, active, queue)
-        waits_s = [(opening_ms - now_ms) / 1000 for opening_ms in self._openings_ms]
+        waits_s = self._leases.seconds_until_openings(now_ms)
         for desired in rows.desired:
             with queue.isolate(f"VM {desired.name}"):
                 vm = desired.spec.vm
@@ -138,34 +135,14 @@ class ReplicaReconciler:
                     waits_s.append(_CHECK_INTERVAL_S)
         return min(waits_s, default=None)
 
-    async def _opening_is_due_before(self, observation: asyncio.Future[dict[str, ObservedReplica]]) -> bool:
-        """Wait until DRBD has answered, or until the closed interfaces of a VM may open. Returns whether they may."""
-        if not self._openings_ms:
-            return False
-        left_ms = min(self._openings_ms) - self._context.clock.monotonic_ms()
-        if left_ms > 0:
-            await asyncio.wait([observation], timeout=left_ms / 1000)
-        return left_ms <= 0 or not observation.done()
-
     def _open_interfaces(
         self, rows: ReplicaRows, leases: dict[str, ObservedLease], active: frozenset[str], queue: WorkQueue
     ) -> set[str]:
-        """Open the interfaces of the VMs whose wait after a takeover has ended. Returns the IDs of these VMs.
+        def may_change_lease(vm: str) -> bool:
+            state = self._states.get(vm)
+            return state is not None and (vm not in active or not plans.changes_lease(state.planned))
 
-        A VM's own task may be waiting for DRBD meanwhile, unless it is one that changes the lease. After a failure
-        that task tries it again, and reports the error.
-        """
-        now_ms, opened = self._context.clock.monotonic_ms(), set()
-        self._openings_ms = _openings_ms(rows, leases, now_ms)
-        for desired in rows.desired:
-            vm, state = desired.spec.vm, self._states.get(desired.spec.vm)
-            step = plans.plan_opening(desired, leases.get(vm, ObservedLease()), now_ms)
-            if step is None or state is None or queue.is_backing_off(vm + _OPENING):
-                continue
-            if vm not in active or not plans.changes_lease(state.planned):
-                queue.keep_running(vm + _OPENING, partial(run_step, self._context, desired, step, state))
-                opened.add(vm)
-        return opened
+        return self._leases.open_interfaces(rows.desired, leases, queue, may_change_lease)
 
     async def _observe(self, rows: ReplicaRows, queue: WorkQueue) -> dict[str, ObservedReplica]:
         """Return the copies on the host. If that fails, the error ends each `ha prepare` that waits for this node."""
@@ -191,19 +168,6 @@ class ReplicaReconciler:
         """Start a round when DRBD reports a change."""
         async for _ in self._context.host.replicas.events():
             self._context.trigger("replica")
-
-    async def _follow_leases(self) -> None:
-        """Start a round when the guard has got a first lease, or could not renew one.
-
-        What a round has seen counts, too: it may have acted on a state that began and ended between two checks.
-        """
-        while True:
-            leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
-            fresh = _fresh_leases(leases, now_ms)
-            if fresh != self._fresh_leases:
-                self._context.trigger("replica")
-            self._fresh_leases = fresh
-            await asyncio.sleep(_LEASE_INTERVAL_S)
 
     async def _run(self, desired: DesiredReplica, steps: tuple[plans.Step, ...]) -> None:
         vm, state = desired.spec.vm, self._states[desired.spec.vm]
@@ -270,17 +234,6 @@ class ReplicaReconciler:
                 await self._context.propose(report)
         except (NoQuorum, OutcomeUnknown):  # a growing pause would let commands rely on an old report
             await asyncio.sleep(_CHECK_INTERVAL_S)
-
-
-def _fresh_leases(leases: dict[str, ObservedLease], now_ms: int) -> set[str]:
-    return {vm for vm, lease in leases.items() if lease.is_fresh(now_ms)}
-
-
-def _openings_ms(rows: ReplicaRows, leases: dict[str, ObservedLease], now_ms: int) -> list[int]:
-    """Return the times at which the last grants end that this node has given for VMs that are now its own."""
-    own = (desired for desired in rows.desired if desired.has_vm)
-    left = (plans.granted_left_ms(desired, leases.get(desired.spec.vm, ObservedLease()), now_ms) for desired in own)
-    return [now_ms + left_ms for left_ms in left if left_ms > 0]
 
 
 def _first_state(desired: DesiredReplica, report: ObservedCopy | None, now_ms: int) -> LocalState:

@@ -7,14 +7,11 @@ class ReplicaSet(Record, frozen=True, kw_only=True):
     """What the copies of the disks of a VM have in common."""
 
     vm: str
-    name: str
     port: int
     secret: str
     attempt: int
     discards: str
     forced: str
-    protected: bool
-    epoch: int
     verifiable: bool = False
 
 

@@ -9,6 +9,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica.failures import BOOT_WAIT
 from girginosvm.features.shared.needed_copies import needed_copy_error, needed_node
 from girginosvm.features.shared.vm_view import VmView
@@ -81,17 +82,6 @@ def names_of_separated_vms(reader: Reader, node: str) -> tuple[str, ...]:
     return tuple(rows)
 
 
-def names_of_vms_to_take_over(db: Reader | Tx, node: str) -> tuple[str, ...]:
-    """The names of the VMs on a node whose disks another node has, too."""
-    rows = db.column(
-        "SELECT name FROM vm WHERE node = ? AND EXISTS (SELECT 1 FROM replica r WHERE r.vm = vm.id "
-        "AND r.node <> vm.node AND removing = 0) AND doomed = '' "
-        "AND id IN (SELECT vm FROM vm_disk WHERE path GLOB '/dev/drbd*') ORDER BY name, id",
-        (node,),
-    )
-    return tuple(rows)
-
-
 def has_copy(db: Reader | Tx, vm: str, node: str) -> bool:
     """Return whether a node has a copy of a VM's disks, also one that it has to remove."""
     return db.one("SELECT 1 FROM replica WHERE vm = ? AND node = ?", (vm, node)) is not None
@@ -124,8 +114,8 @@ def waits_for_other_copy(db: Reader | Tx, vm: str, node: str) -> bool:
 
 def lacks_writes(db: Reader | Tx, vm: str, standby: str) -> bool:
     """Return whether the standby node's copy is known to have missed writes: it was away, or has had an error."""
-    sql = "SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1 AND protected = 0"
-    return db.one(sql, (vm,)) is not None or is_detached(db, vm, standby)
+    wrote_alone = db.one("SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1", (vm,)) is not None
+    return (wrote_alone and not protections.is_protected(db, vm)) or is_detached(db, vm, standby)
 
 
 @since(level=3)

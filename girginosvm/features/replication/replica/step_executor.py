@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ipaddress
 import os
 import socket
-import sys
 from collections import defaultdict
 from functools import partial
 from pathlib import Path
@@ -18,23 +16,19 @@ import msgspec
 from girginosvm.core.backoff import retry_delay_s
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
-from girginosvm.core.host.leases import LeaseSpec
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
-from girginosvm.features.replication.protection.own_takeovers import own_takeovers
+from girginosvm.features.replication.protection import step_executor as protection_steps
 from girginosvm.features.replication.replica import plan as plans
+from girginosvm.features.replication.replica.fence import DRBD
 from girginosvm.features.replication.replica.load_desired import load_replicas
 from girginosvm.features.replication.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplicaRemoved
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.hypervisor.storage import pool_users
 
-# The wait for a power-off is limited: QEMU stops the guest at once, but cannot end while it waits for a suspended disk.
-_POWER_OFF_TIMEOUT_S: Final = 5.0
-_ANY_GENERATION: Final = sys.maxsize  # drivers refuse only a generation that is older than the domain's
 _SOURCE_RETRY_S: Final = 0.3
 _OTHER_HOLDERS: Final = """SELECT node FROM replica WHERE vm = ?1 AND node <> ?2 AND (keeps OR NOT removing)
 UNION SELECT node FROM disk_kept WHERE node <> ?2 AND substr(?3, -length(path)) = path"""
@@ -79,49 +73,7 @@ async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.St
         case plans.Remove():
             await _remove(context, desired)
         case _:
-            await _run_protection_step(context, desired, step)
-
-
-async def _run_protection_step(context: NodeContext, desired: DesiredReplica, step: plans.ProtectionStep) -> None:
-    vm, host = desired.spec.vm, context.host
-    match step:
-        case plans.SetFencing(enabled):
-            await host.replicas.set_fencing(vm, enabled=enabled)
-        case plans.ResumeWrites():
-            await host.replicas.resume_writes(vm)
-        case plans.SetLease(role, closed):
-            await _set_lease(context, desired, msgspec.structs.replace(desired.lease, role=role, closed=closed))
-        case plans.CloseInterfaces(lease):
-            await _set_lease(context, desired, msgspec.structs.replace(lease, closed=True))
-        case plans.ConfirmTakeover():
-            if not await own_takeovers(context).confirms(vm, desired.epoch):
-                await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=False))
-        case plans.Disconnect():
-            await host.replicas.disconnect(vm)
-        case plans.BeginProtection():
-            # The copies are checked again, since their connection may have been lost before fencing was enabled.
-            if any(replica.vm == vm and replica.has_current_secondary for replica in await host.replicas.observe()):
-                await context.propose(ReportProtected(vm=vm, node=context.node, epoch=desired.epoch))
-        case plans.EndProtection(connected):
-            await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=connected))
-        case plans.StopGuest():
-            # A failure is ignored, since safety does not depend on this step: the guest has no network, and this copy
-            # will be overwritten.
-            with contextlib.suppress(HostError, TimeoutError):
-                async with asyncio.timeout(_POWER_OFF_TIMEOUT_S):
-                    await host.domains.power_off(vm, generation=_ANY_GENERATION)
-
-
-async def _set_lease(context: NodeContext, desired: DesiredReplica, lease: LeaseSpec) -> None:
-    await context.host.leases.ensure(msgspec.structs.replace(lease, secret=context.decrypt(desired.spec.secret)))
-    if desired.has_vm and not lease.closed:
-        _announce_opening(context)
-
-
-def _announce_opening(context: NodeContext) -> None:
-    """Let the VM's addresses be announced, and the history of its failover be completed."""
-    for feature in ("ipam", "ha"):
-        context.hurry(feature)
+            await protection_steps.run_step(context, DRBD, desired, step)
 
 
 async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool) -> None:
@@ -180,8 +132,7 @@ async def _ensure(context: NodeContext, desired: DesiredReplica) -> None:
 async def _remove(context: NodeContext, desired: DesiredReplica) -> None:
     vm = desired.spec.vm
     await context.host.replicas.remove(vm)
-    await context.host.leases.remove(vm)
-    _announce_opening(context)
+    await protection_steps.remove_lease(context, vm)
     for disk in () if desired.is_kept else desired.spec.disks:
         if not await _nodes_with_same_file(context, vm, disk.backing):
             await context.host.volumes.remove(disk.backing)

@@ -19,6 +19,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.capabilities import IDLE_HUGE_PAGES
 from girginosvm.features.cluster.node.overcommitted_memory import overcommit_sql
 from girginosvm.features.cluster.node.reserved_memory import RESERVE_HINT, reserved_bytes
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.reserve.schema import RESERVES_SQL, SHARES_SQL
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -96,7 +97,7 @@ def _reserve_without(db: Database, standby: str, vms: list[str]) -> int:
 def keeping_reserve(tx: Tx, vm: str) -> Iterator[None]:
     """Raise ResourceExhausted ``memory-short`` if the block enlarges a VM beyond what its standby node can reserve."""
     node = tx.value("SELECT node FROM vm WHERE id = ?", (vm,))
-    standbys = tx.column("SELECT node FROM replica WHERE vm = ? AND node <> ? ORDER BY node", (vm, node))
+    standbys = protections.other_nodes(tx, vm, node)
     before = kept_from_copy(tx, node) if standbys else {}
     yield
     after = kept_from_copy(tx, node) if standbys else {}

@@ -9,23 +9,25 @@ import pytest
 
 from girginosvm.core.host.leases import LeaseSpec, ObservedLease
 from girginosvm.core.host.replica_types import ObservedPeer, ObservedReplica, ReplicaNode, ReplicaSpec
+from girginosvm.features.replication.protection.plan import (
+    ConfirmTakeover,
+    CutOffOldNode,
+    EndProtection,
+    ResumeWrites,
+    SetFencing,
+    SetLease,
+)
 from girginosvm.features.replication.replica.failures import Failure
 from girginosvm.features.replication.replica.plan import (
     AllowTwoPrimaries,
     ConfirmKept,
-    ConfirmTakeover,
     Demote,
     DesiredReplica,
-    Disconnect,
-    EndProtection,
     Ensure,
     LocalState,
     Promote,
     Reconnect,
     Remove,
-    ResumeWrites,
-    SetFencing,
-    SetLease,
     SkipFirstSync,
     TakeDown,
     plan,
@@ -46,7 +48,7 @@ DESIRED = DesiredReplica(
     is_removed=False,
     is_kept=False,
     has_vm=True,
-    has_two_primaries=False,
+    secret="s",
     is_new=False,
     is_known=True,
     was_detached=False,
@@ -77,7 +79,7 @@ def test_resource_that_is_down_or_changed_is_brought_up() -> None:
     assert plan(DESIRED, None, ObservedLease(), LocalState(), NOW_MS) == (Ensure(),)
     running = ObservedReplica(vm="v", primary=True, disk="up-to-date", peers=(IN_SYNC,))
     assert plan(DESIRED, running, ObservedLease(), LocalState(), NOW_MS) == (Ensure(),)
-    moving = msgspec.structs.replace(DESIRED, has_two_primaries=True)
+    moving = msgspec.structs.replace(DESIRED, is_moving=True)
     assert plan(moving, running, ObservedLease(), LocalState(attempt=0), NOW_MS) == (AllowTwoPrimaries(True),)
 
 
@@ -202,12 +204,12 @@ def takeover_steps(role: Any = "none", until_ms: int = 0, other: ObservedPeer = 
 
 def test_takeover_is_one_task_that_disconnects_only_a_current_copy_from_a_primary() -> None:
     taken = {"is_taken_over": True, "discarded_node": "n2"}
-    expected = (SetLease("none", closed=True), ConfirmTakeover(), Disconnect(), Promote(False))
+    expected = (SetLease("none", closed=True), ConfirmTakeover(), CutOffOldNode(), Promote(False))
     assert takeover_steps("grant", other=peer(primary=True), **taken) == expected
     assert takeover_steps(until_ms=NOW_MS + 1, **taken) == (ConfirmTakeover(), Promote(False))
     off = peer(connection="off", disk="unknown")
     assert takeover_steps(until_ms=NOW_MS + 1, other=off, disk="inconsistent", **taken) == (Reconnect(False),)
-    assert Disconnect() not in takeover_steps(until_ms=NOW_MS + 1, other=peer(primary=True))  # by a user
+    assert CutOffOldNode() not in takeover_steps(until_ms=NOW_MS + 1, other=peer(primary=True))  # by a user
 
 
 def test_interfaces_open_when_the_node_has_stopped_granting_and_its_last_grant_has_ended() -> None:

@@ -177,8 +177,7 @@ class UnprepareVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
         require_not_migrating(tx, row)
-        if not replicas.uses_replicas(tx, self.vm):
-            raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
+        replicas.require_replicas(tx, row)
         replicas.require_current_own_copy(tx, row)
         return start_disk_copy(tx, row, kind="vm.unreplicate")
 
@@ -212,8 +211,7 @@ class PromoteReplica(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         row = get_vm(tx, self.vm, allow_deleting=False)
-        if not replicas.uses_replicas(tx, self.vm):
-            raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
+        replicas.require_replicas(tx, row)
         old = nodes.node_name(tx, row.node)
         fallback = replacement.fallback_node(tx, row)
         has_failed = _has_lost_its_copy(tx, row) or (fallback and _is_off_with_failed_copy(tx, row))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.core.storage.disks import is_drbd_device_sql
 from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.replica.replacement import replace_after_s
 from girginosvm.features.shared import activity
@@ -25,7 +26,7 @@ _LOST_COPIES: Final = f"""SELECT * FROM (
   LEFT JOIN node_away away ON away.node = r.node
   WHERE vm.node = ?1 AND ?2 IN ('', vm.id) AND vm.doomed = ''
     AND vm.id NOT IN ({activity.vms_with(activity.MIGRATION)})
-    AND EXISTS (SELECT 1 FROM vm_disk WHERE vm = vm.id AND path GLOB '/dev/drbd*')
+    AND EXISTS (SELECT 1 FROM vm_disk WHERE vm = vm.id AND {is_drbd_device_sql("path")})
     AND NOT EXISTS (SELECT 1 FROM node_cordon WHERE node = r.node AND holder <> 'person')
 ) WHERE since_ms IS NOT NULL ORDER BY priority DESC, vm"""
 # A copy that cannot make progress takes no place.

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
+from girginosvm.core.errors import Conflict, NotFound, ResourceExhausted, Unavailable
+from girginosvm.core.storage.disks import DRBD_PREFIX
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -21,17 +22,11 @@ from girginosvm.state.versions import since
 PORTS: Final = range(7789, 7989)
 SECRET_BYTES: Final = 24  # DRBD takes at most 63 characters
 _FIRST_MINOR: Final = 1000
-_DEVICE_PREFIX: Final = "/dev/drbd"
 
 
 def device_path(minor: int) -> str:
     """Return the path of a replicated disk's block device, which QEMU uses on every node."""
-    return f"{_DEVICE_PREFIX}{minor}"
-
-
-def is_device(path: str) -> bool:
-    """Return whether a path is the block device of a replicated disk."""
-    return path.startswith(_DEVICE_PREFIX) and path.removeprefix(_DEVICE_PREFIX).isdigit()
+    return f"{DRBD_PREFIX}{minor}"
 
 
 def device_paths(db: Reader | Tx, vm: str) -> dict[int, str]:
@@ -209,6 +204,12 @@ def _keep_other_copy(tx: Tx, vm: str, node: str) -> None:
 def rename(tx: Tx, vm: str, name: str) -> None:
     """Record the new name of a VM. Its replicas keep the name, since they may outlast the VM."""
     tx.execute("UPDATE replica_set SET name = ? WHERE vm = ?", (name, vm))
+
+
+def require_replicas(tx: Tx, row: VmView) -> None:
+    """Raise NotFound ``not-replicated`` unless a VM runs from replicated disks."""
+    if not uses_replicas(tx, row.id):
+        raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
 
 
 def require_no_replicas(tx: Tx, row: VmView) -> None:

@@ -15,6 +15,7 @@ from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.compatibility import lacks_to_continue
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
+from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared.timestamps import rfc3339
@@ -161,7 +162,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
             for node in (vm.node, *others):
                 volumes.keep_on_node(tx, vm, node, copy.path, pool=copy.pool.id, size_bytes=used_bytes)
         self._keep_memory(tx, vm)
-        if not others and replicas.uses_replicas(tx, vm.id):
+        if not others and fences.can_fail_over(tx, vm.id):
             _record(tx, "vm.snapshot-on-one-node", vm, self.name)
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:

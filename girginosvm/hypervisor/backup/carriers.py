@@ -1,4 +1,4 @@
-"""Hands the dirty bitmaps of backups from one QEMU to the next (docs/adr/0087-changes-outlive-qemu.md).
+"""Hands the dirty bitmaps of backups from one QEMU to the next (docs/adr/0090-changes-outlive-qemu.md).
 
 libvirt ends QEMU as soon as its guest is off or has migrated, so nobody can ask for the last changes. A carrier is a
 persistent copy of a bitmap, which QEMU writes into its qcow2 file at its end, and which libvirt takes along in a

@@ -1,7 +1,7 @@
 """Keeps the lists of changed blocks of VMs that are off, in a directory that is empty after a boot.
 
 Each record names the evidence on which it counts, and that is checked at each use. So a record that is stale, lost or
-overwritten by another thread can only cost a complete read (docs/adr/0087-changes-outlive-qemu.md). All methods block.
+overwritten by another thread can only cost a complete read (docs/adr/0090-changes-outlive-qemu.md). All methods block.
 """
 
 from __future__ import annotations

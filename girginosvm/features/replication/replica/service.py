@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.errors import Conflict, ResourceExhausted, Unavailable
+from girginosvm.core.errors import Conflict, NotFound, ResourceExhausted, Unavailable
+from girginosvm.core.storage.disks import DRBD_PREFIX
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica.failures import BOOT_WAIT
 from girginosvm.features.shared.needed_copies import needed_copy_error, needed_node
 from girginosvm.features.shared.vm_view import VmView
@@ -20,17 +22,11 @@ from girginosvm.state.versions import since
 PORTS: Final = range(7789, 7989)
 SECRET_BYTES: Final = 24  # DRBD takes at most 63 characters
 _FIRST_MINOR: Final = 1000
-_DEVICE_PREFIX: Final = "/dev/drbd"
 
 
 def device_path(minor: int) -> str:
     """Return the path of a replicated disk's block device, which QEMU uses on every node."""
-    return f"{_DEVICE_PREFIX}{minor}"
-
-
-def is_device(path: str) -> bool:
-    """Return whether a path is the block device of a replicated disk."""
-    return path.startswith(_DEVICE_PREFIX) and path.removeprefix(_DEVICE_PREFIX).isdigit()
+    return f"{DRBD_PREFIX}{minor}"
 
 
 def device_paths(db: Reader | Tx, vm: str) -> dict[int, str]:
@@ -81,17 +77,6 @@ def names_of_separated_vms(reader: Reader, node: str) -> tuple[str, ...]:
     return tuple(rows)
 
 
-def names_of_vms_to_take_over(db: Reader | Tx, node: str) -> tuple[str, ...]:
-    """The names of the VMs on a node whose disks another node has, too."""
-    rows = db.column(
-        "SELECT name FROM vm WHERE node = ? AND EXISTS (SELECT 1 FROM replica r WHERE r.vm = vm.id "
-        "AND r.node <> vm.node AND removing = 0) AND doomed = '' "
-        "AND id IN (SELECT vm FROM vm_disk WHERE path GLOB '/dev/drbd*') ORDER BY name, id",
-        (node,),
-    )
-    return tuple(rows)
-
-
 def has_copy(db: Reader | Tx, vm: str, node: str) -> bool:
     """Return whether a node has a copy of a VM's disks, also one that it has to remove."""
     return db.one("SELECT 1 FROM replica WHERE vm = ? AND node = ?", (vm, node)) is not None
@@ -124,8 +109,8 @@ def waits_for_other_copy(db: Reader | Tx, vm: str, node: str) -> bool:
 
 def lacks_writes(db: Reader | Tx, vm: str, standby: str) -> bool:
     """Return whether the standby node's copy is known to have missed writes: it was away, or has had an error."""
-    sql = "SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1 AND protected = 0"
-    return db.one(sql, (vm,)) is not None or is_detached(db, vm, standby)
+    wrote_alone = db.one("SELECT 1 FROM replica_set WHERE vm = ? AND wrote_alone = 1", (vm,)) is not None
+    return (wrote_alone and not protections.is_protected(db, vm)) or is_detached(db, vm, standby)
 
 
 @since(level=3)
@@ -219,6 +204,12 @@ def _keep_other_copy(tx: Tx, vm: str, node: str) -> None:
 def rename(tx: Tx, vm: str, name: str) -> None:
     """Record the new name of a VM. Its replicas keep the name, since they may outlast the VM."""
     tx.execute("UPDATE replica_set SET name = ? WHERE vm = ?", (name, vm))
+
+
+def require_replicas(tx: Tx, row: VmView) -> None:
+    """Raise NotFound ``not-replicated`` unless a VM runs from replicated disks."""
+    if not uses_replicas(tx, row.id):
+        raise NotFound("not-replicated", phrase("the disks of VM {name} are not replicated", name=row.name))
 
 
 def require_no_replicas(tx: Tx, row: VmView) -> None:

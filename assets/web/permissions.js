@@ -39,6 +39,7 @@ const ADMIN_ACTIONS = [
   "restore.read",
   "restore.confirm",
   "vmbackup.scan",
+  "vmbackup.copy",
   "backupdeletion.change",
   "backuppolicy.change",
   "backup.create",

@@ -135,6 +135,8 @@ const LISTS_BY_TABLE = {
   backup_policy: ["backupStatus"],
   backup_key: ["recoveryKeys"],
   center_backup: [],
+  deleted_backup: [],
+  deletion_rules: [],
   vm_export: [],
   cluster_restore: ["restored", "restoreState"],
   expected_vm: ["restored"],

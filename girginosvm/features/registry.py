@@ -69,6 +69,7 @@ FEATURES: Final = (
     "backup.restore_test.feature",
     "backup.files.feature",
     "backup.deleted.feature",
+    "backup.copies.feature",
     "transfer.vm_export.feature",
     "transfer.vm_import.feature",
     "access.customer.feature",

@@ -82,6 +82,7 @@ def _compare() -> None:
     print_row("  share of restic's time", ratio(second[0].wall_s, second[1].wall_s), "goal: 0.10x")
     print_row("backup after the dirty bitmap was lost, 1 run", str(_back_up("ours", snapshot, None)))
     _compare_restores(snapshot)
+    _compare_copies(first[0].output, snapshot)
 
 
 def _compare_after_new_qemu() -> None:
@@ -113,6 +114,32 @@ def _compare_restores(snapshot: str) -> None:
     print_row("restore to a qcow2 file, with qemu-nbd", str(qcow2))
     by_restic = _restore_with("ours", "restic", "-r", "../ours/repository", "restore", "latest", "--sparse", "-t", ".")
     print_row("restore of our backup by restic alone, 1 run", str(by_restic))
+
+
+def _compare_copies(first: str, newest: str) -> None:
+    """Both programs copy the same snapshots of our repository, first into an empty one."""
+
+    def by_us() -> list[Usage]:
+        _remove("second")
+        create_marker(Path("second"))
+        return [_run(*STEPS, "copy", "ours", "0", snapshot, "second") for snapshot in (first, newest)]
+
+    def by_restic() -> list[Usage]:
+        _remove("restic-second")
+        _run("restic", "-r", "restic-second", "init")
+        command = "restic", "-r", "restic-second", "copy", "--from-repo", "ours/repository"
+        return [_run(*command, snapshot) for snapshot in (first, newest)]
+
+    os.environ["RESTIC_FROM_PASSWORD"] = os.environ["RESTIC_PASSWORD"]
+    whole, later, restic_whole, restic_later = _medians([[*by_us(), *by_restic()] for _ in range(RUNS)])
+    _checked(_restore("second", later.output, "raw"), "raw")
+    for label, ours, restic in (
+        ("copy of the first backup to a second destination", whole, restic_whole),
+        ("copy of a later backup to it", later, restic_later),
+    ):
+        print_row(label, str(ours), f"restic copy: {restic}")
+        print_row("  share of restic's time", ratio(ours.wall_s, restic.wall_s), "goal: 1.00x")
+    _remove("second", "restic-second")
 
 
 def _measure_large_disk() -> None:

@@ -10,13 +10,14 @@ from collections.abc import Iterator
 
 import msgspec
 
+from girginosvm.core.backup.copy_jobs import CopyBackup
 from girginosvm.core.backup.destinations import DestinationSpec, RepositorySpec
 from girginosvm.core.backup.disks import DiskSource
 from girginosvm.core.backup.exports import ExportedDisk, NbdExport
 from girginosvm.core.backup.restores import RestoreDisks, TargetDisk
 from girginosvm.core.backup.vm_jobs import WriteBackup
+from girginosvm.daemon.worker.jobs import copies, vm_backups
 from girginosvm.daemon.worker.jobs import restore as restore_job
-from girginosvm.daemon.worker.jobs import vm_backups
 from girginosvm.hypervisor.backup.reader import open_disk
 
 DISK = "disk0.raw"
@@ -50,10 +51,18 @@ def restore(repository: RepositorySpec, size_bytes: int, snapshot: str, path: st
     restore_job.restore_disks(job, lambda *_: None)
 
 
+def copy(repository: RepositorySpec, size_bytes: int, snapshot: str, directory: str) -> None:
+    """Print the ID of the snapshot in the second directory."""
+    second = DestinationSpec(id="", name="second", kind="local", path=directory)
+    target = RepositorySpec(second, repository.path, repository.password)
+    print(copies.copy_backup(CopyBackup(source=repository, target=target, snapshot=snapshot), lambda *_: None).snapshot)
+
+
 def main(step: str, directory: str, size_bytes: str, *arguments: str) -> None:
     destination = DestinationSpec(id="", name="bench", kind="local", path=directory)
     repository = RepositorySpec(destination, "repository", os.environ["RESTIC_PASSWORD"])
-    {"backup": back_up, "export": back_up_export, "restore": restore}[step](repository, int(size_bytes), *arguments)
+    steps = {"backup": back_up, "export": back_up_export, "restore": restore, "copy": copy}
+    steps[step](repository, int(size_bytes), *arguments)
 
 
 if __name__ == "__main__":

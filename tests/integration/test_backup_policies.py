@@ -62,7 +62,6 @@ def back_up_by_policy(node: BackupNode) -> Any:
     return node.call("GET", f"/v1/vm-backups/{node.listed(web)[0]}")
 
 
-@pytest.mark.xfail(reason="a backup creates a lost repository again, and marks no earlier one", raises=AssertionError)
 def test_next_backup_marks_those_of_a_lost_repository_as_damaged(node: BackupNode) -> None:
     lost = back_up_by_policy(node)
     node.call("POST", f"/v1/vm-backups/{lost['id']}/protect", {})

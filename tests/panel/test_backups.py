@@ -22,7 +22,7 @@ from tests.support.accessibility import LOOK_PARAMS, check
 from tests.support.panel_sessions import MARKUP, add_users, choose, expect_toast, panel_sessions, press, submit
 
 pytestmark = pytest.mark.web
-PAGES = ("", "/status", "/policies", "/destinations", "/center", "/key")
+PAGES = ("", "/status", "/policies", "/destinations", "/center", "/deleted", "/key")
 
 
 @pytest.fixture(scope="module")
@@ -393,3 +393,28 @@ def test_restored_cluster_is_checked_and_confirmed(open_panel: Any, node: Backup
     submit(page)
     expect(page.locator(".backup-banners")).not_to_contain_text("The center was restored.")
     assert node.call("GET", "/v1/cluster/restored")["state"] == "confirmed"
+
+
+def test_backups_are_copied_and_a_deleted_one_is_brought_back(open_panel: Any, node: BackupNode) -> None:
+    (second := node.root / "second").mkdir()
+    node.call("POST", "/v1/backup-destinations", {"name": "second", "kind": "local", "path": str(second)})
+    vm = node.create_vm("copied")
+    backup = node.finish("POST", f"/v1/vms/{vm}/backups", destination="nas")["backup"]
+    page = open_panel("#/backups/destinations")
+    choose(page.locator(".entry-line", has_text=re.compile("^nas")), "Copy backups…")
+    page.get_by_label("Second destination").select_option("second")
+    submit(page)
+    expect_toast(page, "The backups were copied to second.")
+    go(page, f"#/backups/{backup}")
+    expect(page.locator(".detail").get_by_role("link", name="second")).to_be_visible()
+
+    go(page, "#/backups/deleted")
+    press(page, "Edit…")
+    page.get_by_label("Keep deleted backups for").fill("14d")
+    submit(page)
+    expect(page.locator(".entry-line").first).to_contain_text("can be brought back for 14d")
+    node.finish("DELETE", f"/v1/vm-backups/{backup}")
+    press(page.locator(".entry-line", has_text="copied"), "Bring back…")
+    submit(page)
+    expect_toast(page, "The backup is in its list again.")
+    assert backup in node.listed(vm)

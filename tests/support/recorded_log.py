@@ -23,6 +23,7 @@ from tests.support.feature_engine import FACTS, NODE, Engine
 from tests.support.log_recorder import LogRecorder
 from tests.support.recorded_alert_channels import record_alert_channels
 from tests.support.recorded_alerts import record_alerts
+from tests.support.recorded_backup_copies import record_backup_copies, record_final_deletions
 from tests.support.recorded_backup_policies import record_backup_policies, record_expired_backups
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_customers import record_customers
@@ -80,6 +81,7 @@ def record_log(engine: Engine) -> None:
         record_usage,
         record_storage_health,
         record_alerts,
+        record_final_deletions,
         record_backup_policies,
         record_vm_backups,
         record_exports,
@@ -101,6 +103,7 @@ def record_log(engine: Engine) -> None:
         record_quorum_losses,
         record_expiry,
         record_expired_backups,
+        record_backup_copies,
         record_cluster_restore,
     )
     for record_section in sections:

@@ -34,6 +34,7 @@ const backupStatus = lazyPage("backup/backup_status.js", "backupStatusPage");
 const policies = lazyPage("backup/policies.js", "policiesPage");
 const destinations = lazyPage("backup/destinations.js", "destinationsPage");
 const centerBackups = lazyPage("backup/center_backups.js", "centerBackupsPage");
+const deletedBackups = lazyPage("backup/deleted_backups.js", "deletedBackupsPage");
 const recoveryKey = lazyPage("backup/recovery_key.js", "recoveryKeyPage");
 const restored = lazyPage("backup/restored_cluster.js", "restoredClusterPage");
 const customers = lazyPage("customers/customers.js", "customersPage");
@@ -71,6 +72,7 @@ const BACKUP_PAGES = {
   policies,
   destinations,
   center: centerBackups,
+  deleted: deletedBackups,
   key: recoveryKey,
   restored,
 };

@@ -11,7 +11,7 @@ from girginosvm.backup.restic.crypto import Buffer
 from girginosvm.backup.restic.files import Documents, save_file
 from girginosvm.backup.restic.index import Index, IndexFile
 from girginosvm.backup.restic.locks import SharedLock
-from girginosvm.backup.restic.packs import BlobType, Pack, PackBuilder, blob_id, seal_blob
+from girginosvm.backup.restic.packs import BlobType, Pack, PackBuilder, SealedBlob, blob_id, seal_blob
 
 # An index file is written after so much data or time, so that a second attempt sends only the rest.
 INDEX_AFTER_BYTES: Final = 1 << 30
@@ -42,15 +42,23 @@ class BlobWriter:
             if blob in self._known[blob_type]:
                 return blob
             self._known[blob_type].add(blob)
-        sealed = seal_blob(self._documents.key, blob, data)
+        self._pack(blob_type, seal_blob(self._documents.key, blob, data))
+        return blob
+
+    def add_payload(self, chunk: bytes, payload: bytes, uncompressed_length: int) -> None:
+        """Save a new chunk as another repository has stored it. The caller has compared it with its ID."""
+        with self._changing:
+            self._known["data"].add(chunk)
+        self._pack("data", SealedBlob(chunk, self._documents.key.seal_parts(payload), uncompressed_length))
+
+    def _pack(self, blob_type: BlobType, sealed: SealedBlob) -> None:
         with self._changing:
             builder = self._builders[blob_type]
             builder.add(sealed)
             if not builder.is_full and len(builder.blobs) < _MAX_PACK_BLOBS:
-                return blob
+                return
             self._builders[blob_type] = PackBuilder(blob_type)
         self._send(builder)
-        return blob
 
     def add_to_index(self, packs: Iterable[Pack]) -> None:
         """List packs that exist already in the next index files."""

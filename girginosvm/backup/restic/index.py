@@ -73,6 +73,7 @@ class Index:
     blobs: dict[BlobType, BlobTable] = field(default_factory=lambda: {"data": BlobTable(), "tree": BlobTable()})
     broken: list[str] = field(default_factory=list)
     recovered: list[Pack] = field(default_factory=list)
+    has_lost_packs: bool = False  # some that the files list are missing or too short, and were left out
 
     def add(self, pack: Pack) -> None:
         number = len(self.packs)
@@ -106,7 +107,9 @@ def load_index(documents: Documents, *, check_packs: bool, without: Collection[s
                     index.broken.append(name)
                     continue
                 for pack in file.packs or ():
-                    if pack.id not in without and (sizes is None or sizes.get(pack.id, 0) > _end_of_blobs(pack)):
+                    if sizes is not None and sizes.get(pack.id, 0) <= _end_of_blobs(pack):
+                        index.has_lost_packs = True
+                    elif pack.id not in without:
                         index.add(pack)
         if index.broken:
             sizes = sizes or store.list("data")

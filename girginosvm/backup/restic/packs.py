@@ -64,6 +64,11 @@ def open_blob(key: Key, blob: bytes, sealed: Buffer, uncompressed_length: int) -
     return data if data is not None and blob_id(data) == blob else None
 
 
+def is_payload_of(blob: bytes, payload: bytes, uncompressed_length: int) -> bool:
+    """Whether authenticated data is the content of this blob, compressed if it has an ``uncompressed_length``."""
+    return blob_id(decompress(payload, uncompressed_length) if uncompressed_length else payload) == blob
+
+
 class PackBuilder:
     """Collects blobs of one type."""
 

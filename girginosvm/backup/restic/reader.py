@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 from girginosvm.backup.restic import errors
 from girginosvm.backup.restic.files import Documents
 from girginosvm.backup.restic.index import Index, Location
-from girginosvm.backup.restic.packs import BlobType, open_blob
+from girginosvm.backup.restic.packs import BlobType, is_payload_of, open_blob
 from girginosvm.backup.restic.threads import OnProgress, Progress, for_each
 from girginosvm.backup.restic.trees import ChunkList, SnapshotFile, decode_tree
 from girginosvm.core.backup.destinations import FileMissing
@@ -22,7 +22,7 @@ _WINDOW_CHUNKS: Final = 1024  # so many chunks of a disk are sorted by their pac
 _CACHE_BYTES: Final = 64 << 20
 
 
-class _Wanted(NamedTuple):
+class Wanted(NamedTuple):
     location: Location
     chunk: bytes
     offsets: list[int]  # where the disk has this chunk
@@ -49,15 +49,35 @@ class BlobReader:
             error = fault("data", self.index.packs[location.pack])
         raise error
 
-    def read_neighbours(self, wanted: list[_Wanted]) -> Iterator[tuple[_Wanted, bytes]]:
+    def locate(self, chunk: bytes) -> Location:
+        """Return the first place of a chunk. Raises ``backup-damaged`` if the index has none."""
+        if locations := self.index.blobs["data"].find(chunk):
+            return locations[0]
+        raise errors.chunk_missing(chunk)
+
+    def group_requests(self, chunks: Iterable[bytes]) -> list[list[Wanted]]:
+        """Sort chunks into groups that follow each other in a pack."""
+        return _group_neighbours(Wanted(self.locate(chunk), chunk, []) for chunk in chunks)
+
+    def read_neighbours(self, wanted: list[Wanted]) -> Iterator[tuple[Wanted, bytes]]:
         """Read chunks that follow each other in a pack with one request."""
+        for item, sealed in self._load_neighbours(wanted):
+            data = open_blob(self._documents.key, item.chunk, sealed, item.location.uncompressed_length)
+            yield item, self.read_blob("data", item.chunk) if data is None else data
+
+    def read_payloads(self, wanted: list[Wanted]) -> Iterator[tuple[Wanted, bytes | None]]:
+        """Read neighbours as they are stored, compressed or not, but decrypted. A damaged one is None."""
+        for item, sealed in self._load_neighbours(wanted):
+            payload = self._documents.key.unseal(sealed)
+            is_intact = payload is not None and is_payload_of(item.chunk, payload, item.location.uncompressed_length)
+            yield item, payload if is_intact else None
+
+    def _load_neighbours(self, wanted: list[Wanted]) -> Iterator[tuple[Wanted, memoryview]]:
         first, last = wanted[0].location, wanted[-1].location
         content = memoryview(self._load(first.pack, first.offset, last.offset + last.length - first.offset) or b"")
         for item in wanted:
             start = item.location.offset - first.offset
-            sealed = content[start : start + item.location.length]
-            data = open_blob(self._documents.key, item.chunk, sealed, item.location.uncompressed_length)
-            yield item, self.read_blob("data", item.chunk) if data is None else data
+            yield item, content[start : start + item.location.length]
 
     def _load(self, pack: int, offset: int, length: int) -> bytes | None:
         try:
@@ -120,7 +140,7 @@ class StoredDisk:
         numbers = self._data_chunks(range(len(self._chunks)))
         progress = Progress(sum(self._locate(number).content_length for number in numbers), on_progress)
 
-        def copy_neighbours(wanted: list[_Wanted]) -> None:
+        def copy_neighbours(wanted: list[Wanted]) -> None:
             for item, data in self._reader.read_neighbours(wanted):
                 for offset in item.offsets:
                     write(offset, data)
@@ -128,12 +148,12 @@ class StoredDisk:
 
         for_each(self._requests(), copy_neighbours)
 
-    def _requests(self) -> Iterator[list[_Wanted]]:
+    def _requests(self) -> Iterator[list[Wanted]]:
         for start in range(0, len(self._chunks), _WINDOW_CHUNKS):
-            wanted: dict[bytes, _Wanted] = {}
+            wanted: dict[bytes, Wanted] = {}
             for number in self._data_chunks(range(start, min(start + _WINDOW_CHUNKS, len(self._chunks)))):
                 chunk = self._chunks[number]
-                item = wanted.setdefault(chunk, _Wanted(self._locate(number), chunk, []))
+                item = wanted.setdefault(chunk, Wanted(self._locate(number), chunk, []))
                 item.offsets.append(number * self._chunks.chunk_bytes)
             yield from sorted(_group_neighbours(wanted.values()), key=lambda request: request[0].offsets[0])
 
@@ -141,16 +161,14 @@ class StoredDisk:
         return (number for number in numbers if self._chunks[number] not in self._zero_chunks)
 
     def _locate(self, number: int) -> Location:
-        locations = self._reader.index.blobs["data"].find(self._chunks[number])
-        if not locations:
-            raise errors.chunk_missing(self._chunks[number])
-        if locations[0].content_length != self._chunks.range_of(number)[1]:
+        location = self._reader.locate(self._chunks[number])
+        if location.content_length != self._chunks.range_of(number)[1]:
             raise errors.entry_missing(self._name)
-        return locations[0]
+        return location
 
 
-def _group_neighbours(wanted: Iterable[_Wanted]) -> list[list[_Wanted]]:
-    groups: list[list[_Wanted]] = []
+def _group_neighbours(wanted: Iterable[Wanted]) -> list[list[Wanted]]:
+    groups: list[list[Wanted]] = []
     for item in sorted(wanted):
         if groups and _continues(groups[-1][0].location, groups[-1][-1].location, item.location):
             groups[-1].append(item)

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.backup.restic import errors, locks
+from girginosvm.backup.restic import copying, errors, locks
 from girginosvm.backup.restic.blob_writer import BlobWriter
 from girginosvm.backup.restic.disk_writer import DiskWriter, has_all, write_file
 from girginosvm.backup.restic.files import Documents, is_broken
@@ -31,16 +31,21 @@ class Snapshot(msgspec.Struct, frozen=True):
     tags: tuple[str, ...]
     size_bytes: int
     sent_bytes: int
+    tree: str = ""
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """What a backup has done. ``is_incremental`` means that only the changes of each disk were read."""
+    """What a backup has done. ``is_incremental`` means that only the changes of each disk were read.
+
+    ``has_met_loss``: the repository lacked the parent, or data that it should have had.
+    """
 
     snapshot_id: str
     read_bytes: int
     sent_bytes: int
     size_bytes: int
     is_incremental: bool
+    has_met_loss: bool = False
 
 
 class Repository:
@@ -73,7 +78,7 @@ class Repository:
         time = datetime.now(UTC)
         with locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
             index = load_index(self.documents, check_packs=True)
-            writers = self._plan_disks(index, disks, parent)
+            writers, is_parent_lost = self._plan_disks(index, disks, parent)
             blobs = BlobWriter(self.documents, index, lock)
             self._remove_broken_files(index, blobs, lock)
             read_bytes = sum(writer.bytes_to_read for writer in writers.values())
@@ -89,7 +94,32 @@ class Repository:
             snapshot = SnapshotFile(time, tree.hex(), ("/",), _HOSTNAME, parent, tuple(tags) or None, totals)
             snapshot_id = self._commit(snapshot, lock)
         is_incremental = bool(writers) and all(writer.is_incremental for writer in writers.values())
-        return Summary(snapshot_id, read_bytes, blobs.sent_bytes, size_bytes, is_incremental)
+        return Summary(
+            snapshot_id,
+            read_bytes,
+            blobs.sent_bytes,
+            size_bytes,
+            is_incremental,
+            is_parent_lost or index.has_lost_packs,
+        )
+
+    def copy_snapshot(self, source: Repository, snapshot: str, on_progress: OnProgress | None = None) -> Summary:
+        """Save a snapshot of another repository. If this one has it already, only the chunks that it lacks are sent."""
+        with source._reading() as reader, locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
+            file = source.documents.require("snapshots", snapshot, SnapshotFile)
+            index = load_index(self.documents, check_packs=True)
+            blobs = BlobWriter(self.documents, index, lock)
+            self._remove_broken_files(index, blobs, lock)
+            if not lock.others():  # another writer lists its packs itself
+                for pack in copying.unindexed_packs(self.documents, index):
+                    index.add(pack)
+                    blobs.add_to_index([pack])
+            read_bytes = copying.copy_tree(reader, bytes.fromhex(file.tree), index.blobs["data"], blobs, on_progress)
+            same = [each.id for each in self.snapshots() if each.tree == file.tree]
+            lock.confirm()
+            snapshot_id = same[0] if same else self._commit(msgspec.structs.replace(file, parent=None), lock)
+        size_bytes = (file.summary or SnapshotTotals()).total_bytes_processed
+        return Summary(snapshot_id, read_bytes, blobs.sent_bytes, size_bytes, False, index.has_lost_packs)
 
     def snapshots(self) -> list[Snapshot]:
         """Return the snapshots, the oldest first. One whose own file is damaged is left out."""
@@ -100,7 +130,7 @@ class Repository:
                 if file := self.documents.load("snapshots", name, SnapshotFile):
                     totals, time_ms = file.summary or SnapshotTotals(), int(file.time.timestamp() * 1000)
                     sizes = totals.total_bytes_processed, totals.data_added_packed
-                    found.append(Snapshot(name, time_ms, file.tags or (), *sizes))
+                    found.append(Snapshot(name, time_ms, file.tags or (), *sizes, file.tree))
 
         for_each(self.documents.store.list("snapshots"), load)
         return sorted(found, key=lambda snapshot: (snapshot.time_ms, snapshot.id))
@@ -150,9 +180,15 @@ class Repository:
                 self._index = load_index(self.documents, check_packs=False)
             yield BlobReader(self.documents, self._index)
 
-    def _plan_disks(self, index: Index, disks: Mapping[str, DiskSource], parent: str | None) -> dict[str, DiskWriter]:
+    def _plan_disks(
+        self, index: Index, disks: Mapping[str, DiskSource], parent: str | None
+    ) -> tuple[dict[str, DiskWriter], bool]:
+        """Also return whether the parent is gone or lacks chunks."""
+        stored = index.blobs["data"]
         previous = (_intact_tree(BlobReader(self.documents, index), parent) if parent else None) or {}
-        return {name: DiskWriter(source, previous.get(name), index.blobs["data"]) for name, source in disks.items()}
+        writers = {name: DiskWriter(source, previous.get(name), stored) for name, source in disks.items()}
+        unchecked = (file for name, file in previous.items() if name not in writers or not writers[name].is_incremental)
+        return writers, bool(parent) and not (previous and all(has_all(stored, file) for file in unchecked))
 
     def _remove_broken_files(self, index: Index, blobs: BlobWriter, lock: locks.SharedLock) -> None:
         store = self.documents.store

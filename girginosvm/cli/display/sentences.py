@@ -237,6 +237,7 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
         "": "The destination {destination} was scanned. To see its backups: girginosvm vm backup list",
     },
     "backup deletion set": "The rules for deleting backups were stored.",
+    "backup copy": "The backups of {destination} were copied to {to}.",
     "backup undelete": "The deleted backup of {name} is in its list again.",
     "vm backup cancel": "The backup of {vm} is being cancelled.",
     "vm backup protect": {"off": "The backup is no longer protected.", "": "The backup is protected from deletion."},

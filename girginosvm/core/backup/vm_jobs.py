@@ -11,11 +11,18 @@ from girginosvm.core.errors import ProblemBody
 
 
 class WrittenBackup(msgspec.Struct, frozen=True):
-    """The snapshot of a new backup, and how much was read from the disks and sent to the destination."""
+    """The snapshot of a new backup, and how much was read from the disks and sent to the destination.
+
+    ``snapshots``: all that the repository has now, if that is known. ``has_met_loss``: it lacked the parent or chunks.
+    The snapshots that still lack data afterwards are ``incomplete``.
+    """
 
     snapshot: str
     read_bytes: int
     sent_bytes: int
+    snapshots: tuple[str, ...] | None = None
+    has_met_loss: bool = False
+    incomplete: tuple[str, ...] = ()
 
 
 class WriteBackup(Job[WrittenBackup], frozen=True, kw_only=True):

@@ -49,6 +49,8 @@ MESSAGES: Final = {
     "step.restore-queued": "waiting until another restore on this node has ended",
     "step.cancelling": "cancelling",
     "step.backup-queued": "waiting for a free worker, and until the VM is not being changed",
+    "step.copy-queued": "waiting for the earlier copies to this destination",
+    "step.copying-backup": "copying a backup of {name}; copied so far: {count}",
     "step.backup-copying": "copying the disks to {destination}",
     "step.check-waiting": "waiting for a free worker, or for other work in the repository",
     "step.check-reading": "reading the backups",

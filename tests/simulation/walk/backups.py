@@ -9,6 +9,8 @@ from functools import partial
 from typing import NamedTuple
 
 from girginosvm.core.backup import vm_jobs
+from girginosvm.core.backup.check_jobs import Examination, ExamineRepository, PruneRepository
+from girginosvm.core.backup.copy_jobs import CopyBackup
 from girginosvm.core.backup.restores import RestoreDisks
 from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.backup.reader import open_disk
@@ -33,6 +35,7 @@ class Archive:
         self.repositories = defaultdict(dict)
         self.passwords = {}
         self.duration_s, self.is_away = 4, False
+        self.away = set()  # the names of single destinations that are away
         self.cut_off_nodes = set()  # the acceptance test asks the destination before it uses it
         self._numbers = itertools.count(1)
 
@@ -45,6 +48,9 @@ class Archive:
             vm_jobs.DeleteRepository: partial(self._delete_repository, node),
             vm_jobs.ListRepositories: self._list,
             vm_jobs.ReadRepositories: self._read,
+            CopyBackup: self._copy,
+            ExamineRepository: self._examine,
+            PruneRepository: lambda job, progress: self.connect(),
             RestoreDisks: partial(vm_restores.write_disks, self),
         }
         return workers
@@ -55,9 +61,9 @@ class Archive:
             each for snapshots in self.repositories.values() for each in snapshots.values() if each.backup == backup
         ]
 
-    async def connect(self, seconds=0.5):
+    async def connect(self, seconds=0.5, *repositories):
         await asyncio.sleep(seconds)
-        if self.is_away:
+        if self.is_away or any(each.destination.name in self.away for each in repositories):
             raise HostError("destination-failed", "the destination is away")
 
     async def _write(self, job, progress):
@@ -76,7 +82,19 @@ class Archive:
         snapshot = f"{next(self._numbers):064x}"
         is_incremental = parent is not None and all(disk.is_incremental for disk in job.disks.values())
         snapshots[snapshot] = Saved(job.backup, disks, job.files, is_incremental)
-        return vm_jobs.WrittenBackup(snapshot, 1, 1)
+        return vm_jobs.WrittenBackup(snapshot, 1, 1, tuple(snapshots), bool(job.parent) and parent is None)
+
+    async def _copy(self, job, progress):
+        await self.connect(self.duration_s, job.source, job.target)
+        saved = self.repositories.get((job.source.destination.name, job.source.path), {}).get(job.snapshot)
+        if saved is None:
+            raise HostError("backup-damaged", "the snapshot is missing")
+        place = job.target.destination.name, job.target.path
+        assert self.passwords.setdefault(place, job.target.password) == job.target.password
+        snapshots = self.repositories[place]
+        snapshot = next((name for name, each in snapshots.items() if each is saved), f"{next(self._numbers):064x}")
+        snapshots[snapshot] = saved
+        return vm_jobs.WrittenBackup(snapshot, 1, 1, tuple(snapshots))
 
     async def _delete(self, job, progress):
         await self.connect()
@@ -84,8 +102,13 @@ class Archive:
             self.repositories[job.repository.destination.name, job.repository.path].pop(snapshot, None)
         return ""
 
+    async def _examine(self, job, progress):
+        await self.connect(0.5, job.repository)
+        snapshots = self.repositories.get((job.repository.destination.name, job.repository.path), {})
+        return Examination(damaged=tuple(each for each in job.snapshots if each not in snapshots))
+
     async def _find(self, job, progress):
-        await self.connect()
+        await self.connect(0.5, job.repository)
         return job.snapshot in self.repositories.get((job.repository.destination.name, job.repository.path), {})
 
     async def _delete_repository(self, node, job, progress):
@@ -133,6 +156,11 @@ def _backup(c, *states):
     return c.item("ListVmBackups", lambda backup: backup.state in states)
 
 
+def _copy_backups(c):
+    source = _backup(c, "complete").destination
+    return {"destination": source, "to": "cloud" if source == "nas" else "nas"}
+
+
 def _add_destination(c):
     return {"name": c.one("nas", "cloud")}
 
@@ -143,11 +171,13 @@ BACKUP_COMMANDS = {
     "CancelVmBackup": (10, lambda c: {"vm": _backup(c, "waiting", "running").vm}),
     "ProtectVmBackup": (2, lambda c: {"backup": _backup(c, "complete").id, "off": c.chance()}),
     "RemoveVmBackup": (8, lambda c: {"backup": _backup(c, "complete").id}),
+    "CopyBackups": (8, _copy_backups),
     "ScanDestination": (4, lambda c: {"destination": _destination(c), "node": c.node()}),
     "RemoveDestination": (1, lambda c: {"destination": _destination(c)}),
 }
 BACKUP_INCIDENTS = {"add_destination": (6, _add_destination)}
 BACKUP_REPORTS = {
     *("BeginVmBackup", "ReportVmBackup", "ReportVmBackupDeletion", "ReportScan"),
+    *("BeginBackupCopy", "ReportBackupCopy", "EndBackupCopy"),
     *("StoreDestination", "StoreRecoveryKey"),
 }

@@ -54,10 +54,10 @@ async def cut_witness(run, seconds):
     await asyncio.sleep(seconds)
 
 
-async def add_destination(run, name, shared=True):
+async def add_destination(run, name, shared=True, **options):
     """Store a destination, as a node does after it has tested it for a user."""
     if not run.cluster.engine.rows("SELECT 1 FROM destination WHERE name = ?", name):
-        settings = DestinationSettings(kind="local", path=f"/mnt/{name}", shared=shared)
+        settings = DestinationSettings(kind="local", path=f"/mnt/{name}", shared=shared, **options)
         await run.cluster.report("StoreDestination", name=name, settings=settings)
 
 

@@ -12,7 +12,7 @@ async def write_disks(archive, job, progress):
     """Stand in for the job ``RestoreDisks``. The disks have other data until it ends."""
     for disk in job.disks:
         _write(disk, "half")
-    await archive.connect(archive.duration_s if job.disks else 0.5)
+    await archive.connect(archive.duration_s if job.disks else 0.5, job.repository)
     saved = archive.repositories[job.repository.destination.name, job.repository.path].get(job.snapshot)
     if saved is None:
         raise HostError("backup-damaged", "the snapshot is missing")

@@ -119,6 +119,12 @@ WORK = {
     "backup": _work(
         ("add_destination", {"name": "nas"}), _web("RunVmBackup"), stage="SELECT 1 FROM backup_run WHERE attempts"
     ),
+    "copy of a backup": _work(
+        *_BACKUP,
+        ("add_destination", {"name": "cloud"}),
+        ("CopyBackups", {"destination": "nas", "to": "cloud", "node": "h1"}),
+        stage="SELECT 1 FROM backup_copy WHERE repository <> ''",
+    ),
     "restore as a new VM": _work(*_BACKUP, ("RestoreBackup", {"name": "db", "node": "h1", "pool": "big"}), needs="big"),
     "import": _work(
         ("StartImport", SOURCE | {"name": "db", "node": "h1", "pool": "big", "network": "lan"}), needs="big lan"

@@ -9,6 +9,7 @@ const TABS = {
   policies: "backuppolicy.read",
   destinations: "destination.read",
   center: "backup.read",
+  deleted: "vmbackup.read",
   key: "recoverykey.read",
 };
 

@@ -9,6 +9,7 @@ import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { bytes, dateTime, findText, loadErrorTexts, t, translateMessage } from "../../i18n.js";
 import { changeButton } from "../vm/vm_dialog.js";
+import { withDestinations } from "./backup_dialog.js";
 import { backupPage } from "./backup_frame.js";
 import { runningWork } from "./running_work.js";
 
@@ -137,6 +138,23 @@ const scan = (destination) =>
     },
   });
 
+const copy = (destination) =>
+  withDestinations((all) => {
+    const choices = all.filter(([name]) => name !== destination.name);
+    if (!choices.length) return toast(t("destination-copy.no-other"), "attn");
+    dialogFor(destination, "CopyBackups", "destination-copy", {
+      formOptions: {
+        without: ["vm"],
+        preset: { to: choices[0][0] },
+        overrides: {
+          to: named("copy-to", { choices }),
+          node: { "x-form": { hint: "copy-node", empty: "destination-copy.any-node" } },
+          bandwidth_mib_s: named("bandwidth", { "x-unit": "MiB/s" }),
+        },
+      },
+    });
+  });
+
 const remove = (destination) =>
   dialogFor(destination, "RemoveDestination", "destination-remove", { danger: true, name: destination.name });
 
@@ -172,6 +190,7 @@ const destinationLine = (destination) =>
       moreMenu(destination.name, [
         ["vm-set", "destination.change", () => change(destination)],
         ["destination-scan", "vmbackup.scan", () => scan(destination)],
+        ["destination-copy", "vmbackup.copy", () => copy(destination)],
         ["backups.remove", "destination.delete", () => remove(destination), true],
       ]),
     ],
@@ -190,7 +209,7 @@ function addButton() {
 /** The page. */
 export const destinationsPage = () =>
   backupPage("destinations", () => [
-    runningWork((operation) => operation.kind === "backup.scan"),
+    runningWork((operation) => ["backup.scan", "backup.copy"].includes(operation.kind)),
     loadedList({
       path: "/v1/backup-destinations?limit=1000",
       tables: ["destination", "destination_space", "destination_deletion"],

@@ -18,6 +18,7 @@ const FIELDS_BY_GROUP = {
   selection: ["all_vms", ...SELECTORS, "center"],
   window: ["cron", "window", "bandwidth_mib_s", "verify", "restore_test", "enabled"],
   retention: [...COUNTS, "keep_within", "time_zone", "keep_deleted", "keep_inherited", "keep_utc_days"],
+  copies: ["copy_to", "copy_keep"],
 };
 const NEW_POLICY = {
   all_vms: true,
@@ -35,6 +36,8 @@ const EMPTY_POLICY = {
   time_zone: "UTC",
   verify: false,
   keep_deleted: "forever",
+  copy_to: "",
+  copy_keep: "same",
   restore_test: "30d",
   enabled: true,
 };
@@ -48,8 +51,9 @@ function formOf(policy, choices) {
       overrides[name] = { "x-form": { label: key, hint: key, group }, default: policy[name] };
     }
   overrides.destination.choices = choices;
+  overrides.copy_to.choices = [["", t("policy.no-copies")], ...choices];
   // A restore or an upgrade switches these on, and the form only lets the user switch them off.
-  const without = ["keep_inherited", "keep_utc_days"].filter((name) => !policy[name]);
+  const without = ["keep_inherited", "keep_utc_days"].filter((name) => !policy[name]).concat("copy");
   return { groups: Object.keys(FIELDS_BY_GROUP), overrides, without };
 }
 
@@ -57,6 +61,10 @@ function formOf(policy, choices) {
 function withSelection(policy, changes) {
   // An emptied number is 0: no limit, or no rule.
   const values = Object.fromEntries(Object.entries(changes).map(([name, value]) => [name, value ?? 0]));
+  if ("copy_to" in values && !values.copy_to) {
+    for (const name of ["copy_to", "copy_keep"]) delete values[name];
+    values.copy = false;
+  }
   if (!["all_vms", ...SELECTORS].some((name) => name in values)) return values;
   const next = { ...policy, ...values };
   const used = next.all_vms ? [] : SELECTORS.filter((name) => next[name].length);
@@ -150,6 +158,8 @@ function policyLine(policy) {
         policy.verify && t("policy.verify"),
         policy.restore_test !== "off" && t("policy.restore-test", { interval: policy.restore_test }),
       ),
+      policy.copy_to &&
+        detail(t("policy.copies", { name: policy.copy_to }), policy.copy_keep !== "same" && policy.copy_keep),
       policy.keep_inherited && detail(t("policy.inherited")),
       next && detail(next()),
       lastWindow(policy),

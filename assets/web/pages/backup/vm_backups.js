@@ -18,6 +18,7 @@ import { backupButtons, excludedText } from "./vm_backup_actions.js";
 const stateOf = (backup) => (backup.state === "running" ? "working" : backup.state);
 const deletedTag = (backup) => !backup.vm_exists && [" ", tag(t("backup.vm-deleted"))];
 const partTag = (backup) => excludedText(backup) && [" ", tag(t("backup.partial"))];
+const copyTag = (backup) => Boolean(backup.copy_of) && [" ", tag(t("backup.copy"))];
 
 // `filter` is the same condition for the server.
 const views = () => [
@@ -54,6 +55,15 @@ function restoreTestFact({ restore_test: result, restore_tested_at: testedAt, re
   return fact(t("backup.restore-test"), [text, problem && `: ${causeText(problem)}`], time(testedAt));
 }
 
+/** Links to the same backup at other destinations, as far as the list has them. */
+function otherPlaces(backup) {
+  const originalOf = (row) => row.copy_of || row.id;
+  const isOther = (row) => row.id !== backup.id && originalOf(row) === originalOf(backup);
+  const link = (row, n) => [n ? ", " : "", h("a", { class: "link", href: to("backups", row.id) }, row.destination)];
+  const links = [...rowsOf("backups").values()].filter(isOther).flatMap(link);
+  return links.length ? links : "";
+}
+
 function backupDetails(backup) {
   const vmLink = h("a", { class: "link", href: to("machines", backup.vm, "backups") }, backup.vm_name);
   const verified = backup.verified_at ? dateTime(backup.verified_at) : t("backup.unverified");
@@ -67,7 +77,8 @@ function backupDetails(backup) {
       fact(t("col.of"), backup.vm_exists ? vmLink : [backup.vm_name, deletedTag(backup)]),
       fact(t("col.project"), backup.project),
       fact(t("col.at"), dateTime(backup.taken_at), time(backup.taken_at)),
-      fact(t("field.destination"), backup.destination),
+      fact(t("field.destination"), [backup.destination, copyTag(backup)]),
+      fact(t("backup.other-places"), otherPlaces(backup)),
       fact(t("backup.policy"), backup.policy),
       fact(t("backup.consistency"), backup.consistency && t(`consistency.${backup.consistency}`)),
       fact(t("col.size"), bytes(backup.size_bytes)),
@@ -104,7 +115,7 @@ export function vmBackupsPage(rest) {
         column("vm_name", "col.of", (row) => [row.vm_name, deletedTag(row), partTag(row)], { head: true, class: "name k-name" }),
         column("state", "col.state", (row) => stateMark(stateOf(row)), { class: "k-state" }),
         column("taken_at", "col.at", (row) => time(row.taken_at), { class: "k-a" }),
-        column("destination", "field.destination", (row) => row.destination, { class: "k-b" }),
+        column("destination", "field.destination", (row) => [row.destination, copyTag(row)], { class: "k-b" }),
         column("project", "col.project", (row) => row.project, { class: "p4" }),
         column("policy", "backup.policy", (row) => row.policy || "–", { class: "p3" }),
         column("size_bytes", "col.size", (row) => bytes(row.size_bytes), { class: "num p2" }),

@@ -7,7 +7,7 @@ import re
 from typing import Final
 
 from girginosvm.backup.restic import errors, locks, program
-from girginosvm.backup.restic.repository import Repository
+from girginosvm.backup.restic.repository import Repository, Summary
 from girginosvm.backup.stores import open_destination
 from girginosvm.backup.stores.destination import Destination
 from girginosvm.core.backup.destinations import RecoveryKey, RepositorySpec, Store
@@ -43,7 +43,18 @@ def write_backup(job: WriteBackup, progress: ReportProgress) -> WrittenBackup:
             repository.forget(snapshot.id for snapshot in repository.snapshots() if tag in snapshot.tags)
         disks = {name: stack.enter_context(open_disk(disk)) for name, disk in job.disks.items()}
         summary = repository.write_snapshot(disks, job.files, job.parent, (f"vm={job.vm_name}", tag), progress)
-    return WrittenBackup(summary.snapshot_id, summary.read_bytes, summary.sent_bytes)
+        return describe_written(repository, summary)
+
+
+def describe_written(repository: Repository, summary: Summary) -> WrittenBackup:
+    """Return the result of a backup or a copy, with the state of the other snapshots. That need not succeed."""
+    snapshots, incomplete = None, []
+    with contextlib.suppress(HostError):
+        snapshots = tuple(sorted(repository.documents.store.list("snapshots")))
+        if summary.has_met_loss:
+            incomplete = repository.find_incomplete(snapshots)
+    sizes = summary.read_bytes, summary.sent_bytes
+    return WrittenBackup(summary.snapshot_id, *sizes, snapshots, summary.has_met_loss, tuple(incomplete))
 
 
 def delete_backups(job: DeleteBackups, progress: ReportProgress) -> str:

@@ -8,6 +8,7 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.check.service import cancel_check
+from girginosvm.features.backup.copies.service import cancel_copy
 from girginosvm.features.backup.vm_backup import runs as backup_runs
 from girginosvm.features.cluster.operation.records import Operation, find_operation
 from girginosvm.features.ha.drill.proof_service import cancel_drill
@@ -84,7 +85,12 @@ def _cancel(tx: Tx, row: Operation) -> bool:
         return _cancel_new_copy(tx, row.subject_id.removesuffix(" copy"))
     if row.kind == backup_runs.KIND and row.state == "running":
         return backup_runs.cancel_by_user(tx, row.subject_id.partition("/")[0])
-    return cancel_drill(tx, row) or cancel_check(tx, row.id) or tasks.request_cancellation(tx, row.id)
+    return (
+        cancel_drill(tx, row)
+        or cancel_check(tx, row.id)
+        or cancel_copy(tx, row.id)
+        or tasks.request_cancellation(tx, row.id)
+    )
 
 
 @since(version=2, before=lambda tx, vm: False)

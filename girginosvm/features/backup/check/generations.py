@@ -19,7 +19,8 @@ from girginosvm.state.records import Database
 _NUMBER: Final = re.compile(r"\.n([0-9]{1,6})(?:\.|$)")
 _NEEDS_REPAIR: Final = """SELECT 1 FROM repository_schedule
 WHERE destination = ? AND repository = ? AND place IN ('', ?) AND needs_repair"""
-_PATHS: Final = "SELECT DISTINCT repository FROM vm_backup WHERE vm = ? AND +destination = ? ORDER BY repository"
+_PATHS: Final = """SELECT repository FROM vm_backup WHERE vm = ?1 AND +destination = ?2
+UNION SELECT repository FROM deleted_backup WHERE vm = ?1 AND +destination = ?2 ORDER BY 1"""
 
 
 def repository_for(db: Database, cluster: str, run: BackupRun, key: RecoveryKey) -> str:

@@ -34,6 +34,7 @@ _KIND: Final = "vm.backup-verify"
 _IS_IN_USE_SQL: Final = """SELECT 1 FROM vm_backup b WHERE destination = ?1 AND repository = ?2 AND (
   deleter <> '' AND deleter NOT IN (SELECT node FROM node_away)
   OR EXISTS (SELECT 1 FROM backup_run r WHERE r.vm = b.vm AND r.destination = ?1 AND attempts > 0)
+  OR EXISTS (SELECT 1 FROM backup_copy c WHERE c.repository = ?2 AND c.destination = ?1)
   OR EXISTS (SELECT 1 FROM backup_use u JOIN operation o ON o.id = u.operation
     WHERE u.backup = b.id AND o.state = 'running' AND o.id NOT IN (SELECT operation FROM backup_check))) LIMIT 1"""
 

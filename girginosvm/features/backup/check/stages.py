@@ -22,6 +22,7 @@ from girginosvm.core.errors import PreconditionFailed, as_problem
 from girginosvm.features.backup.check.records import BackupCheck, Stage, backups_at, find_check
 from girginosvm.features.backup.check.reports import BeginCheckStage, ReportBackupCheck
 from girginosvm.features.backup.check.service import is_in_use
+from girginosvm.features.backup.deleted.records import has_damaged_deletions
 from girginosvm.features.backup.vm_backup.records import StoredBackup, get_backup
 from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.backup.vm_backup.reports import Failure, work_ended
@@ -71,7 +72,11 @@ class CheckStages:
             await deliver(context, notice)
             await self._repair(found.broken_packs)
         self._report = replace(self._report, examined_index=examined_index)
-        if check.is_weekly and not self._report.damaged:  # restic refuses to prune beside a damaged snapshot
+        # restic refuses to prune beside a damaged snapshot.
+        is_held_up = await context.read(
+            lambda reader: has_damaged_deletions(reader, check.destination, check.repository)
+        )
+        if check.is_weekly and not is_held_up and not self._report.damaged:
             async with self._stage("pruning"):
                 await context.workers.run(PruneRepository(repository=repository))
 

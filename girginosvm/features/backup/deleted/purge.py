@@ -9,10 +9,10 @@ from girginosvm.core.fields import field
 from girginosvm.features.backup.center_backup import service as center_backups
 from girginosvm.features.backup.center_backup.records import StoredBackup as StoredArchive
 from girginosvm.features.backup.deleted import service
-from girginosvm.features.backup.deleted.records import DeletedRow, is_being_purged
+from girginosvm.features.backup.deleted.records import DeletedRow, is_being_purged, load_rules
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import service as vm_backups
-from girginosvm.features.backup.vm_backup.places import is_listed_twice
+from girginosvm.features.backup.vm_backup.places import have_same_files, other_places
 from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.shared.restore_pause import is_paused
@@ -22,6 +22,10 @@ from girginosvm.state.tx import Tx
 RETRY_MS: Final = 6 * 3_600_000
 _DUE_SQL: Final = """SELECT * FROM deleted_backup WHERE purge_at_ms > 0 AND purge_at_ms <= ?
 ORDER BY purge_at_ms, id LIMIT 20"""
+_IS_COPYING: Final = "SELECT 1 FROM backup_copy WHERE repository = ? AND destination = ? AND has_begun LIMIT 1"
+_DELETED_TWINS: Final = "SELECT * FROM deleted_backup WHERE vm = ? AND taken_at_ms = ? AND id <> ? ORDER BY id"
+_ARCHIVE_TWINS: Final = """SELECT destination FROM center_backup WHERE name = ?1 AND destination <> ''
+UNION SELECT destination FROM deleted_backup WHERE vm = '' AND name = ?1 AND id <> ?2 ORDER BY 1"""
 
 
 def next_purge_ms(db: Database) -> int | None:
@@ -47,29 +51,41 @@ class PurgeDeletedBackups(Command, frozen=True, kw_only=True):
         require_own_node(tx, self.node)
         due = [] if is_paused(tx) else tx.load(DeletedRow, _DUE_SQL, (tx.log_time_ms,))
         for row in due:
-            may_delete = get_destination(tx, row.destination).settings.may_delete
-            again_ms = tx.log_time_ms + RETRY_MS if may_delete else 0
-            tx.execute("UPDATE deleted_backup SET purge_at_ms = ? WHERE id = ?", (again_ms, row.id))
-            if may_delete and not is_being_purged(tx, row.id):
-                (_purge_backup if row.kind == "vm" else _purge_archive)(tx, row)
+            _purge(tx, row)
         return {"due": len(due)}
 
 
-def _purge_backup(tx: Tx, row: DeletedRow) -> None:
-    if is_listed_twice(tx, row.backup):
-        service.forget(tx, row.id)
+def _purge(tx: Tx, row: DeletedRow) -> None:
+    """A destination that points elsewhere now starts the time again: the files there were never deleted."""
+    settings = get_destination(tx, row.destination).settings
+    has_moved = settings.location != row.location
+    wait_ms = max(RETRY_MS, load_rules(tx).delay_ms(tx.log_time_ms) if has_moved else 0)
+    again_ms = tx.log_time_ms + wait_ms if settings.may_delete else 0
+    sql = "UPDATE deleted_backup SET purge_at_ms = ?, location = ? WHERE id = ?"
+    tx.execute(sql, (again_ms, settings.location, row.id))
+    if (
+        has_moved
+        or not again_ms
+        or is_being_purged(tx, row.id)
+        or tx.one(_IS_COPYING, (row.repository, row.destination))
+    ):
         return
-    tx.insert("vm_backup", **row.columns | {"project": ""})  # no customer sees it again
-    vm_backups.start_deletion(tx, get_backup(tx, row.id))
+    if _is_needed_by_another_row(tx, row):
+        service.forget(tx, row.id)
+    elif row.kind == "vm":
+        tx.insert("vm_backup", **row.columns | {"project": ""})  # no customer sees it again
+        vm_backups.start_deletion(tx, get_backup(tx, row.id))
+    else:
+        tx.insert("center_backup", **row.columns)
+        (archive,) = tx.load(StoredArchive, "SELECT * FROM center_backup WHERE id = ?", (row.id,))
+        center_backups.start_deletion(tx, archive)
 
 
-def _purge_archive(tx: Tx, row: DeletedRow) -> None:
-    """Two destinations can be the same place, and the other one may still list the archive."""
-    location = get_destination(tx, row.destination).settings.location
-    sql = "SELECT destination FROM center_backup WHERE name = ? AND destination <> '' ORDER BY id"
-    if any(get_destination(tx, other).settings.location == location for other in tx.column(sql, (row.name,))):
-        service.forget(tx, row.id)
-        return
-    tx.insert("center_backup", **row.columns)
-    (archive,) = tx.load(StoredArchive, "SELECT * FROM center_backup WHERE id = ?", (row.id,))
-    center_backups.start_deletion(tx, archive)
+def _is_needed_by_another_row(tx: Tx, row: DeletedRow) -> bool:
+    """Two destinations can be the same place. Its file then goes with the last listed or deleted row that has it."""
+    if row.kind == "vm":
+        others = tx.load(DeletedRow, _DELETED_TWINS, (row.vm, row.taken_at_ms, row.id))
+        twins = [other.backup for other in others] + other_places(tx, row.backup)
+        return any(have_same_files(tx, row.backup, twin) for twin in twins)
+    destinations = tx.column(_ARCHIVE_TWINS, (row.name, row.id))
+    return any(get_destination(tx, other).settings.location == row.location for other in destinations)

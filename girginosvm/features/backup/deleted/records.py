@@ -27,6 +27,7 @@ class DeletedRow(Record, frozen=True, kw_only=True):
     taken_at_ms: int
     purge_at_ms: int
     is_inherited: bool  # it was deleted before the center was restored
+    location: str  # of its destination when its time began
     listed_row: str
 
     @property
@@ -77,6 +78,11 @@ def deleted_in(db: Database, destination: str, repository: str) -> list[DeletedR
     """Return the deleted backups in one repository. The archives of the center have an empty one."""
     sql = "SELECT * FROM deleted_backup WHERE destination = ? AND repository = ? ORDER BY taken_at_ms, id"
     return db.load(DeletedRow, sql, (destination, repository))
+
+
+def has_damaged_deletions(db: Database, destination: str, repository: str) -> bool:
+    """Whether a repository still has a damaged backup that was deleted. restic refuses to prune beside it."""
+    return any(row.backup.damage for row in deleted_in(db, destination, repository))
 
 
 def find_deleted_archive(db: Database, destination: str, name: str) -> DeletedRow | None:

@@ -20,11 +20,12 @@ CREATE TABLE deleted_backup (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL, vm TEXT NOT NULL,
   project_id TEXT NOT NULL, destination TEXT NOT NULL, repository TEXT NOT NULL, key TEXT NOT NULL,
   taken_at_ms INTEGER NOT NULL, deleted_at_ms INTEGER NOT NULL, deleted_by TEXT NOT NULL, purge_at_ms INTEGER NOT NULL,
-  is_inherited INTEGER NOT NULL DEFAULT 0, listed_row TEXT NOT NULL
+  is_inherited INTEGER NOT NULL DEFAULT 0, location TEXT NOT NULL, listed_row TEXT NOT NULL
 ) STRICT;
 CREATE INDEX deleted_backup_order ON deleted_backup (created_index, id);
 CREATE INDEX deleted_backup_time ON deleted_backup (deleted_at_ms, id);
 CREATE INDEX deleted_backup_repository ON deleted_backup (destination, repository);
+CREATE INDEX deleted_backup_vm ON deleted_backup (vm, taken_at_ms);
 CREATE INDEX deleted_backup_purge ON deleted_backup (purge_at_ms, id) WHERE purge_at_ms > 0;
 CREATE TABLE deletion_rules (
   one INTEGER PRIMARY KEY CHECK (one = 1), keep_ms INTEGER NOT NULL, former_keep_ms INTEGER NOT NULL,

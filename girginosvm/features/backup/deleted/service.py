@@ -48,6 +48,7 @@ def set_aside(tx: Tx, kind: Kind, backup: str) -> None:
             deleted_at_ms=tx.log_time_ms,
             deleted_by=tx.actor.name,
             purge_at_ms=purge_at_ms,
+            location=destination.settings.location,
             listed_row=msgspec.json.encode(row, order="sorted").decode(),
         )
     tx.execute(f"DELETE FROM {TABLES[kind]} WHERE id = ?", (backup,))

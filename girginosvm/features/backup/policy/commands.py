@@ -13,9 +13,11 @@ from girginosvm.core.fields import Name, field
 from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.copies import service as copies
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.backup.policy import legacy, windows
+from girginosvm.features.backup.policy.copy_settings import changed_copy
 from girginosvm.features.backup.policy.queries import BackupPolicy, PolicyRef, describe
 from girginosvm.features.backup.policy.records import RESOURCE, Policy, Selection, Settings, find_policy, get_policy
 from girginosvm.features.backup.policy.retention import Retention
@@ -81,6 +83,7 @@ def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
         "girginosvm backup policy set nightly --keep-daily 14 --window 4h --bandwidth 200",
         "girginosvm backup policy set nightly --keep-deleted 90d",
         "girginosvm backup policy set nightly --keep-yearly 3 --time-zone Europe/Istanbul --verify",
+        "girginosvm backup policy set nightly --copy-to s3-prod --copy-keep daily=7,monthly=12",
         "girginosvm backup policy set nightly --no-enabled",
     ),
 )
@@ -147,6 +150,13 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         field("Also keep what would stay if backups counted for their day in UTC, as before 0.4.0.", since=2),
     ] = None
     verify: Annotated[bool | None, field("Read each new backup of a VM back from the destination.", since=2)] = None
+    copy_to: Annotated[
+        str, field("Copy each new backup to this second destination.", resource="destination", max_length=63, since=2)
+    ] = ""
+    copy_keep: Annotated[
+        str, field("Retention of the copies, such as daily=7,monthly=12, or same (at first).", max_length=100, since=2)
+    ] = ""
+    copy: Annotated[bool | None, field("--no-copy ends the copying; the copies stay.", since=2)] = None
     restore_test: Annotated[
         str, field("How often a backup of each VM is booted, from 1m to 365d, or off. At first: 30d.", max_length=40)
     ] = ""
@@ -159,7 +169,7 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         destination = get_destination(tx, self.destination or (old.destination if old else "")).id
         if old is None or destination != old.destination:
             require_writable(tx, destination)
-        settings = self._settings(tx, old)
+        settings = self._with_copy(tx, self._settings(tx, old), old, destination)
         is_on_schedule = old is not None and old.settings.enabled and old.settings.cron == settings.cron
         tx.execute(
             "INSERT INTO backup_policy (name, created_index, destination, settings, next_ms) VALUES (?, ?, ?, ?, ?) "
@@ -181,6 +191,13 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         logged = msgspec.to_builtins(settings) | {"keep_inherited": policy.keep_inherited}
         tx.event(kind, RESOURCE, self.name, event_text(kind, name=self.name), settings=logged)
         return policy
+
+    def _with_copy(self, tx: Tx, settings: Settings, old: Policy | None, destination: str) -> Settings:
+        before = old.settings.copy if old else UNSET
+        copy = changed_copy(tx, before, destination, is_on=self.copy, to=self.copy_to, keep=self.copy_keep)
+        if before and not (copy and copy.destination == before.destination):
+            copies.stop_policy(tx, self.name)
+        return msgspec.structs.replace(settings, copy=copy)
 
     def _update_deletions(self, tx: Tx, old: Policy | None, settings: Settings) -> None:
         """A change deletes nothing before the next window, so that there is time to correct it."""
@@ -365,6 +382,7 @@ class RemoveBackupPolicy(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         name = get_policy(tx, self.policy).name
         _stop(tx, name)
+        copies.stop_policy(tx, name)
         tx.execute("DELETE FROM backup_attempt WHERE policy = ?", (name,))
         tx.execute("DELETE FROM backup_policy WHERE name = ?", (name,))
         tx.event("backup.policy-removed", RESOURCE, name, event_text("backup.policy-removed", name=name))

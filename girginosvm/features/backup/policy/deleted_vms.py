@@ -14,7 +14,7 @@ from girginosvm.state.tx import Tx
 
 # A deletion that has failed is tried again in the next window.
 _EXPIRED_SQL: Final = f"""SELECT id FROM vm_backup b INDEXED BY vm_backup_of_deleted_vm
-WHERE policy = ? AND vm_deleted_at_ms > 0 AND vm_deleted_at_ms < ? AND destination = ? AND created_index > ?
+WHERE policy = ? AND vm_deleted_at_ms > 0 AND vm_deleted_at_ms < ? AND destination IN (?, ?) AND created_index > ?
   AND NOT protected AND deleter = ''
   AND NOT EXISTS (SELECT 1 FROM backup_use u JOIN operation o ON o.id = u.operation
     WHERE u.backup = b.id AND o.state = 'running')
@@ -24,9 +24,11 @@ ORDER BY vm_deleted_at_ms, id LIMIT {MAX_DELETIONS}"""
 
 
 def expired_backups(db: Database, policy: Policy) -> list[str]:
-    """Return the IDs of the next backups of deleted VMs that the policy deletes."""
-    values = policy.name, policy.deleted_before_ms, policy.destination, policy.spared_index, policy.opened_ms
-    return db.column(_EXPIRED_SQL, values) if may_write(db, policy.destination) else []
+    """Return the IDs of the next backups of deleted VMs that the policy deletes, also those of their copies."""
+    places = policy.destination, policy.settings.copy.destination if policy.settings.copy else ""
+    writable = (place if place and may_write(db, place) else "" for place in places)
+    values = policy.name, policy.deleted_before_ms, *writable, policy.spared_index, policy.opened_ms
+    return db.column(_EXPIRED_SQL, values)
 
 
 @action(

@@ -54,7 +54,10 @@ MANIFEST: Final = Feature(
         Holding(
             "backup_policy",
             destination=Block(
-                phrase("these backup policies use it"), hint="girginosvm backup policy list", named_by="name"
+                phrase("these backup policies use it"),
+                hint="girginosvm backup policy list",
+                named_by="name",
+                where="?1 IN (destination, settings ->> '$.copy.destination')",
             ),
             restore=Call(windows.reset_after_restore),
         ),

@@ -11,6 +11,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import format_duration
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.policy import selection
+from girginosvm.features.backup.policy.copy_settings import SAME, retention_text
 from girginosvm.features.backup.policy.records import Policy, get_policy
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.timestamps import rfc3339
@@ -57,7 +58,8 @@ class BackupPolicyDetails(BackupPolicy, frozen=True, kw_only=True):
     """``selected_vms``: how many VMs it selects now. ``remaining_vms``: how many of them the open window lacks.
     ``keep_utc_days``: it also keeps what would stay if backups counted for their own day in UTC.
     ``keep_within``: the time of which all backups stay, or `off`. ``time_zone``: that of the retention.
-    ``verify``: each new backup of a VM is read back."""
+    ``verify``: each new backup of a VM is read back. ``copy_to``: the second destination, or empty; ``copy_keep``: the
+    retention there."""
 
     selected_vms: int
     remaining_vms: int
@@ -67,6 +69,8 @@ class BackupPolicyDetails(BackupPolicy, frozen=True, kw_only=True):
     keep_within: str
     time_zone: str
     verify: bool
+    copy_to: str
+    copy_keep: str
 
 
 class BackupPolicies(msgspec.Struct, frozen=True):
@@ -118,7 +122,7 @@ def describe(db: Database, policy: Policy) -> BackupPolicy:
 
 
 def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
-    retention = policy.settings.retention
+    retention, copy = policy.settings.retention, policy.settings.copy
     return BackupPolicyDetails(
         **msgspec.structs.asdict(describe(reader, policy)),
         selected_vms=selection.count_vms(reader, selection.selected(policy.settings.selection)),
@@ -129,6 +133,8 @@ def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
         keep_within=format_duration((retention.within_ms or 0) // 1000) or "off",
         time_zone=policy.settings.zone.name,
         verify=bool(policy.settings.verify),
+        copy_to=get_destination(reader, copy.destination).name if copy else "",
+        copy_keep=retention_text(copy) if copy else SAME,
     )
 
 

@@ -28,6 +28,13 @@ class Selection(msgspec.Struct, frozen=True, kw_only=True):
     center: bool = False
 
 
+class CopySettings(msgspec.Struct, frozen=True):
+    """Where a policy copies its backups. Without a ``retention`` the copies follow that of the policy."""
+
+    destination: str
+    retention: Retention | None = None
+
+
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """What an administrator has chosen for a policy, apart from its destination."""
 
@@ -44,6 +51,7 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     keep_utc_days: bool | msgspec.UnsetType = msgspec.UNSET
     time_zone: str | msgspec.UnsetType = msgspec.UNSET  # of the retention, as ``parse_zone`` takes it; unset: UTC
     verify: bool | msgspec.UnsetType = msgspec.UNSET  # each new backup of a VM is read back; not stored if false
+    copy: CopySettings | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def zone(self) -> TimeZone:
@@ -75,6 +83,15 @@ class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_jso
     def spared_index(self) -> int:
         """The log index up to which it deletes no backup: those are of a former policy, or are inherited."""
         return max(self.created_index, self.inherited_index)
+
+    def for_copies(self) -> Policy | None:
+        """Return the policy as its retention sees the second destination, or None if it has none."""
+        if not (copy := self.settings.copy):
+            return None
+        retention = copy.retention or self.settings.retention
+        settings = msgspec.structs.replace(self.settings, retention=retention, verify=msgspec.UNSET)
+        encoded = msgspec.json.encode(settings).decode()
+        return Policy(**msgspec.structs.asdict(self) | {"destination": copy.destination, "settings_json": encoded})
 
     def is_open(self, now_ms: int) -> bool:
         """Whether backups may be requested."""

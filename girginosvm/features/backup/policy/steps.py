@@ -18,6 +18,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.center_backup import service as center_backups
 from girginosvm.features.backup.center_backup.records import select_backups
 from girginosvm.features.backup.check.wishes import add_wish
+from girginosvm.features.backup.copies.service import request_copy
 from girginosvm.features.backup.destination.service import may_write
 from girginosvm.features.backup.policy import legacy, selection, windows
 from girginosvm.features.backup.policy.records import CENTER, Policy, Settings, find_policy
@@ -190,7 +191,31 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
         else:
             _delete_vm_backups(tx, policy, self.vm, attempt["created_at_ms"])
         tx.execute("DELETE FROM backup_attempt WHERE policy = ? AND vm = ?", (self.policy, self.vm))
+        if copy := policy.settings.copy:
+            request_copy(
+                tx,
+                policy.destination,
+                copy.destination,
+                self.node,
+                scope="center" if self.vm == CENTER else "vm",
+                vm=self.vm,
+                policy=policy.name,
+                bandwidth_bytes_s=policy.settings.bandwidth_mib_s * MIB,
+            )
         return {"changed": True}
+
+
+def apply_retention_to_copies(tx: Tx, name: str, destination: str, vm: str) -> None:
+    """Delete the copies that the newest one of a VM or of the center has made superfluous at the second destination."""
+    policy = find_policy(tx, name)
+    policy = policy.for_copies() if policy and policy.settings.enabled and not is_paused(tx) else None
+    if policy is None or policy.destination != destination:
+        return
+    if vm != CENTER:
+        own = [each for each in backups_of(tx, vm) if (each.policy, each.destination) == (name, destination)]
+        _delete_vm_backups(tx, policy, vm, max((each.taken_at_ms for each in own), default=0))
+    elif archives := center_backups.backups_of_policy(tx, name, destination):
+        _delete_center_backups(tx, policy, archives[0].id)
 
 
 @since(version=2, before=legacy.datings)

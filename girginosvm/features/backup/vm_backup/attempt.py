@@ -17,6 +17,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.features.backup.check.generations import repository_for
 from girginosvm.features.backup.destination.service import ensure_key, load_destination
+from girginosvm.features.backup.vm_backup.loss_reports import report_losses
 from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, Manifest, VmSpec, disk_file, encode_manifest
 from girginosvm.features.backup.vm_backup.records import BackupRun, StoredBackup, backups_in
 from girginosvm.features.backup.vm_backup.reports import CompleteBackup
@@ -83,6 +84,7 @@ async def back_up(context: NodeContext, run: BackupRun) -> tuple[CompleteBackup,
                 DeleteBackups(repository=repository, snapshots=(written.snapshot,), frees_space=False)
             )
         raise export_ended()
+    await report_losses(context, run.destination, path, written, before_index=run.created_index)
     backup = CompleteBackup(
         id=run.id,
         cluster=context.cluster,

@@ -98,4 +98,6 @@ def _is_in_use(reader: Reader, backup: StoredBackup) -> bool:
     """Whether the repository of a backup is being read or written."""
     run = find_run(reader, backup.vm)
     is_written = run is not None and run.attempts > 0 and run.destination == backup.destination
+    sql = "SELECT 1 FROM backup_copy WHERE repository = ? AND destination = ?"
+    is_written = is_written or bool(reader.value(sql, (backup.repository, backup.destination)))
     return is_written or is_repository_held(reader, backup.destination, backup.repository)

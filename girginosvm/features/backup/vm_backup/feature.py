@@ -120,5 +120,7 @@ MANIFEST: Final = Feature(
         "vm.backup-not-deleted": "backup {backup} of VM {name} could not be deleted: {why}",
         "backup.scan-asked": "a scan of destination {name} was requested",
         "backup.scanned": "destination {name} was scanned; backups added to the list: {added}, removed: {removed}",
+        "backup.scanned.marked": "destination {name} was scanned; backups added to the list: {added}, "
+        "removed: {removed}, marked as damaged: {marked}",
     },
 )

@@ -12,6 +12,7 @@ from girginosvm.features.backup.check.records import schedule_of, site_of
 from girginosvm.features.backup.check.service import store_schedule
 from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.backup.deleted.records import find_deleted, is_being_purged
+from girginosvm.features.backup.destination.service import may_delete
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_backup.service import LOST_DATA, NOT_FOUND, mark_damaged, user_of
 from girginosvm.features.cluster.node.service import require_own_node
@@ -84,9 +85,13 @@ class ReportLostBackups(Command, frozen=True, kw_only=True):
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     missing: Annotated[tuple[str, ...], field("IDs of backups that are gone.", max_length=MAX_LOSSES)] = ()
     incomplete: Annotated[tuple[str, ...], field("IDs of backups that lack data.", max_length=MAX_LOSSES)] = ()
+    suspect: Annotated[str, field("ID of a backup in the repository, if that has lost files.", max_length=64)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         require_own_node(tx, self.node)
+        # Where nothing can be repaired, every later backup would find the same files missing.
+        if (row := find_backup(tx, self.suspect)) and may_delete(tx, row.destination):
+            make_check_due(tx, row)
         for backup in (*self.missing, *self.incomplete):
             row = find_backup(tx, backup)
             if row is None:

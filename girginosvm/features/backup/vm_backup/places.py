@@ -52,12 +52,8 @@ def add_place(tx: Tx, original: str, index: int) -> str:
     return place
 
 
-def is_listed_twice(db: Database, backup: StoredBackup) -> bool:
-    """Whether another row stands for the same files, because two destinations are the same place."""
-    own = get_destination(db, backup.destination)
-    return any(
-        place.snapshot == backup.snapshot
-        and get_destination(db, place.destination).settings.location == own.settings.location
-        and (place.node == backup.node or not own.is_on_own_disk)
-        for place in other_places(db, backup)
-    )
+def have_same_files(db: Database, first: StoredBackup, second: StoredBackup) -> bool:
+    """Whether two rows stand for the same files, because their destinations are the same place."""
+    one, other = get_destination(db, first.destination), get_destination(db, second.destination)
+    is_same_place = one.settings.location == other.settings.location
+    return is_same_place and first.snapshot == second.snapshot and (first.node == second.node or not one.is_on_own_disk)

@@ -20,9 +20,9 @@ from girginosvm.features.access.customer.service import ensure_project, project_
 from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.backup.deleted.records import find_deleted
 from girginosvm.features.backup.destination.records import get_destination
-from girginosvm.features.backup.vm_backup import runs
+from girginosvm.features.backup.vm_backup import places, runs
 from girginosvm.features.backup.vm_backup.manifest import VmSpec, spec_to_store
-from girginosvm.features.backup.vm_backup.records import BackupRun, find_backup, find_run
+from girginosvm.features.backup.vm_backup.records import BackupRun, StoredBackup, find_backup, find_run
 from girginosvm.features.backup.vm_backup.service import MAY_SHARE_DAMAGE, mark_damaged
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
@@ -91,13 +91,27 @@ def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:
         size_bytes=sum(disk.size_bytes for disk in spec.disks),
         **columns,
     )
+    _distrust_before_repair(tx, backup.id)
+
+
+def insert_copy(tx: Tx, backup: StoredBackup, **columns: str | int) -> str:
+    """List a further place of a backup, and return its ID. ``columns`` has at least destination, node and snapshot."""
+    (row,) = tx.all("SELECT * FROM vm_backup WHERE id = ?", (backup.id,))
+    place = places.add_place(tx, places.original_of(tx, backup.id), places.first_index(tx, backup))
+    new = {"id": place, "created_index": tx.index, "verified_at_ms": 0, "damage": "", "deleter": ""}
+    tx.insert("vm_backup", **row | new | columns)
+    _distrust_before_repair(tx, place)
+    return place
+
+
+def _distrust_before_repair(tx: Tx, backup: str) -> None:
     needs_repair = tx.one(
         "SELECT 1 FROM vm_backup b JOIN repository_schedule s USING (destination, repository) "
         "WHERE b.id = ? AND s.place IN ('', b.node) AND s.needs_repair",
-        (backup.id,),
+        (backup,),
     )
     if needs_repair:  # a backup does not send the chunks that the index has
-        mark_damaged(tx, (backup.id,), MAY_SHARE_DAMAGE)
+        mark_damaged(tx, (backup,), MAY_SHARE_DAMAGE)
 
 
 def work_ended(backup: str) -> PreconditionFailed:

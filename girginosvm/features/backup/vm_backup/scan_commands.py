@@ -180,4 +180,6 @@ class ReportScan(Command, frozen=True, kw_only=True):
         )
         name = get_destination(tx, self.destination).name
         text = event_text("backup.scanned", name=name, added=scan.added, removed=scan.removed)
+        if marked := tx.value("SELECT marked FROM scan_result WHERE operation = ?", (scan.operation,)):
+            text = event_text("backup.scanned.marked", name=name, added=scan.added, removed=scan.removed, marked=marked)
         tx.event("backup.scanned", "destination", self.destination, text)

@@ -168,6 +168,11 @@ def hold_places(tx: Tx, backup: str, operation: str) -> None:
             hold_backup(tx, place.id, operation)
 
 
+def release_backups(tx: Tx, operation: str) -> None:
+    """End the holds of an operation that goes on with other work."""
+    tx.execute("DELETE FROM backup_use WHERE operation = ?", (operation,))
+
+
 def user_of(db: Database, backup: str) -> str:
     """Return the kind of a running operation that reads a backup, or an empty text."""
     return db.value(f"{_USERS_SQL} = ? ORDER BY o.id LIMIT 1", (backup,)) or ""
@@ -202,7 +207,7 @@ def remove_backup(tx: Tx, backup: str) -> BackupStarted:
     if not is_of_selftest and deleted.is_delayed(tx, row.destination):
         started = _finished_deletion(tx, row)
         deleted.set_aside(tx, "vm", backup)
-    elif places.is_listed_twice(tx, row):
+    elif any(places.have_same_files(tx, row, other) for other in places.other_places(tx, row)):
         started = _finished_deletion(tx, row)
         tx.execute("DELETE FROM vm_backup WHERE id = ?", (backup,))
     else:

@@ -38,6 +38,11 @@ WHERE b.cluster = ?1 AND b.deleter = '' GROUP BY b.destination, b.repository
 HAVING r.due_at_ms IS NOT NULL OR oldest_ms + {WEEK_MS} < ?2 ORDER BY name, id, destination"""
 _DAMAGED: Final = f"""SELECT {_VM_OF_BACKUP} FROM vm_backup b WHERE damage <> '' AND deleter = ''
 GROUP BY b.vm ORDER BY name, id"""
+_NOT_COPIED: Final = """SELECT d.vm AS id, ifnull(vm.name, '') AS name, ifnull(vm.node, '') AS node,
+  (SELECT name FROM destination WHERE id = d.destination) AS destination
+FROM copy_debt d LEFT JOIN vm ON vm.id = d.vm WHERE d.has_failed
+  OR NOT EXISTS (SELECT 1 FROM backup_copy c WHERE c.vm = d.vm AND c.policy = d.policy)
+GROUP BY d.vm ORDER BY name, id"""
 _FAILED_TESTS: Final = """SELECT vm.id, vm.name, vm.node, s.tested_ms AS at_ms FROM restore_test_status s
 CROSS JOIN vm ON vm.id = s.vm WHERE s.result = 'failed' ORDER BY vm.name, vm.id, s.destination"""
 
@@ -130,6 +135,23 @@ def _damaged(situation: Situation) -> Iterator[Cause]:
         yield _cause(situation, vm, message, advice)
 
 
+def _not_copied(situation: Situation) -> Iterator[Cause]:
+    advice = "girginosvm event list --filter kind=backup.copy-failed"
+    for vm in situation.db.load(_Vm, _NOT_COPIED):
+        if vm.id:
+            message = phrase(
+                "the newest backup of VM {name} was not copied to {destination}",
+                name=vm.name,
+                destination=vm.destination,
+            )
+            yield _cause(situation, vm, message, advice)
+        else:
+            message = phrase(
+                "the newest backup of the center was not copied to {destination}", destination=vm.destination
+            )
+            yield Cause(resource="cluster", object="center", name="center", message=message, advice=command(advice))
+
+
 def _failed_tests(situation: Situation) -> Iterator[Cause]:
     for vm in situation.db.load(_Vm, _FAILED_TESTS):
         message = phrase("the last restore test of VM {name} has failed", name=vm.name)
@@ -207,6 +229,16 @@ RULES: Final = (
         find=_damaged,
         overview="girginosvm vm backup list --filter state=damaged",
         interval_s=60,
+        limit=_MAX_ALERTS,
+    ),
+    Rule(
+        name="backup-not-copied",
+        description=phrase("a backup policy could not copy a backup to its second destination"),
+        severity="warning",
+        delay_s=600,
+        find=_not_copied,
+        overview="girginosvm event list --filter kind=backup.copy-failed",
+        interval_s=300,
         limit=_MAX_ALERTS,
     ),
     Rule(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from girginosvm.core.access import Actor, Role
@@ -18,7 +19,9 @@ from girginosvm.features.backup.destination.key_commands import RemoveRecoveryKe
 from girginosvm.features.backup.policy.commands import RemoveBackupPolicy
 from girginosvm.features.backup.vm_backup.commands import ProtectVmBackup, RemoveVmBackup
 from girginosvm.features.backup.vm_backup.queries import ListVmBackups
-from girginosvm.features.backup.vm_backup.reports import Failure, ReportVmBackupDeletion
+from girginosvm.features.backup.vm_backup.records import get_backup
+from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure, ReportVmBackupDeletion
+from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
 from tests.support.feature_engine import NODE, Engine
 from tests.support.policy_cluster import DAY_MS, HOUR_MS, PolicyCluster
 
@@ -107,7 +110,7 @@ def test_administrator_who_loosens_and_deletes_everything_destroys_nothing_for_s
     run = cluster.engine.run
     run(SetDeletionRules(keep="1h", admin_only=False))
     run(SetDeletionRules(keep="off"))
-    cluster.set(keep_last=1, keep_daily=0, keep_weekly=0, keep_deleted="1d")
+    cluster.set(keep_last=1, keep_daily=0, keep_weekly=0, keep_within="off", keep_deleted="1d")
     for _ in range(3):
         cluster.run_window()
     made = cluster.value("SELECT count(*) FROM event WHERE kind IN ('vm.backed-up', 'backup.created')")
@@ -180,3 +183,26 @@ def test_archive_that_another_destination_at_the_same_place_lists_is_not_purged(
     cluster.engine.run(RemoveCenterBackup(name=cluster.archive, destination=alias))
     cluster.wait(7 * DAY_MS)
     assert (cluster.purge(), cluster.deleted()) == ([], [])
+
+
+def test_destination_that_points_elsewhere_starts_the_time_again(cluster: Cluster) -> None:
+    cluster.delete_both()
+    cluster.wait(7 * DAY_MS)
+    settings = DestinationSettings(kind="local", path="/srv/offline")
+    cluster.engine.run(StoreDestination(id=cluster.destination, name="nas", settings=settings))
+    for days, purged in ((0, 0), (6, 0), (1, 2)):
+        cluster.wait(days * DAY_MS)
+        assert len(cluster.purge()) == purged
+
+
+def test_file_that_was_deleted_under_two_names_of_its_destination_gets_the_later_time(cluster: Cluster) -> None:
+    settings = DestinationSettings(kind="local", path="/srv/nas")
+    alias = cluster.engine.run(StoreDestination(name="alias", settings=settings))["destination"]
+    cluster.engine.run(ScanDestination(destination=alias, node=NODE))
+    found = msgspec.convert(get_backup(cluster.engine.reader, cluster.backup), CompleteBackup, from_attributes=True)
+    scan = cluster.value("SELECT created_index FROM backup_scan")
+    cluster.engine.run(ReportScan(destination=alias, node=NODE, scan=scan, found=(found,), is_last=True))
+    cluster.engine.run(RemoveVmBackup(backup=cluster.value("SELECT id FROM vm_backup WHERE destination = ?", alias)))
+    cluster.wait(7 * DAY_MS)
+    cluster.engine.run(RemoveVmBackup(backup=cluster.backup))
+    assert (cluster.purge(), [each.id for each in cluster.deleted()]) == ([], [cluster.backup])

@@ -1,0 +1,60 @@
+"""Copies backups of VMs and archives of the center to a second destination."""
+
+from __future__ import annotations
+
+import filecmp
+from pathlib import Path
+from typing import Final
+
+from girginosvm.backup.archive.archive import archive_damaged, check_checksum
+from girginosvm.backup.restic.repository import Repository
+from girginosvm.backup.stores import Destination, open_destination
+from girginosvm.core.backup.archives import destination_directory
+from girginosvm.core.backup.copy_jobs import CopyArchive, CopyBackup
+from girginosvm.core.backup.destinations import FileMissing
+from girginosvm.core.backup.jobs import ReportProgress
+from girginosvm.core.backup.vm_jobs import WrittenBackup
+from girginosvm.core.errors import Problem
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.daemon.worker.jobs.vm_backups import describe_written
+
+_RETRY_S: Final = 120  # a copy that fails keeps what it has sent, and the copies of other VMs wait for their turn
+
+
+def copy_backup(job: CopyBackup, progress: ReportProgress) -> WrittenBackup:
+    """See ``CopyBackup``."""
+    with (
+        open_destination(job.source.destination, retry_s=_RETRY_S) as first,
+        open_destination(job.target.destination, job.bandwidth_bytes_s, _RETRY_S) as second,
+    ):
+        source = Repository.open(first.repository(job.source.path), job.source.password)
+        target = Repository.open(second.repository(job.target.path), job.target.password, create=True)
+        return describe_written(target, target.copy_snapshot(source, job.snapshot, progress))
+
+
+def copy_archive(job: CopyArchive, progress: ReportProgress) -> None:
+    """See ``CopyArchive``."""
+    path = f"{destination_directory(job.cluster)}/{job.name}"
+    file, read_back = Path(job.scratch, job.name), Path(job.scratch, "read-back")
+    with open_destination(job.source, retry_s=_RETRY_S) as first:
+        first.download(path, file)
+    check_checksum(file, job.name)
+    with open_destination(job.target, job.bandwidth_bytes_s, _RETRY_S) as second:
+        if not _download_intact(second, path, read_back, job.name):
+            second.upload(path, file)
+            second.download(path, read_back)
+    if not filecmp.cmp(file, read_back, shallow=False):
+        raise archive_damaged(job.name, phrase("what was read back differs from what was written"))
+
+
+def _download_intact(destination: Destination, path: str, file: Path, name: str) -> bool:
+    """Return whether the destination has an intact archive. That is never replaced: the source may be forged."""
+    try:
+        destination.download(path, file)
+    except FileMissing:
+        return False
+    try:
+        check_checksum(file, name)
+    except Problem:
+        return False
+    return True

@@ -1,0 +1,106 @@
+"""The command that copies backups to a second destination."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
+from girginosvm.core.fields import field
+from girginosvm.core.parsing.units import MIB
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.copies.service import request_copy
+from girginosvm.features.backup.destination.records import StoredDestination, get_destination
+from girginosvm.features.backup.destination.service import DestinationRef, require_writable
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+_NODES_SQL: Final = """SELECT node FROM vm_backup WHERE destination = ?1 AND ?2 IN ('', vm)
+UNION SELECT node FROM center_backup WHERE destination = ?1 AND ?2 = '' ORDER BY 1 LIMIT 2"""
+
+
+class CopyStarted(msgspec.Struct, frozen=True):
+    """The request was accepted. ``operation`` ends when ``node`` has copied everything."""
+
+    operation: str
+    node: str
+
+
+def require_second_place(db: Database, source: str, target: str, pointer: str) -> None:
+    """Raise an error unless copies can be written to the target, and it is another place than the source."""
+    if get_destination(db, source).settings.location == get_destination(db, target).settings.location:
+        detail = phrase("the copies need another destination than the backups")
+        raise Invalid("body-invalid", detail, errors=(field_error(pointer, detail),))
+    require_writable(db, target)
+
+
+@action(
+    "POST /v1/backup-destinations/{destination}/copy",
+    cli="backup copy",
+    permission="vmbackup.copy",
+    summary="Copy the backups of a destination to a second one",
+    audit="copy the backups of destination {destination}",
+    response=CopyStarted,
+    status=202,
+    levels=(4,),
+    examples=("girginosvm backup copy nas --to s3-prod", "girginosvm backup copy nas --to usb --vm web01"),
+)
+class CopyBackups(Command, frozen=True, kw_only=True):
+    """The second destination gets each intact backup of a VM and each archive of the center that it lacks. Only new
+    data is sent, and no guest is read. After a failure, the same command continues."""
+
+    destination: DestinationRef
+    to: Annotated[str, field("The second destination.", resource="destination", min_length=1, max_length=63)]
+    vm: Annotated[str, field("Copy only the backups of this VM.", resource="vm", max_length=127)] = ""
+    node: Annotated[str, field("Node that copies; empty: the cluster chooses one.", resource="node", max_length=63)] = (
+        ""
+    )
+    bandwidth_mib_s: Annotated[
+        int,
+        field("MiB per second that are sent at most; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
+    ] = 0
+
+    def apply(self, tx: Tx) -> CopyStarted:
+        require_second_place(tx, self.destination, self.to, "/to")
+        source = get_destination(tx, self.destination)
+        if not (writers := tx.column(_NODES_SQL, (source.id, self.vm))):
+            detail = phrase("no backup is listed at destination {name} that could be copied", name=source.name)
+            raise NotFound("vm-backup-missing", detail, hint=f"girginosvm backup scan {source.name}")
+        node = nodes.get_node(tx, self.node or _choose_node(tx, source, writers))
+        if nodes.unreachable_name(tx, node.id):
+            raise Conflict("node-unheard", phrase("node {name} is unreachable", name=node.name))
+        if source.is_on_own_disk and len(writers) == 1 and writers != [node.id]:
+            raise _needs_node(source)
+        operation = request_copy(
+            tx,
+            source.id,
+            self.to,
+            node.id,
+            scope="vm" if self.vm else "all",
+            vm=self.vm,
+            bandwidth_bytes_s=self.bandwidth_mib_s * MIB,
+        )
+        return CopyStarted(operation, node.id)
+
+
+def _choose_node(tx: Tx, source: StoredDestination, writers: list[str]) -> str:
+    if source.is_on_own_disk:
+        if len(writers) > 1:
+            raise _needs_node(source)
+        return writers[0]
+    sql = (
+        "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) "
+        "ORDER BY id IN (SELECT node FROM node_away), id <> ?, id LIMIT 1"
+    )
+    return str(tx.value(sql, (tx.node,)) or tx.node)
+
+
+def _needs_node(source: StoredDestination) -> Invalid:
+    detail = phrase(
+        "destination {name} is on the own disk of each node: name each node that has backups there with --node",
+        name=source.name,
+    )
+    return Invalid("body-invalid", detail, errors=(field_error("/node", detail),))

@@ -1,0 +1,102 @@
+"""Copies of snapshots between two repositories that have keys of their own, and are pruned separately."""
+
+from __future__ import annotations
+
+import hashlib
+import random
+import shutil
+
+import pytest
+
+from girginosvm.backup.restic import packs
+from girginosvm.core.errors import HostError
+from tests.support.repositories import change_byte, directory_store, files_of, open_repository
+
+MIB = 1 << 20
+
+
+class Pair:
+    def __init__(self, root):
+        self.paths = root / "first/repository", root / "second/repository"
+        self.source, self.target = (open_repository(directory_store(path.parent)) for path in self.paths)
+        self.data = random.Random(1).randbytes(3 * MIB) + b"text " * (MIB // 5 + 1) + bytes(2 * MIB)
+
+    def back_up(self, data):
+        return self.source.write_snapshot({}, {"disk": data}, tags=("backup=b",)).snapshot_id
+
+    def copy(self, snapshot, data):
+        summary = self.target.copy_snapshot(self.source, snapshot)
+        assert (
+            hashlib.sha256(self.target.read_file(summary.snapshot_id, "disk")).digest() == hashlib.sha256(data).digest()
+        )
+        return summary
+
+
+@pytest.fixture
+def pair(tmp_path, monkeypatch):
+    monkeypatch.setattr(packs, "PACK_BYTES", MIB)
+    return Pair(tmp_path)
+
+
+def test_only_what_the_target_lacks_is_sent_and_a_repetition_adds_nothing(pair):
+    first = pair.back_up(pair.data)
+    assert pair.copy(first, pair.data).sent_bytes > 3 * MIB
+    changed = b"x" + pair.data[1:]
+    second = pair.back_up(changed)
+    copied, again = pair.copy(second, changed), pair.copy(second, changed)
+    assert MIB < copied.sent_bytes < 1.1 * MIB
+    assert (again.snapshot_id, again.sent_bytes, again.has_met_loss) == (copied.snapshot_id, 0, False)
+    assert [each.tags for each in pair.target.snapshots()] == [("backup=b",)] * 2
+
+
+def test_chunks_that_the_target_has_lost_are_sent_again(pair):
+    snapshot = pair.back_up(pair.data)
+    copied = pair.copy(snapshot, pair.data)
+    files_of(pair.paths[1], "data")[0].unlink()
+    again = pair.copy(snapshot, pair.data)
+    assert (again.snapshot_id, again.has_met_loss) == (copied.snapshot_id, True)
+
+
+def test_packs_of_a_killed_copy_are_not_sent_again(pair):
+    snapshot = pair.back_up(pair.data)
+    pair.copy(snapshot, pair.data)
+    for kind in ("snapshots", "index"):  # they are written last
+        for file in files_of(pair.paths[1], kind):
+            file.unlink()
+    assert pair.copy(snapshot, pair.data).sent_bytes == 0
+
+
+@pytest.mark.parametrize(
+    ("side", "method", "code"), [(1, "save", "destination-full"), (0, "load", "destination-failed")]
+)
+def test_copy_that_a_destination_ends_leaves_no_snapshot_and_is_continued(pair, monkeypatch, side, method, code):
+    snapshot = pair.back_up(pair.data)
+    store = (pair.source, pair.target)[side].documents.store
+    works, calls = getattr(store, method), iter(range(2 if side else 3))
+
+    def fail_later(kind, *arguments):
+        if kind == "data" and next(calls, None) is None:
+            raise HostError(code, "not now")
+        return works(kind, *arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(store, method, fail_later)
+        with pytest.raises(HostError, match="not now"):
+            pair.target.copy_snapshot(pair.source, snapshot)
+    assert pair.target.snapshots() == []
+    assert 0 < pair.copy(snapshot, pair.data).sent_bytes < 3 * MIB
+
+
+def test_damaged_backup_is_not_copied(pair):
+    snapshot = pair.back_up(pair.data)
+    change_byte(files_of(pair.paths[0], "data")[0], 100)
+    with pytest.raises(HostError, match="changed or cut off"):
+        pair.target.copy_snapshot(pair.source, snapshot)
+    assert pair.target.snapshots() == []
+
+
+@pytest.mark.parametrize("lost", ["nothing", "snapshots", "index", "data"])
+def test_backup_says_whether_its_repository_has_lost_files(pair, lost):
+    parent = pair.back_up(pair.data)
+    shutil.rmtree(pair.paths[0] / lost, ignore_errors=True)
+    assert pair.source.write_snapshot({}, {"disk": pair.data}, parent).has_met_loss == (lost != "nothing")

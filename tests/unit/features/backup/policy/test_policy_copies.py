@@ -1,0 +1,84 @@
+"""A policy copies its backups to a second destination, which has a retention of its own."""
+
+from __future__ import annotations
+
+import pytest
+
+from girginosvm.core.errors import InUse, Invalid
+from girginosvm.features.backup.copies.records import Copy, lacking_archives, next_backup
+from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
+from girginosvm.features.backup.destination.commands import RemoveDestination
+from girginosvm.features.backup.policy.queries import ShowBackupPolicy
+from girginosvm.features.backup.vm_backup.reports import Failure
+from girginosvm.features.monitoring.alert.rules.backups import _NOT_COPIED
+from tests.support.feature_engine import NODE
+from tests.support.policy_cluster import PolicyCluster
+
+
+def prepare(cluster: PolicyCluster, **options) -> tuple[str, str]:
+    vm, second = cluster.create_vm("web"), cluster.add_destination("cloud")
+    cluster.set(all_vms=True, center=True, keep_last=2, restore_test="off", copy_to=second, **options)
+    return vm, second
+
+
+def run_night(cluster: PolicyCluster, *, fails: bool = False) -> int:
+    """Return how many backups and archives were copied."""
+    cluster.run_window()
+    engine, count = cluster.engine, 0
+    for copy in engine.reader.load(Copy, "SELECT * FROM backup_copy ORDER BY created_index"):
+        ids = {"copy": copy.operation, "node": NODE}
+        while not fails and (
+            found := next_backup(engine.reader, copy, None) or next(iter(lacking_archives(engine.reader, copy)), None)
+        ):
+            engine.run(BeginBackupCopy(**ids, backup=found.id))
+            engine.run(ReportBackupCopy(**ids, backup=found.id, snapshot="1" * 64))
+            count += 1
+            assert count < 10
+        engine.run(EndBackupCopy(**ids, failure=Failure("destination-full", "it is full") if fails else None))
+    return count
+
+
+def counts(cluster: PolicyCluster, destination: str) -> list[int]:
+    tables = ("vm_backup", "center_backup")
+    return [cluster.value(f"SELECT count(*) FROM {table} WHERE destination = ?", destination) for table in tables]
+
+
+@pytest.mark.parametrize(("keep", "kept"), [("same", 2), ("last=1", 1), ("daily=3, monthly=1", 3)])
+def test_each_backup_is_copied_once_and_the_copies_have_their_own_retention(cluster: PolicyCluster, keep, kept):
+    _, second = prepare(cluster, copy_keep=keep)
+    assert [run_night(cluster) for _ in range(4)] == [2] * 4
+    assert (counts(cluster, cluster.destination), counts(cluster, second)) == ([2, 2], [kept, kept])
+    shown = ShowBackupPolicy(policy="nightly").fetch(cluster.engine.reader)
+    assert (shown.copy_to, shown.copy_keep) == ("cloud", keep.replace(" ", ""))
+
+
+def test_failed_copies_are_owed_until_the_next_night_has_made_them(cluster: PolicyCluster):
+    prepare(cluster)
+    run_night(cluster, fails=True)
+    assert [row["name"] for row in cluster.engine.rows(_NOT_COPIED)] == ["", "web"]
+    assert (run_night(cluster), cluster.engine.rows(_NOT_COPIED)) == (4, [])
+
+
+def test_copies_of_a_deleted_vm_expire_with_its_backups(cluster: PolicyCluster):
+    vm, _ = prepare(cluster, keep_deleted="1d")
+    run_night(cluster)
+    cluster.delete_vm(vm)
+    for _ in range(2):
+        run_night(cluster)
+    assert (
+        cluster.value("SELECT count(*) FROM vm_backup"),
+        cluster.value("SELECT count(*) FROM deleted_backup WHERE vm <> ''"),
+    ) == (0, 2)
+
+
+def test_second_destination_is_another_one_and_is_needed_until_the_copying_ends(cluster: PolicyCluster):
+    _, second = prepare(cluster)
+    wrong = ({"copy_to": cluster.destination}, {"destination": second}, {"copy": False, "copy_keep": "same"})
+    for options in (*wrong, *({"copy_keep": text} for text in ("daily", "daily=0", "daily=401", "last=1,last=2"))):
+        with pytest.raises(Invalid):
+            cluster.set(**options)
+    with pytest.raises(InUse):
+        cluster.engine.run(RemoveDestination(destination=second))
+    cluster.run_window()
+    cluster.set(copy=False)
+    assert cluster.engine.run(RemoveDestination(destination=second)) == {"destination": second}

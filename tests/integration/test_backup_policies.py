@@ -45,7 +45,7 @@ def test_a_policy_replaces_the_backups_of_a_vm_and_the_center_also_across_a_kill
     assert (backup["policy"], len(node.snapshots(backup))) == ("nightly", 1)
     assert len(list(node.share.glob("*/center/*.tar.zst"))) == 1
     status = node.call("GET", "/v1/backup-status")["items"]
-    assert [(vm["name"], vm["state"]) for vm in status] == [("other", "no-policy")]
+    assert [(vm["name"], vm["state"]) for vm in status] == [("other", "no-policy"), ("web", "own-disk")]
     assert "policies.ok" in [check["code"] for check in node.call("GET", "/v1/doctor")["checks"]]
 
     assert node.call("POST", POLICIES, {"name": "nightly", "center": False})["vms"] == ["default/web"]
@@ -71,7 +71,6 @@ def test_next_backup_marks_those_of_a_lost_repository_as_damaged(node: BackupNod
     assert node.call("GET", f"/v1/vm-backups/{lost['id']}")["state"] == "damaged"
 
 
-@pytest.mark.xfail(reason="doctor does not ask whether a backup would outlast its host", raises=AssertionError)
 def test_doctor_warns_if_the_only_backup_of_a_vm_is_on_its_own_host(node: BackupNode) -> None:
     back_up_by_policy(node)
     warnings = [check["says"] for check in node.call("GET", "/v1/doctor")["checks"] if check["state"] != "ok"]

@@ -22,7 +22,7 @@ from tests.support.accessibility import LOOK_PARAMS, check
 from tests.support.panel_sessions import MARKUP, add_users, choose, expect_toast, panel_sessions, press, submit
 
 pytestmark = pytest.mark.web
-PAGES = ("", "/status", "/policies", "/destinations", "/center", "/deleted", "/key")
+PAGES = ("", "/status", "/report", "/policies", "/destinations", "/center", "/deleted", "/key")
 
 
 @pytest.fixture(scope="module")
@@ -285,7 +285,7 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     page.keyboard.press("Escape")
     choose(line, "Edit…")
     expect(page.locator("dialog [name=keep_inherited], dialog [name=keep_utc_days]")).to_have_count(0)
-    changes = {"window": "2h", "keep_deleted": "90d"}
+    changes = {"window": "2h", "keep_deleted": "90d", "time_zone": "Europe/Istanbul", "keep_within": "2d"}
     submit(page, tags="gold", **changes)
     assert node.call("GET", "/v1/backup-policies/nightly") == created | changes | {"tags": ["gold"]}
     expect(line).to_contain_text("deleted VMs: kept for 90d")
@@ -296,6 +296,19 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     choose(line, "Delete…")
     submit(page)
     expect(line).to_have_count(0)
+
+
+def test_report_names_a_vm_without_a_policy_and_is_sent_to_a_channel(open_panel: Any, node: BackupNode) -> None:
+    node.call("POST", "/v1/alert-channels", {"name": "ops", "kind": "webhook", "url": "https://127.0.0.1:9/alerts"})
+    page = open_panel("#/backups/report")
+    expect(page.locator("main")).to_contain_text(re.compile(r"VMs that no enabled policy selects \(\d+\): .*web"))
+    press(page, "Send daily…")
+    submit(page, at="05:30")
+    expect(page.locator("main")).to_contain_text("Each day at 05:30 UTC")
+    press(page, "Stop…")
+    submit(page)
+    expect(page.locator("main")).to_contain_text("No alert channel gets this report.")
+    node.call("DELETE", "/v1/alert-channels/ops")
 
 
 def test_banner_stays_until_the_key_is_confirmed(open_panel: Any, node: BackupNode) -> None:

@@ -24,12 +24,14 @@ DAY_MS = 24 * HOUR_MS
 class PolicyCluster:
     """Stands for the reconcilers of an engine that has the image "tiny"."""
 
-    def __init__(self, engine: Engine, destination: str = "nas") -> None:
+    def __init__(self, engine: Engine, destination: str = "nas", *, shared: bool = False) -> None:
         self.engine = engine
-        self.destination = self.add_destination(destination)
+        self.destination = self.add_destination(destination, shared=shared)
 
-    def add_destination(self, name: str) -> str:
-        self.engine.run(StoreDestination(name=name, settings=DestinationSettings(kind="local", path=f"/srv/{name}")))
+    def add_destination(self, name: str, *, shared: bool = False) -> str:
+        """Add a directory. Unless it is ``shared``, it is on the own disk of each node."""
+        settings = DestinationSettings(kind="local", path=f"/srv/{name}", shared=shared)
+        self.engine.run(StoreDestination(name=name, settings=settings))
         return self.value("SELECT id FROM destination WHERE name = ?", name)
 
     def column(self, sql: str, *params: Any) -> list[Any]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.monitoring.alert_channel import deliveries
+from girginosvm.features.monitoring.alert_channel.backup_reports import QueueBackupReport, SetBackupReport
 from girginosvm.features.monitoring.alert_channel.commands import RemoveAlertChannel, StoreAlertChannel
 from girginosvm.features.monitoring.alert_channel.deliveries import Attempt, QueueAlertDelivery, ReportAlertDelivery
 from girginosvm.features.monitoring.alert_channel.records import ChannelSettings, Topic, get_channel
@@ -37,4 +38,8 @@ def record_alert_channels(log: LogRecorder) -> None:
         log.run(deliveries.ReportAlertChannel(channel=channel, error=error, is_test=True))
     if log.engine.reader.level >= 4:
         settings = ChannelSettings(kind="webhook", origin="https://api.telegram.org", format="telegram")
+        log.run(SetBackupReport(channel=channel, at="off"))
+        log.run(SetBackupReport(channel=channel))
+        due_ms = log.engine.reader.value("SELECT next_ms FROM backup_report")
+        log.run(QueueBackupReport(channel=channel, due_ms=due_ms, until_ms=due_ms, title="title", content="{}"))
     log.run(RemoveAlertChannel(channel=log.run(StoreAlertChannel(name="gone", settings=settings))["channel"]))

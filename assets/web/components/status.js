@@ -64,6 +64,8 @@ const STATUS_KINDS = {
   deleting: "work",
   overdue: "fault",
   "no-policy": "attn",
+  "own-disk": "attn",
+  "not-wanted": "stop",
   unsupported: "stop",
 };
 

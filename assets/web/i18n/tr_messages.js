@@ -532,6 +532,8 @@ export default {
   "says.event.channel.changed": "{name} alarm kanalı değiştirildi",
   "says.event.channel.removed": "{name} alarm kanalı kaldırıldı",
   "says.event.channel.tested": "{name} alarm kanalı test edildi",
+  "says.event.channel.report-set": "{name} alarm kanalına her gün {time} UTC'de yedekleme raporu gönderilecek",
+  "says.event.channel.report-ended": "{name} alarm kanalına artık yedekleme raporu gönderilmeyecek",
   "says.event.channel.failed": "{name} alarm kanalı çalışmıyor: {why}",
   "says.event.channel.recovered": "{name} alarm kanalı yeniden çalışıyor",
   "says.event.channel.gave-up": "{name} alarm kanalına bir mesaj gönderilemedi ve denemeler bırakıldı ({title}): {why}",
@@ -972,6 +974,7 @@ export default {
   "check.policies.vms": "{policy} yedekleme politikasında güncel yedeği olmayan sanal makine sayısı: {count}",
   "check.policies.center": "{policy} yedekleme politikasında merkezin güncel bir yedeği yok",
   "check.policies.ok": "politikaların gecikmiş yedeği yok",
+  "check.policies.own-disk": "{policy} politikasının yedekleri sunucuyla birlikte kaybolur: {destination} hedefi sunucunun kendi diskinde",
   "says.event.backup.policy-added": "{name} yedekleme politikası eklendi",
   "says.event.backup.policy-changed": "{name} yedekleme politikası değiştirildi",
   "says.event.backup.policy-removed": "{name} yedekleme politikası silindi",
@@ -984,4 +987,5 @@ export default {
   "advice.channels.failing": "girginosvm alert channel test {name}",
   "advice.policies.vms": "girginosvm backup status --filter policies={policy}",
   "advice.policies.center": "girginosvm operation list --filter kind=backup.run",
+  "advice.policies.own-disk": "girginosvm backup policy set {policy} --copy-to DESTINATION",
 };

@@ -31,6 +31,7 @@ const upload = lazyPage("storage/upload.js", "uploadPage");
 const imageFromUrl = lazyPage("storage/image_from_url.js", "imageFromUrlPage");
 const vmBackups = lazyPage("backup/vm_backups.js", "vmBackupsPage");
 const backupStatus = lazyPage("backup/backup_status.js", "backupStatusPage");
+const backupReport = lazyPage("backup/backup_report.js", "backupReportPage");
 const policies = lazyPage("backup/policies.js", "policiesPage");
 const destinations = lazyPage("backup/destinations.js", "destinationsPage");
 const centerBackups = lazyPage("backup/center_backups.js", "centerBackupsPage");
@@ -69,6 +70,7 @@ const join = lazyPage("cluster/join.js", "joinPage");
 
 const BACKUP_PAGES = {
   status: backupStatus,
+  report: backupReport,
   policies,
   destinations,
   center: centerBackups,

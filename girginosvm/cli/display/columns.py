@@ -125,6 +125,7 @@ TEXT_LISTS: Final[dict[str, tuple[tuple[str, ...], str, str]]] = {
     "checks": (("state", "name"), "says", "next"),
     "parts": (("state", "node"), "says", "next"),
     "by_hand": ((), "command", "what"),
+    "report": (("state",), "says", "next"),
 }
 # The columns of nested lists.
 NESTED_COLUMNS: Final = {

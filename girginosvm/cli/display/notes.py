@@ -42,6 +42,10 @@ def result_notes(command: str, result: Any) -> list[str]:
         return _update_notes(command, result)
     if command in ("alert channel add", "alert channel set", "alert channel test"):
         return _channel_notes(result)
+    if command == "backup report show" and not result.get("sent_to"):
+        return ["No alert channel gets this report. To send it each day: girginosvm backup report set CHANNEL"]
+    if command == "backup report set" and not result.get("next_at"):
+        return ["It is no longer sent there."]
     if command == "cluster restored":
         return _restore_notes(result)
     if command.startswith("backup destination ") and "nodes" in result:

@@ -228,6 +228,7 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup policy rm": "The backup policy {policy} was deleted. Its backups stay.",
     "backup policy run": "The backup policy {name} has begun. To follow it: girginosvm backup policy show {name}",
     "backup policy set": "The backup policy {name} was stored.[ It runs next at {next_at}.]",
+    "backup report set": "The report on backups was set for channel {name}.[ The next one is sent at {next_at}.]",
     "backup rm": "The backup {name} was deleted.",
     "backup run": "The center was backed up as {name}.",
     "backup scan": {

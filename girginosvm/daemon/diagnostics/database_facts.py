@@ -20,7 +20,7 @@ from girginosvm.features.administration.dcim.shared_risks import SharedRisk, fin
 from girginosvm.features.backup.check import records as backup_checks
 from girginosvm.features.backup.cluster_restore.queries import count_missing
 from girginosvm.features.backup.destination.records import confirms_first, current_key, waiting_key
-from girginosvm.features.backup.policy.status import LatePolicy, late_policies
+from girginosvm.features.backup.policy.status import LatePolicy, late_policies, own_disk_policies
 from girginosvm.features.backup.restore_test import records as restore_tests
 from girginosvm.features.cluster.membership import service as members
 from girginosvm.features.cluster.node import service as nodes
@@ -73,6 +73,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     unreachable_nodes: tuple[str, ...] | None = None
     tokens_without_expiry: tuple[str, ...] | None = None
     late_policies: tuple[LatePolicy, ...] | None = None
+    own_disk_policies: tuple[tuple[str, str], ...] = ()
     alert_channels: tuple[ChannelHealth, ...] | None = None
     token_weakness: str = ""
     center_bind: str = ""
@@ -144,6 +145,7 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
         oversized_firewalls=oversized_firewalls(reader),
         shared_risks=find_shared_risks(reader),
         late_policies=late_policies(reader),
+        own_disk_policies=own_disk_policies(reader),
         alert_channels=channel_health(reader, now_ms),
         running_operations=tuple(
             facts.RunningOperation(

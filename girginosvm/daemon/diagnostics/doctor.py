@@ -207,6 +207,7 @@ class Doctor:
             old_keys_wait=tables.old_keys.waits,
             shared_risks=tables.shared_risks,
             late_policies=tables.late_policies,
+            own_disk_policies=tables.own_disk_policies,
             alert_channels=tables.alert_channels,
             tokens_without_expiry=tables.tokens_without_expiry,
             token_weakness=tables.token_weakness,

@@ -30,6 +30,7 @@ function addressOf({ resource, object, node, rule }) {
   if (resource === "customer") return to("customers", object);
   if (resource === "project") return to("customers", "projects");
   if (resource === "rack") return to("racks", object);
+  if (resource === "backup-policy") return to("backups", "policies");
   if (resource === "update") return to("updates");
   if (resource === "channel") return to("alerts", "channels");
   if (resource === "destination") return to("backups", "destinations");

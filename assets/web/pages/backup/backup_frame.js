@@ -6,6 +6,7 @@ import { t } from "../../i18n.js";
 const TABS = {
   "": "vmbackup.read",
   status: "backuppolicy.read",
+  report: "backuppolicy.read",
   policies: "backuppolicy.read",
   destinations: "destination.read",
   center: "backup.read",

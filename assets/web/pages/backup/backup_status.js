@@ -10,7 +10,7 @@ import { go, to } from "../../router.js";
 import { backupCrumbs, backupHeader } from "./backup_frame.js";
 
 // The most urgent state comes first.
-const STATES = ["overdue", "no-policy", "waiting", "unsupported"];
+const STATES = ["overdue", "no-policy", "own-disk", "waiting", "unsupported"];
 
 const address = (vm) => to("machines", vm.id, "backups");
 const stateText = (state) => t(`backups.status.${state}`);

@@ -21,6 +21,7 @@ from girginosvm.features.administration.update.records import (
     read_why,
 )
 from girginosvm.features.shared.update_turns import holds_level
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -95,18 +96,18 @@ def confirm(tx: Tx, update: Update, kind: str) -> None:
     record_event(tx, update, kind)
 
 
-def has_level_risen(db: Database, update: Update) -> bool:
+def has_level_risen(db: Reader | Tx, update: Update) -> bool:
     """Whether the database has a form that the release before the update may not know."""
     return db.level > update.held_level
 
 
 @since(level=4, before=legacy.can_roll_back)
-def can_roll_back(db: Database, update: Update) -> bool:
+def can_roll_back(db: Reader | Tx, update: Update) -> bool:
     """Whether a rollback can begin or go on. That needs only a database which the old release can read."""
     return update.state != "rolled-back" and not has_level_risen(db, update)
 
 
-def is_reopened_for_rollback(db: Database, update: Update) -> bool:
+def is_reopened_for_rollback(db: Reader | Tx, update: Update) -> bool:
     """Whether only its confirmation keeps an update from a rollback, as below feature level 4."""
     return update.state == "confirmed" and not has_level_risen(db, update) and not can_roll_back(db, update)
 

@@ -70,7 +70,7 @@ class DailyBackupReconciler:
     def _is_responsible(self, reader: Reader) -> bool:
         voters = reported_voters(reader)
         is_alone = not reader.one("SELECT 1 FROM member WHERE id <> ? LIMIT 1", (self._context.node,))
-        is_set_up = reader.level >= FIRST_LEVEL and bool(list_cas(reader))
+        is_set_up = reader.has_table("center_backup") and bool(list_cas(reader))
         return is_set_up and (is_alone or self._context.node in voters)
 
     async def _own(self) -> list[ArchiveFacts]:

@@ -1,4 +1,4 @@
-"""Finds the VMs that have no recent backup, for `backup status` and `doctor`."""
+"""Finds the VMs that have no recent backup, or none that outlasts their host."""
 
 from __future__ import annotations
 
@@ -9,23 +9,29 @@ import msgspec
 from girginosvm.core.action import ListQuery, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import Policy, all_policies
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
 from girginosvm.state.sqlite import Row
 
+# Says of a VM that it needs no backup. It does not take the VM out of a policy.
+NO_BACKUP_TAG: Final = "no-backup"
 _COLUMNS: Final = {
     **{name: name for name in ("id", "name", "project", "node", "state", "policies")},
     "last_backup_at": "last_backup_ms",
 }
-_SQL: Final = f"""SELECT *, CASE WHEN adopted THEN 'unsupported' WHEN policies = '' THEN 'no-policy'
-  WHEN is_overdue THEN 'overdue' WHEN last_backup_ms = 0 THEN 'waiting' ELSE 'ok' END AS state
+_SQL: Final = f"""SELECT *, CASE WHEN policies = '' AND is_exempt THEN 'not-wanted' WHEN adopted THEN 'unsupported'
+  WHEN policies = '' THEN 'no-policy' WHEN is_overdue THEN 'overdue' WHEN last_backup_ms = 0 THEN 'waiting'
+  WHEN leaves_host THEN 'ok' ELSE 'own-disk' END AS state
 FROM (SELECT vm.id, vm.created_index, vm.name, vm.project, vm.adopted,
+  EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value = '{NO_BACKUP_TAG}') AS is_exempt,
   (SELECT name FROM node WHERE node.id = vm.node) AS node, trim({{policies}}) AS policies,
-  {{is_overdue}} AS is_overdue,
+  {{is_overdue}} AS is_overdue, {{leaves_host}} AS leaves_host,
   ifnull((SELECT max(taken_at_ms) FROM vm_backup b WHERE b.vm = vm.id AND b.damage = ''), 0) AS last_backup_ms
   FROM vm WHERE vm.doomed = ''
     AND vm.id NOT IN ({activity.vms_with(activity.RESTORE_TEST, activity.IMPORT)})
@@ -34,7 +40,8 @@ FROM (SELECT vm.id, vm.created_index, vm.name, vm.project, vm.adopted,
 
 class VmBackupStatus(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: `overdue` if the last window of one of its ``policies`` has left it without a good backup, `waiting`
-    for its first backup, `no-policy` if no enabled policy selects it, `unsupported` if it was adopted, or `ok`.
+    for its first backup, `no-policy` if no enabled policy selects it, `unsupported` if it was adopted, `not-wanted` in
+    place of these two if it has the tag `no-backup`, `own-disk` if its policies keep all backups on its node, or `ok`.
     ``last_backup_at``: of its newest good backup at any destination. ``problem``: why the last attempt of a policy has
     failed, with code and values in ``problem_said``."""
 
@@ -55,6 +62,14 @@ class BackupStatus(msgspec.Struct, frozen=True):
     items: list[VmBackupStatus]
     next: str
     applied_index: int
+
+
+class VmState(Record, frozen=True, kw_only=True):
+    """A VM with its ``state`` of ``VmBackupStatus``."""
+
+    id: str
+    name: str
+    state: str
 
 
 class LatePolicy(NamedTuple):
@@ -84,17 +99,55 @@ def late_policies(reader: Reader) -> tuple[LatePolicy, ...] | None:
     return tuple(late for late in found if late.vm_count or late.lacks_center) if policies else None
 
 
-def _status_query(policies: list[Policy]) -> tuple[str, tuple[str | int, ...]]:
+def own_disk_policies(reader: Reader) -> tuple[tuple[str, str], ...]:
+    """Return name and destination of each enabled policy with a VM, or the center, whose backups all stay on a node."""
+    enabled = _enabled_policies(reader)
+    local = [policy for policy in enabled if not _leaves_host(reader, policy)]
+    if not local:
+        return ()
+    elsewhere = [policy for policy in enabled if policy not in local]
+    is_center_safe = any(policy.settings.selection.center for policy in elsewhere)
+    safe = _selected_by_any(elsewhere)
+
+    def has_gap(policy: Policy) -> bool:
+        exposed = selection.selected(policy.settings.selection).also(f"NOT ({safe.sql})", *safe.values)
+        return (policy.settings.selection.center and not is_center_safe) or bool(selection.count_vms(reader, exposed))
+
+    return tuple((policy.name, get_destination(reader, policy.destination).name) for policy in local if has_gap(policy))
+
+
+def _leaves_host(reader: Reader, policy: Policy) -> bool:
+    copy = policy.settings.copy
+    destinations = (policy.destination, copy.destination) if copy else (policy.destination,)
+    return not all(get_destination(reader, destination).is_on_own_disk for destination in destinations)
+
+
+def _any_of(conditions: list[selection.Condition]) -> selection.Condition:
+    sql = " OR ".join(f"({condition.sql})" for condition in conditions) or "false"
+    return selection.Condition(sql, tuple(value for condition in conditions for value in condition.values))
+
+
+def _selected_by_any(policies: list[Policy]) -> selection.Condition:
+    return _any_of([selection.selected(policy.settings.selection) for policy in policies])
+
+
+def vm_states(reader: Reader, policies: list[Policy]) -> list[VmState]:
+    """Return the VMs whose state with these policies is not `ok`, by name."""
+    sql, values = _status_query(reader, policies)
+    return reader.load(VmState, f"SELECT id, name, state FROM ({sql}) WHERE state <> 'ok' ORDER BY name, id", values)
+
+
+def _status_query(reader: Reader, policies: list[Policy]) -> tuple[str, tuple[str | int, ...]]:
     """Return the SQL for the state of all VMs, and the values of its parameters."""
     names, values = ["''"], list[str | int]()
     for policy in policies:
         condition = selection.selected(policy.settings.selection)
         names.append(f"iif({condition.sql}, ?, '')")
         values += (*condition.values, f"{policy.name} ")
-    overdue = [selection.overdue(policy) for policy in policies if policy.expected_ms]
-    values += (value for condition in overdue for value in condition.values)
-    is_overdue = " OR ".join(f"({condition.sql})" for condition in overdue) or "false"
-    return _SQL.format(policies=" || ".join(names), is_overdue=is_overdue), tuple(values)
+    overdue = _any_of([selection.overdue(policy) for policy in policies if policy.expected_ms])
+    safe = _selected_by_any([policy for policy in policies if _leaves_host(reader, policy)])
+    sql = _SQL.format(policies=" || ".join(names), is_overdue=overdue.sql, leaves_host=safe.sql)
+    return sql, (*values, *overdue.values, *safe.values)
 
 
 def _to_response(reader: Reader, row: Row) -> VmBackupStatus:
@@ -127,15 +180,15 @@ def _to_response(reader: Reader, row: Row) -> VmBackupStatus:
 )
 class ListBackupStatus(ListQuery, frozen=True, kw_only=True):
     """A backup is recent if it is not older than the last window of each policy that selects the VM. A VM without a
-    policy is always listed."""
+    policy is listed unless it has the tag `no-backup`."""
 
-    with_ok: Annotated[bool, field("Also list the VMs that have a recent backup.")] = False
+    with_ok: Annotated[bool, field("Also list the VMs that have a recent backup, or need none.")] = False
 
     def fetch(self, reader: Reader) -> BackupStatus:
-        sql, values = _status_query(_enabled_policies(reader))
+        sql, values = _status_query(reader, _enabled_policies(reader))
         rows, cursor = fetch_page(
             reader,
-            sql if self.with_ok else f"SELECT * FROM ({sql}) WHERE state <> 'ok'",
+            sql if self.with_ok else f"SELECT * FROM ({sql}) WHERE state NOT IN ('ok', 'not-wanted')",
             _COLUMNS,
             msgspec.structs.replace(self, sort=self.sort or "last_backup_at"),
             word_list_fields=frozenset({"policies"}),

@@ -104,6 +104,7 @@ class RemoveAlertChannel(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = records.get_channel(tx, self.channel)
         deliveries.delete(tx, "channel = ?", row.id)
+        tx.execute("DELETE FROM backup_report WHERE channel = ?", (row.id,))
         tx.execute("DELETE FROM alert_channel WHERE id = ?", (row.id,))
         tx.event("channel.removed", "channel", row.id, event_text("channel.removed", name=row.name))
         return {"channel": row.id}

@@ -6,7 +6,7 @@ have sent, and sends the same content with the same ID.
 
 from __future__ import annotations
 
-from typing import Annotated, Final
+from typing import Annotated, Final, Literal
 
 import msgspec
 
@@ -55,7 +55,7 @@ class QueueAlertDelivery(Command, frozen=True, kw_only=True):
     messages."""
 
     channel: _Id
-    topic: Annotated[Topic, field("What the message has.")]
+    topic: Annotated[Literal["alerts", "events"], field("What the message has.")]
     start: Annotated[tuple[_Number, _Number], field("Position of the channel before the message.")]
     end: Annotated[tuple[_Number, _Number], field("Its position afterwards.")]
     title: Annotated[str, field("One line about the message.", max_length=1000)] = ""
@@ -72,22 +72,7 @@ class QueueAlertDelivery(Command, frozen=True, kw_only=True):
             tx.execute(sql, (*self.end, channel.id))
         if not self.content:
             return {}
-        delivery = tx.new_id()
-        tx.insert(
-            "alert_delivery",
-            id=delivery,
-            created_index=tx.index,
-            channel=channel.id,
-            topic=self.topic,
-            title=self.title,
-            state="pending",
-            created_at_ms=tx.log_time_ms,
-            next_ms=0,
-        )
-        tx.insert("alert_delivery_content", id=delivery, content=self.content)
-        for oldest in records.pending_deliveries(tx, channel.id, self.topic)[:-MAX_PENDING]:
-            _give_up(tx, channel, oldest, oldest.error)
-        return {"delivery": delivery}
+        return {"delivery": add(tx, channel, self.topic, self.title, self.content)}
 
 
 @action(
@@ -147,6 +132,26 @@ class ReportAlertChannel(Command, frozen=True, kw_only=True):
         if not _record_result(tx, channel, self.error):
             retry_now(tx, channel.id)
         return {"channel": channel.id}
+
+
+def add(tx: Tx, channel: StoredChannel, topic: Topic, title: str, content: str) -> str:
+    """Queue a message, and return the ID of its delivery."""
+    delivery = tx.new_id()
+    tx.insert(
+        "alert_delivery",
+        id=delivery,
+        created_index=tx.index,
+        channel=channel.id,
+        topic=topic,
+        title=title,
+        state="pending",
+        created_at_ms=tx.log_time_ms,
+        next_ms=0,
+    )
+    tx.insert("alert_delivery_content", id=delivery, content=content)
+    for oldest in records.pending_deliveries(tx, channel.id, topic)[:-MAX_PENDING]:
+        _give_up(tx, channel, oldest, oldest.error)
+    return delivery
 
 
 def retry_now(tx: Tx, channel: str) -> None:

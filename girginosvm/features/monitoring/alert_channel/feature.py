@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import Call, Holding
 from girginosvm.core.registry import Feature
-from girginosvm.features.monitoring.alert_channel import commands, deliveries, queries, requests, schema
+from girginosvm.features.monitoring.alert_channel import backup_reports, commands, deliveries, queries, requests, schema
 
 
 def _handlers() -> dict[Any, Any]:
@@ -30,6 +30,8 @@ MANIFEST: Final = Feature(
         deliveries.QueueAlertDelivery,
         deliveries.ReportAlertDelivery,
         deliveries.ReportAlertChannel,
+        backup_reports.SetBackupReport,
+        backup_reports.QueueBackupReport,
     ),
     schema=schema.CHANGES,
     holdings=(Holding("alert_channel", restore=Call(commands.begin_after_restore)),),
@@ -40,6 +42,8 @@ MANIFEST: Final = Feature(
         "channel.changed": "alert channel {name} was changed",
         "channel.removed": "alert channel {name} was removed",
         "channel.tested": "alert channel {name} was tested",
+        "channel.report-set": "alert channel {name} gets the report on backups each day at {time} UTC",
+        "channel.report-ended": "alert channel {name} no longer gets the report on backups",
         "channel.failed": "alert channel {name} does not work: {why}",
         "channel.recovered": "alert channel {name} works again",
         "channel.gave-up": "a message for alert channel {name} was given up ({title}): {why}",

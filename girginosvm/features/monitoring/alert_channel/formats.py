@@ -38,7 +38,7 @@ def _document(text_format: WebhookFormat, message_id: str, message: Notification
             return _adaptive_card(message)
         case "telegram":
             return _telegram_message(_chat_text(message, _MAX_CHAT_BYTES))
-    data = msgspec.structs.asdict(message)
+    data = {name: value for name, value in msgspec.structs.asdict(message).items() if value is not None}
     return {"type": data.pop("type"), "timestamp": data.pop("timestamp"), "data": {"id": message_id, **data}}
 
 

@@ -7,6 +7,7 @@ from typing import Any, Literal
 import msgspec
 
 from girginosvm.features.access.center import service as centers
+from girginosvm.features.backup.policy.report import BackupReport
 from girginosvm.state.reader import Reader
 
 
@@ -51,7 +52,7 @@ class Omitted(msgspec.Struct, frozen=True):
 class Notification(msgspec.Struct, frozen=True, kw_only=True):
     """One message. ``undelivered`` is the number of earlier ones that were given up since the last that arrived."""
 
-    type: Literal["alerts", "events", "test"]
+    type: Literal["alerts", "events", "backup-report", "test"]
     timestamp: str
     cluster: Cluster
     title: str
@@ -59,6 +60,7 @@ class Notification(msgspec.Struct, frozen=True, kw_only=True):
     omitted: tuple[Omitted, ...] = ()
     events: tuple[dict[str, Any], ...] = ()
     undelivered: int = 0
+    backups: BackupReport | None = None
 
 
 def describe_cluster(reader: Reader, cluster: str, label: str) -> Cluster:

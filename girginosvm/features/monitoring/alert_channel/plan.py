@@ -13,16 +13,18 @@ from typing import Final
 import msgspec
 
 from girginosvm.features.administration.event.queries import events_from
+from girginosvm.features.backup.policy.report import HOUR_MS, MAX_HOURS, make_report
 from girginosvm.features.monitoring.alert import service as alerts
 from girginosvm.features.monitoring.alert.records import Notice
 from girginosvm.features.monitoring.alert_channel import records, wording
+from girginosvm.features.monitoring.alert_channel.backup_reports import QueueBackupReport
 from girginosvm.features.monitoring.alert_channel.deliveries import QueueAlertDelivery
 from girginosvm.features.monitoring.alert_channel.notification import Notification, SentNotice, describe_cluster
 from girginosvm.features.monitoring.alert_channel.records import StoredChannel, StoredDelivery, Topic
 from girginosvm.features.shared.timestamps import parse_time_ms, rfc3339
 from girginosvm.state.reader import Reader
 
-GROUP_MS: Final[dict[Topic, int]] = {"alerts": 30_000, "events": 5000}
+GROUP_MS: Final[dict[Topic, int]] = {"alerts": 30_000, "events": 5000, "reports": 0}
 # A program gets every notice and event, in as many messages as that takes. People get a few, and the others counted.
 MAX_JSON_ITEMS: Final = 200
 MAX_ITEM_BYTES: Final = 128 * 1024
@@ -34,8 +36,10 @@ UNSENT_EVENTS: Final = ("channel.failed", "channel.recovered", "channel.gave-up"
 
 
 def topics_of(channel: StoredChannel) -> tuple[Topic, ...]:
-    """Return what a channel gets."""
-    return () if channel.kind == "heartbeat" else ("alerts", "events") if channel.settings.events else ("alerts",)
+    """Return what a channel can get."""
+    if channel.kind == "heartbeat":
+        return ()
+    return ("alerts", "events", "reports") if channel.settings.events else ("alerts", "reports")
 
 
 def next_step(reader: Reader, channel: StoredChannel, topic: Topic) -> tuple[int, StoredDelivery | None] | None:
@@ -53,26 +57,46 @@ def next_step(reader: Reader, channel: StoredChannel, topic: Topic) -> tuple[int
 
 
 def _first_unqueued_ms(reader: Reader, channel: StoredChannel, topic: Topic) -> int | None:
+    if topic == "reports":
+        schedule = records.find_report_schedule(reader, channel.id)
+        return schedule.next_ms if schedule else None
     if topic == "alerts":
         return next((notice.at_ms for notice in alerts.notices_after(reader, channel.notice_position, 1)), None)
     first = events_from(reader, channel.position(topic), 1, UNSENT_EVENTS)
     return next((parse_time_ms(event.at) for _, event in first), None)
 
 
-def next_message(reader: Reader, channel: StoredChannel, topic: Topic, cluster: str, now_ms: int) -> QueueAlertDelivery:
-    """Return the command that queues the notices or events after the position of a channel."""
+def next_message(
+    reader: Reader, channel: StoredChannel, topic: Topic, cluster: str, now_ms: int
+) -> QueueAlertDelivery | QueueBackupReport:
+    """Return the command that queues the notices or events after the position of a channel, or its report."""
     empty = Notification(
-        type=topic,
+        type="backup-report" if topic == "reports" else topic,
         timestamp=rfc3339(now_ms),
         cluster=describe_cluster(reader, cluster, channel.settings.label),
         title="",
         undelivered=records.count_undelivered(reader, channel.id, topic),
     )
+    if topic == "reports":
+        return _report(reader, channel, empty, now_ms)
     message, end = (_with_notices if topic == "alerts" else _with_events)(reader, channel, empty)
     content = msgspec.json.encode(message).decode() if message.title else ""
     start = channel.position(topic)
     return QueueAlertDelivery(
         channel=channel.id, topic=topic, start=start, end=end, title=message.title, content=content
+    )
+
+
+def _report(reader: Reader, channel: StoredChannel, empty: Notification, now_ms: int) -> QueueBackupReport:
+    """It begins where the last one has ended, so that days without a leader leave no gap."""
+    schedule = records.find_report_schedule(reader, channel.id)
+    assert schedule is not None
+    since_ms = max(schedule.reported_ms or now_ms - 24 * HOUR_MS, now_ms - MAX_HOURS * HOUR_MS)
+    report = make_report(reader, since_ms, now_ms)
+    message = msgspec.structs.replace(empty, title=wording.report_title(empty.cluster.label, report), backups=report)
+    content = msgspec.json.encode(message).decode()
+    return QueueBackupReport(
+        channel=channel.id, due_ms=schedule.next_ms, until_ms=now_ms, title=message.title, content=content
     )
 
 

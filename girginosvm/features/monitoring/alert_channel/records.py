@@ -16,7 +16,7 @@ from girginosvm.state.records import Database, Record
 ChannelKind = Literal["email", "webhook", "heartbeat"]
 MailTls = Literal["starttls", "implicit", "none"]
 WebhookFormat = Literal["json", "slack", "mattermost", "discord", "teams", "text", "telegram", "google-chat"]
-Topic = Literal["alerts", "events"]
+Topic = Literal["alerts", "events", "reports"]
 DeliveryState = Literal["pending", "sent", "failed"]
 ChannelRef = Annotated[str, field("Channel, by name or ID.", resource="channel", min_length=1, max_length=63)]
 
@@ -122,6 +122,23 @@ class StoredDelivery(Record, frozen=True, kw_only=True):
     is_refused: bool
     settled: str
     error: str
+
+
+class ReportSchedule(Record, frozen=True, kw_only=True):
+    """When a channel gets the report on backups: at this ``minute`` of each day in UTC.
+
+    ``reported_ms`` is the end of the time that its last report has covered, or 0.
+    """
+
+    channel: str
+    minute: int
+    next_ms: int
+    reported_ms: int
+
+
+def find_report_schedule(db: Database, channel: str) -> ReportSchedule | None:
+    """Return when a channel gets the report on backups, or None if it does not."""
+    return db.load_one(ReportSchedule, "SELECT * FROM backup_report WHERE channel = ?", (channel,))
 
 
 def find_channel(db: Database, text: str) -> StoredChannel | None:

@@ -1,4 +1,4 @@
-"""The tables of channels and of their deliveries."""
+"""The tables of channels, of their deliveries, and of the times at which they get the report on backups."""
 
 from typing import Final
 
@@ -25,5 +25,14 @@ CREATE INDEX alert_delivery_channel ON alert_delivery (channel, topic, created_i
 CREATE TABLE alert_delivery_content (id TEXT PRIMARY KEY, content TEXT NOT NULL) STRICT;
 """,
         level=3,
+    ),
+    SchemaChange(
+        2,
+        """
+CREATE TABLE backup_report (
+  channel TEXT PRIMARY KEY, minute INTEGER NOT NULL, next_ms INTEGER NOT NULL, reported_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+""",
+        level=4,
     ),
 )

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from girginosvm.features.backup.policy.report import BackupReport
 from girginosvm.features.monitoring.alert_channel.notification import Notification, Omitted, SentNotice
 
 _MAX_TITLE_TEXT: Final = 120
@@ -57,12 +58,42 @@ def title_of(label: str, notices: Sequence[SentNotice]) -> str:
 
 def text_of(message: Notification, max_bytes: int) -> str:
     """Return the text below the title, with as many notices as fit into ``max_bytes`` of UTF-8."""
+    if message.backups:
+        return _report_text(message, message.backups, max_bytes)
     notices = by_urgency(message.notices)
     for count in range(len(notices), -1, -1):
         paragraphs = (
             _TEST_TEXT if message.type == "test" else "",
             *map(_paragraph, notices[:count]),
             _omitted_paragraph(count_omitted(notices[count:], message.omitted)),
+            _closing_paragraph(message),
+        )
+        text = "\n\n".join(filter(None, paragraphs)).encode()
+        if len(text) <= max_bytes:
+            break
+    return text[:max_bytes].decode(errors="ignore")
+
+
+def report_title(label: str, report: BackupReport) -> str:
+    """Return the subject of a report on backups."""
+    problems = sum(line.state == "warn" for line in report.report)
+    ending = f", problems: {problems}" if problems else ""
+    return f"[{'WARNING' if problems else 'OK'}] {label}: VMs backed up: {report.backed_up_vms:,}{ending}"
+
+
+def _report_text(message: Notification, report: BackupReport, max_bytes: int) -> str:
+    """Return as many lines as fit. The problems come first."""
+    lines = [
+        f"{'WARNING' if line.state == 'warn' else 'OK'}: {one_line(line.says)}"
+        + (f"\n  See: {line.next}" if line.state == "warn" and line.next else "")
+        for line in report.report
+    ]
+    for count in range(len(lines), -1, -1):
+        omitted = f" (lines not listed here: {len(lines) - count})" if count < len(lines) else ""
+        paragraphs = (
+            f"Backups from {_time(report.since)} to {_time(report.until)}",
+            "\n".join(lines[:count]),
+            f"The whole report: girginosvm backup report show{omitted}",
             _closing_paragraph(message),
         )
         text = "\n\n".join(filter(None, paragraphs)).encode()

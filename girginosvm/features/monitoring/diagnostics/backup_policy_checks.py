@@ -8,7 +8,7 @@ from girginosvm.features.monitoring.diagnostics.responses import Check
 
 
 def check_backup_policies(facts: Facts) -> list[Check]:
-    """Everything that a policy selects has had a backup since its last window began."""
+    """Everything that a policy selects has had a backup since its last window began, and that outlasts its host."""
     if facts.late_policies is None:
         return []
     results = []
@@ -19,4 +19,8 @@ def check_backup_policies(facts: Facts) -> list[Check]:
             )
         if lacks_center:
             results.append(check_result("backup policies", "warn", "policies.center", "policies.center", policy=name))
-    return results or [check_result("backup policies", "ok", "policies.ok")]
+    results = results or [check_result("backup policies", "ok", "policies.ok")]
+    for name, destination in facts.own_disk_policies:
+        values = {"policy": name, "destination": destination}
+        results.append(check_result("backup policies", "warn", "policies.own-disk", "policies.own-disk", **values))
+    return results

@@ -313,6 +313,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     releases: Releases | None = None
     # Name, number of overdue VMs, and whether the center is overdue. None: no backup policy is enabled.
     late_policies: tuple[tuple[str, int, bool], ...] | None = None
+    # Name and destination of each policy whose backups are lost with the host that has made them.
+    own_disk_policies: tuple[tuple[str, str], ...] = ()
     # Name, whether it gets alerts, and for how many minutes it has failed. None: the cluster cannot have channels yet.
     alert_channels: tuple[tuple[str, bool, int], ...] | None = None
     tokens_without_expiry: tuple[str, ...] | None = None

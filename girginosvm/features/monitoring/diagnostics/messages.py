@@ -205,6 +205,8 @@ MESSAGES: Final = {
     "policies.vms": "VMs of backup policy {policy} without a recent backup: {count}",
     "policies.center": "backup policy {policy} has no recent backup of the center",
     "policies.ok": "no backup of a policy is overdue",
+    "policies.own-disk": "the backups of policy {policy} are lost with their host: destination {destination} is on its "
+    "own disk",
     "tokens.endless": "API tokens without an expiry date, older than six months: {names}",
     "tokens.weak": "the administrator token in the settings is not safe: {why}",
     "tokens.ok": "no old API tokens without an expiry date",
@@ -310,6 +312,7 @@ ADVICE: Final = {
     "channels.failing": "girginosvm alert channel test {name}",
     "policies.vms": "girginosvm backup status --filter policies={policy}",
     "policies.center": "girginosvm operation list --filter kind=backup.run",
+    "policies.own-disk": "girginosvm backup policy set {policy} --copy-to DESTINATION",
     "tokens.weak": "create a new token for the programs that use it: girginosvm token create NAME --role admin; then: "
     "girginosvm token revoke cluster-token",
     "work": "girginosvm health; girginosvm event list",

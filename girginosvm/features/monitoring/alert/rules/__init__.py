@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.features.monitoring.alert.lifecycle import RuleSettings
 from girginosvm.features.monitoring.alert.rules import (
+    backup_gaps,
     backups,
     channels,
     databases,
@@ -28,7 +29,7 @@ from girginosvm.state.records import Database
 
 _MODULES: Final = (
     *(nodes, databases, racks, findings, storage, vms, drills),
-    *(updates, licences, portal, backups, destinations, channels, quotas),
+    *(updates, licences, portal, backups, backup_gaps, destinations, channels, quotas),
 )
 RULES: Final = {rule.name: rule for module in _MODULES for rule in module.RULES}
 

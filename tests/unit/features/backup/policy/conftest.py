@@ -9,4 +9,4 @@ from tests.support.policy_cluster import PolicyCluster
 @pytest.fixture
 def cluster(engine: Engine) -> PolicyCluster:
     engine.furnish()
-    return PolicyCluster(engine)
+    return PolicyCluster(engine, shared=True)

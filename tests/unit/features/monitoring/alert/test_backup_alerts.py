@@ -27,7 +27,7 @@ def watch(engine, tmp_path):
 
 @pytest.fixture
 def cluster(engine, watch):
-    return PolicyCluster(engine)
+    return PolicyCluster(engine, shared=True)
 
 
 def keep_rules(engine, *names):

@@ -295,6 +295,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"kernel_tables": (KernelTable(CONNECTIONS, 1000, 1000, 800),)}, "network", "warn", "800 of 1,000 entries"),
     ({"late_policies": (("nightly", 3, False),)}, "backup policies", "warn", "nightly without a recent backup: 3"),
     ({"late_policies": (("nightly", 0, True),)}, "backup policies", "warn", "no recent backup of the center"),
+    ({"own_disk_policies": (("nightly", "usb"),)}, "backup policies", "warn", "destination usb is on its own disk"),
     ({"tokens_without_expiry": ("billing",)}, "tokens", "warn", "billing"),
     ({"token_weakness": "it has 4 characters"}, "tokens", "fail", "is not safe: it has 4 characters"),
     ({"reconciler_errors": ("network: bridge br0 cannot be made",)}, "work", "warn", "bridge br0 cannot be made"),

@@ -213,7 +213,7 @@ def test_destination_is_added_changed_and_removed(open_panel: Any, node: BackupN
     press(line, "Test… other")
     submit(page)
     expect_toast(page, "All nodes can use other.")
-    expect(line).to_contain_text(re.compile("0 B used, .* free, measured"))
+    expect(line).to_contain_text(re.compile("0 GiB used, .* free, measured"))
     choose(line, "Edit…")
     page.get_by_label("Append-only").check()
     submit(page)

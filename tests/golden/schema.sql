@@ -55,12 +55,22 @@ CREATE TABLE backup_check (
   place TEXT NOT NULL, node TEXT NOT NULL, backup TEXT NOT NULL, is_weekly INTEGER NOT NULL, part INTEGER NOT NULL,
   stage TEXT NOT NULL DEFAULT 'waiting', attempts INTEGER NOT NULL DEFAULT 0, UNIQUE (destination, repository, place)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_copy (
+  operation TEXT PRIMARY KEY, created_index INTEGER NOT NULL, subject TEXT NOT NULL, node TEXT NOT NULL,
+  from_destination TEXT NOT NULL, destination TEXT NOT NULL, scope TEXT NOT NULL, vm TEXT NOT NULL,
+  policy TEXT NOT NULL, bandwidth_bytes_s INTEGER NOT NULL, has_begun INTEGER NOT NULL DEFAULT 0,
+  repository TEXT NOT NULL DEFAULT '', copied INTEGER NOT NULL DEFAULT 0
+) STRICT, WITHOUT ROWID;
+CREATE INDEX backup_copy_node ON backup_copy (node, created_index);
+CREATE INDEX backup_copy_repository ON backup_copy (repository);
+CREATE INDEX backup_copy_vm ON backup_copy (vm);
 CREATE TABLE backup_key (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, sealed_text TEXT NOT NULL, is_current INTEGER NOT NULL,
   origin TEXT NOT NULL, created_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE UNIQUE INDEX backup_key_current ON backup_key (is_current) WHERE is_current;
 CREATE TABLE backup_key_hold (key TEXT PRIMARY KEY, until_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_key_rule (confirm_first INTEGER PRIMARY KEY CHECK (confirm_first = 1)) STRICT;
 CREATE TABLE backup_place (
   id TEXT PRIMARY KEY, original TEXT NOT NULL, first_index INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -69,11 +79,17 @@ CREATE TABLE backup_policy (
   next_ms INTEGER NOT NULL, opened_ms INTEGER NOT NULL DEFAULT 0, ends_ms INTEGER NOT NULL DEFAULT 0,
   expected_ms INTEGER NOT NULL DEFAULT 0, result TEXT NOT NULL DEFAULT ''
 , deleted_before_ms INTEGER NOT NULL DEFAULT 0, inherited_index INTEGER NOT NULL DEFAULT 0) STRICT;
+CREATE TABLE backup_report (
+  channel TEXT PRIMARY KEY, minute INTEGER NOT NULL, next_ms INTEGER NOT NULL, reported_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER usage_backup_run_added AFTER INSERT ON backup_run WHEN new.policy = '' BEGIN
   INSERT INTO usage_change VALUES ('backup', new.id) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER usage_backup_run_deleted AFTER DELETE ON backup_run WHEN old.policy = '' BEGIN
   INSERT INTO usage_change VALUES ('backup', old.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER wished_run_ended AFTER DELETE ON backup_run BEGIN
+  DELETE FROM backup_wish WHERE backup = old.id AND NOT (verify AND EXISTS (SELECT 1 FROM vm_backup WHERE id = old.id));
 END;
 CREATE TABLE backup_run (
   vm TEXT PRIMARY KEY, id TEXT NOT NULL, created_index INTEGER NOT NULL, node TEXT NOT NULL, destination TEXT NOT NULL,
@@ -87,6 +103,9 @@ CREATE TABLE backup_scan (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE backup_use (
   backup TEXT NOT NULL, operation TEXT NOT NULL, PRIMARY KEY (backup, operation)
+) STRICT, WITHOUT ROWID;
+CREATE TABLE backup_wish (
+  backup TEXT PRIMARY KEY, verify INTEGER NOT NULL, is_full INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TRIGGER batch_ended AFTER UPDATE OF state ON batch_result
 WHEN NOT EXISTS (SELECT 1 FROM batch_result WHERE batch = new.batch AND state = 'running') BEGIN
@@ -172,6 +191,10 @@ CREATE TABLE comparison_report (
   PRIMARY KEY (log_index, member)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE connection_reset (vm TEXT PRIMARY KEY, revision INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE copy_debt (
+  vm TEXT NOT NULL, policy TEXT NOT NULL, destination TEXT NOT NULL, has_failed INTEGER NOT NULL DEFAULT 0,
+  PRIMARY KEY (vm, policy)
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER list_customer_added AFTER INSERT ON customer BEGIN
   INSERT INTO vm_list_change VALUES ('customer', new.id, '') ON CONFLICT DO NOTHING;
 END;
@@ -201,22 +224,35 @@ CREATE TABLE deleted_backup (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL, vm TEXT NOT NULL,
   project_id TEXT NOT NULL, destination TEXT NOT NULL, repository TEXT NOT NULL, key TEXT NOT NULL,
   taken_at_ms INTEGER NOT NULL, deleted_at_ms INTEGER NOT NULL, deleted_by TEXT NOT NULL, purge_at_ms INTEGER NOT NULL,
-  is_inherited INTEGER NOT NULL DEFAULT 0, listed_row TEXT NOT NULL
+  is_inherited INTEGER NOT NULL DEFAULT 0, location TEXT NOT NULL, listed_row TEXT NOT NULL
 ) STRICT;
 CREATE INDEX deleted_backup_order ON deleted_backup (created_index, id);
 CREATE INDEX deleted_backup_purge ON deleted_backup (purge_at_ms, id) WHERE purge_at_ms > 0;
 CREATE INDEX deleted_backup_repository ON deleted_backup (destination, repository);
 CREATE INDEX deleted_backup_time ON deleted_backup (deleted_at_ms, id);
+CREATE INDEX deleted_backup_vm ON deleted_backup (vm, taken_at_ms);
 CREATE TABLE deletion_rules (
   one INTEGER PRIMARY KEY CHECK (one = 1), keep_ms INTEGER NOT NULL, former_keep_ms INTEGER NOT NULL,
   former_until_ms INTEGER NOT NULL, admin_only INTEGER NOT NULL, has_begun INTEGER NOT NULL
 ) STRICT;
+CREATE TRIGGER checked_destination_changed AFTER UPDATE OF settings, secrets ON destination
+WHEN new.settings <> old.settings OR new.secrets <> old.secrets BEGIN
+  UPDATE repository_schedule SET due_at_ms = 0 WHERE destination = new.id AND failed;
+  UPDATE backup_check SET attempts = 0 WHERE destination = new.id;
+END;
 CREATE TRIGGER first_destination_added AFTER INSERT ON destination BEGIN
   UPDATE deletion_rules SET has_begun = 1 WHERE NOT has_begun;
 END;
 CREATE TABLE destination (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, secrets TEXT NOT NULL, created_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE destination_deletion (
+  destination TEXT PRIMARY KEY, result TEXT NOT NULL, tested_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE destination_space (
+  destination TEXT NOT NULL, node TEXT NOT NULL, used_bytes INTEGER NOT NULL, free_bytes INTEGER,
+  measured_at_ms INTEGER NOT NULL, PRIMARY KEY (destination, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE device (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, rack TEXT NOT NULL, name TEXT NOT NULL, key TEXT NOT NULL,
@@ -607,6 +643,10 @@ CREATE INDEX offer_customer ON offer (customer, kind);
 CREATE TRIGGER backup_check_ended AFTER UPDATE OF state ON operation
 WHEN new.kind = 'vm.backup-verify' AND new.state <> 'running' BEGIN
   DELETE FROM backup_check WHERE operation = new.id;
+END;
+CREATE TRIGGER backup_copy_ended AFTER UPDATE OF state ON operation
+WHEN new.kind = 'backup.copy' AND new.state <> 'running' BEGIN
+  DELETE FROM backup_copy WHERE operation = new.id;
 END;
 CREATE TRIGGER backup_deletion_ended AFTER UPDATE OF state ON operation
 WHEN new.kind = 'vm.backup-delete' AND new.state <> 'running' BEGIN
@@ -1132,7 +1172,7 @@ CREATE TABLE update_run (
   url TEXT NOT NULL, origin TEXT NOT NULL, is_forced INTEGER NOT NULL, backup_to TEXT NOT NULL,
   backup TEXT NOT NULL, backup_operation TEXT NOT NULL, held_level INTEGER NOT NULL, held_until_ms INTEGER NOT NULL,
   code TEXT NOT NULL, why TEXT NOT NULL, started_at_ms INTEGER NOT NULL, changed_at_ms INTEGER NOT NULL
-) STRICT;
+, is_held INTEGER NOT NULL DEFAULT 0) STRICT;
 CREATE TABLE usage_change (kind TEXT NOT NULL, object TEXT NOT NULL, PRIMARY KEY (kind, object)) STRICT, WITHOUT ROWID;
 CREATE TABLE usage_interval (
   object TEXT NOT NULL, until_ms INTEGER NOT NULL, from_ms INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL,
@@ -1326,6 +1366,9 @@ CREATE TRIGGER usage_vm_backup_changed AFTER UPDATE OF project, deleter, policy 
 END;
 CREATE TRIGGER usage_vm_backup_deleted AFTER DELETE ON vm_backup WHEN old.policy = '' BEGIN
   INSERT INTO usage_change VALUES ('backup', old.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER wished_backup_deleted AFTER DELETE ON vm_backup BEGIN
+  DELETE FROM backup_wish WHERE backup = old.id;
 END;
 CREATE TABLE vm_backup (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, vm_name TEXT NOT NULL, project TEXT NOT NULL,

@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.core.backup.archives import archive_name
 from girginosvm.features.backup.center_backup.records import StoredBackup, select_backups
 from girginosvm.features.backup.deleted import service as deleted
+from girginosvm.features.backup.destination.records import find_destination
 from girginosvm.features.backup.destination.service import may_write, require_writable
 from girginosvm.features.cluster.membership.service import membership_of
 from girginosvm.features.cluster.operation import service as operations
@@ -24,7 +25,7 @@ def request_center_backup(tx: Tx, *, node: str, destination: str = "", policy: s
     When the backup is complete, those of ``policy`` on that destination are deleted except for the newest ``keep``;
     0 keeps all. If it fails, its operation has the reason, and its row is deleted.
     """
-    if destination:
+    if find_destination(tx, destination):
         require_writable(tx, destination)
     backup = tx.new_id()
     name = archive_name(tx.log_time_ms, backup)
@@ -46,7 +47,7 @@ def insert_backup(tx: Tx, backup: str, name: str, node: str, **columns: str | in
 
 def remove_center_backup(tx: Tx, backup: StoredBackup) -> str:
     """Delete an archive, and return the ID of the operation. At a destination, its file stays for some days."""
-    if backup.destination:
+    if find_destination(tx, backup.destination):
         require_writable(tx, backup.destination)
     operation = start_deletion(tx, backup)
     if backup.destination and backup.state == "ready" and deleted.is_delayed(tx, backup.destination):
@@ -78,7 +79,7 @@ def backups_of_policy(tx: Tx, policy: str, destination: str) -> list[StoredBacku
 
 def apply_retention(tx: Tx, newest: StoredBackup) -> None:
     """Delete the backups of its policy that a complete backup makes superfluous."""
-    if newest.destination and not may_write(tx, newest.destination):  # it has become read-only meanwhile
+    if find_destination(tx, newest.destination) and not may_write(tx, newest.destination):  # since it was requested
         return
     if newest.policy and newest.keep and not is_paused(tx):
         others = [row for row in backups_of_policy(tx, newest.policy, newest.destination) if row.id != newest.id]

@@ -114,6 +114,8 @@ MESSAGE_SOURCES = (
     "features/ha/failover/failover.py",
     "features/replication/liveness/service.py",
     "features/backup/check/reports.py",
+    "features/backup/copies/reports.py",
+    "features/backup/copies/service.py",
     "features/backup/restore_test/handlers.py",
     "features/backup/vm_backup/reports.py",
     "features/backup/vm_backup/service.py",

@@ -33,7 +33,7 @@ _EVENTS_OF_NODES = {
     *("vm.copy-lost", "vm.replacement-held", "vm.old-copy-restored", "vm.old-copy-retained"),
     "vm.new-copy-given-up",
     "node.replication-address",
-    *("recovery-key.joined", "vm.backup-purged"),
+    *("recovery-key.joined", "vm.backup-purged", "vm.backup-undeleted"),
     *("vm.restore-test-passed", "vm.restore-test-unconfirmed", "vm.restore-test-failed"),
     *("vm.drill-passed", "vm.drill-failed", "vm.drill-skipped"),
     *("destination.added", "recovery-key.created", "recovery-key.rotated", "vm.backup-failed", "vm.backup-damaged"),

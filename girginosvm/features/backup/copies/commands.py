@@ -66,10 +66,10 @@ class CopyBackups(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> CopyStarted:
         require_second_place(tx, self.destination, self.to, "/to")
         source = get_destination(tx, self.destination)
-        if not (writers := tx.column(_NODES_SQL, (source.id, self.vm))):
+        if not (writers := _writers(tx, source.id, self.vm)):
             detail = phrase("no backup is listed at destination {name} that could be copied", name=source.name)
             raise NotFound("vm-backup-missing", detail, hint=f"girginosvm backup scan {source.name}")
-        node = nodes.get_node(tx, self.node or _choose_node(tx, source, writers))
+        node = nodes.get_node(tx, self.node or _choose_node(tx, source, writers, tx.node))
         if nodes.unreachable_name(tx, node.id):
             raise Conflict("node-unheard", phrase("node {name} is unreachable", name=node.name))
         if source.is_on_own_disk and len(writers) == 1 and writers != [node.id]:
@@ -86,7 +86,12 @@ class CopyBackups(Command, frozen=True, kw_only=True):
         return CopyStarted(operation, node.id)
 
 
-def _choose_node(tx: Tx, source: StoredDestination, writers: list[str]) -> str:
+def _writers(db: Database, destination: str, vm: str) -> list[str]:
+    """Return the first two nodes that have written or found backups at a destination."""
+    return db.column(_NODES_SQL, (destination, vm))
+
+
+def _choose_node(db: Database, source: StoredDestination, writers: list[str], asked: str) -> str:
     if source.is_on_own_disk:
         if len(writers) > 1:
             raise _needs_node(source)
@@ -95,7 +100,7 @@ def _choose_node(tx: Tx, source: StoredDestination, writers: list[str]) -> str:
         "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) "
         "ORDER BY id IN (SELECT node FROM node_away), id <> ?, id LIMIT 1"
     )
-    return str(tx.value(sql, (tx.node,)) or tx.node)
+    return str(db.value(sql, (asked,)) or asked)
 
 
 def _needs_node(source: StoredDestination) -> Invalid:

@@ -45,6 +45,13 @@ def find_copy(db: Database, operation: str) -> Copy | None:
     return db.load_one(Copy, "SELECT * FROM backup_copy WHERE operation = ?", (operation,))
 
 
+def find_waiting(db: Database, columns: dict[str, str]) -> str:
+    """Return the operation of a request that has these values and has not begun, or an empty text."""
+    equal = " AND ".join(f"{column} = ?" for column in columns)
+    sql = f"SELECT min(operation) FROM backup_copy WHERE NOT has_begun AND {equal}"
+    return db.value(sql, tuple(columns.values())) or ""
+
+
 def next_backup(db: Database, copy: Copy, after: StoredBackup | None) -> StoredBackup | None:
     """Return the next intact backup that the second destination lacks. Those of a repository come oldest first."""
     if copy.scope == "center":

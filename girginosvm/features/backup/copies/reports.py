@@ -8,6 +8,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.core.texts.stored_messages import as_value
+from girginosvm.features.backup.center_backup import rows as archives
 from girginosvm.features.backup.center_backup import service as center_backups
 from girginosvm.features.backup.check.records import schedule_of, site_of
 from girginosvm.features.backup.copies import service
@@ -105,8 +106,7 @@ class ReportBackupCopy(Command, frozen=True, kw_only=True):
                 deleted.bring_back(tx, each)  # its purge would remove the snapshot that the copy has found
         listed = next((each for each in places.other_places(tx, row) if each.destination == copy.destination), None)
         if listed is not None:
-            sql = "UPDATE vm_backup SET snapshot = ?, node = ?, repository = ? WHERE id = ?"
-            tx.execute(sql, (self.snapshot, copy.node, row.repository, listed.id))
+            places.set_files(tx, listed.id, repository=row.repository, snapshot=self.snapshot, node=copy.node)
             # A copy finds chunks that are gone. Only a verification finds out whether changed ones were replaced.
             if listed.damage and not schedule_of(tx, site_of(tx, listed)).needs_repair:
                 clear_damage(tx, (listed.id,))
@@ -116,9 +116,8 @@ class ReportBackupCopy(Command, frozen=True, kw_only=True):
         return True
 
     def _list_archive(self, tx: Tx, copy: Copy) -> bool:
-        row = tx.one("SELECT * FROM center_backup WHERE id = ? AND destination <> ''", (self.backup,))
-        is_listed = "SELECT 1 FROM center_backup WHERE name = ? AND destination = ?"
-        if row is None or tx.one(is_listed, (row["name"], copy.destination)):
+        row = archives.row_of(tx, self.backup)
+        if not row or archives.is_listed(tx, copy.destination, row["name"]):
             return False
         if former := find_deleted_archive(tx, copy.destination, row["name"]):
             deleted.forget(tx, former.id)

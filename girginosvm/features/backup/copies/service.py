@@ -6,7 +6,7 @@ from typing import Final
 
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.copies.records import Copy, Scope, find_copy
+from girginosvm.features.backup.copies.records import Copy, Scope, find_copy, find_waiting
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.state.tx import Tx
@@ -24,10 +24,8 @@ def request_copy(
             "INSERT INTO copy_debt (vm, policy, destination) VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET has_failed = 1"
         )
         tx.execute(sql, (vm, policy, target))
-    equal = " AND ".join(f"{column} = ?" for column in row)
-    sql = f"SELECT min(operation) FROM backup_copy INDEXED BY backup_copy_vm WHERE NOT has_begun AND {equal}"
-    if waiting := tx.value(sql, tuple(row.values())):
-        return str(waiting)
+    if waiting := find_waiting(tx, row):
+        return waiting
     subject = f"destination-{tx.new_id()}"  # one of its own, so that it overtakes no other copy and no scan
     operation = operations.start(
         tx,

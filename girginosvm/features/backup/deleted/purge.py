@@ -6,13 +6,13 @@ from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
+from girginosvm.features.backup.center_backup import rows as archives
 from girginosvm.features.backup.center_backup import service as center_backups
-from girginosvm.features.backup.center_backup.records import StoredBackup as StoredArchive
 from girginosvm.features.backup.deleted import service
 from girginosvm.features.backup.deleted.records import DeletedRow, is_being_purged, load_rules
 from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.backup.vm_backup import service as vm_backups
-from girginosvm.features.backup.vm_backup.places import have_same_files, other_places
 from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.shared.restore_pause import is_paused
@@ -26,6 +26,15 @@ _IS_COPYING: Final = "SELECT 1 FROM backup_copy WHERE repository = ? AND destina
 _DELETED_TWINS: Final = "SELECT * FROM deleted_backup WHERE vm = ? AND taken_at_ms = ? AND id <> ? ORDER BY id"
 _ARCHIVE_TWINS: Final = """SELECT destination FROM center_backup WHERE name = ?1 AND destination <> ''
 UNION SELECT destination FROM deleted_backup WHERE vm = '' AND name = ?1 AND id <> ?2 ORDER BY 1"""
+
+
+def _due(db: Database, now_ms: int) -> list[DeletedRow]:
+    return db.load(DeletedRow, _DUE_SQL, (now_ms,))
+
+
+def _is_copying(db: Database, row: DeletedRow) -> bool:
+    """A copy that finds its snapshot at the destination relies on it."""
+    return bool(db.value(_IS_COPYING, (row.repository, row.destination)))
 
 
 def next_purge_ms(db: Database) -> int | None:
@@ -49,7 +58,7 @@ class PurgeDeletedBackups(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, int]:
         require_own_node(tx, self.node)
-        due = [] if is_paused(tx) else tx.load(DeletedRow, _DUE_SQL, (tx.log_time_ms,))
+        due = [] if is_paused(tx) else _due(tx, tx.log_time_ms)
         for row in due:
             _purge(tx, row)
         return {"due": len(due)}
@@ -63,29 +72,22 @@ def _purge(tx: Tx, row: DeletedRow) -> None:
     again_ms = tx.log_time_ms + wait_ms if settings.may_delete else 0
     sql = "UPDATE deleted_backup SET purge_at_ms = ?, location = ? WHERE id = ?"
     tx.execute(sql, (again_ms, settings.location, row.id))
-    if (
-        has_moved
-        or not again_ms
-        or is_being_purged(tx, row.id)
-        or tx.one(_IS_COPYING, (row.repository, row.destination))
-    ):
+    if has_moved or not again_ms or is_being_purged(tx, row.id) or _is_copying(tx, row):
         return
     if _is_needed_by_another_row(tx, row):
         service.forget(tx, row.id)
     elif row.kind == "vm":
-        tx.insert("vm_backup", **row.columns | {"project": ""})  # no customer sees it again
+        places.relist(tx, row.columns | {"project": ""})  # no customer sees it again
         vm_backups.start_deletion(tx, get_backup(tx, row.id))
     else:
-        tx.insert("center_backup", **row.columns)
-        (archive,) = tx.load(StoredArchive, "SELECT * FROM center_backup WHERE id = ?", (row.id,))
-        center_backups.start_deletion(tx, archive)
+        center_backups.start_deletion(tx, archives.relist(tx, row.columns))
 
 
-def _is_needed_by_another_row(tx: Tx, row: DeletedRow) -> bool:
+def _is_needed_by_another_row(db: Database, row: DeletedRow) -> bool:
     """Two destinations can be the same place. Its file then goes with the last listed or deleted row that has it."""
     if row.kind == "vm":
-        others = tx.load(DeletedRow, _DELETED_TWINS, (row.vm, row.taken_at_ms, row.id))
-        twins = [other.backup for other in others] + other_places(tx, row.backup)
-        return any(have_same_files(tx, row.backup, twin) for twin in twins)
-    destinations = tx.column(_ARCHIVE_TWINS, (row.name, row.id))
-    return any(get_destination(tx, other).settings.location == row.location for other in destinations)
+        others = db.load(DeletedRow, _DELETED_TWINS, (row.vm, row.taken_at_ms, row.id))
+        twins = [other.backup for other in others] + places.other_places(db, row.backup)
+        return any(places.have_same_files(db, row.backup, twin) for twin in twins)
+    destinations = db.column(_ARCHIVE_TWINS, (row.name, row.id))
+    return any(get_destination(db, other).settings.location == row.location for other in destinations)

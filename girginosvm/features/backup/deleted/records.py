@@ -91,6 +91,13 @@ def find_deleted_archive(db: Database, destination: str, name: str) -> DeletedRo
     return db.load_one(DeletedRow, sql, (destination, name))
 
 
+def keys_at(db: Database, destination: str) -> list[str]:
+    """Return the recovery keys of all listed and deleted backups at a destination."""
+    tables = ("deleted_backup", "vm_backup", "center_backup")
+    keys = " UNION ".join(f"SELECT key FROM {table} WHERE destination = ?1" for table in tables)
+    return db.column(f"{keys} ORDER BY 1", (destination,))
+
+
 def is_being_purged(db: Database, backup: str) -> bool:
     """Whether a node is removing the files of a deleted backup."""
     sql = "SELECT 1 FROM vm_backup WHERE id = ?1 UNION ALL SELECT 1 FROM center_backup WHERE id = ?1 LIMIT 1"

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import msgspec
 
 from girginosvm.core.access import Role
@@ -12,12 +10,12 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import find_project, project_named
 from girginosvm.features.access.customer.service import ensure_project, project_for_stranger
-from girginosvm.features.backup.deleted.records import DeletedRow, Kind, find_deleted_archive, load_rules
+from girginosvm.features.backup.center_backup import rows as archives
+from girginosvm.features.backup.deleted.records import DeletedRow, Kind, find_deleted_archive, keys_at, load_rules
 from girginosvm.features.backup.destination.records import find_destination, get_destination
+from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.tx import Tx
-
-TABLES: Final[dict[Kind, str]] = {"vm": "vm_backup", "center": "center_backup"}
 
 
 def is_delayed(tx: Tx, destination: str) -> bool:
@@ -28,7 +26,7 @@ def is_delayed(tx: Tx, destination: str) -> bool:
 
 def set_aside(tx: Tx, kind: Kind, backup: str) -> None:
     """Move a backup from its list to the deleted ones, and log that."""
-    (row,) = tx.all(f"SELECT * FROM {TABLES[kind]} WHERE id = ?", (backup,))
+    row = (places.row_of if kind == "vm" else archives.row_of)(tx, backup)
     name, destination = row["vm_name" if kind == "vm" else "name"], get_destination(tx, row["destination"])
     purge_at_ms = tx.log_time_ms + load_rules(tx).delay_ms(tx.log_time_ms) if destination.settings.may_delete else 0
     if kind == "vm" or find_deleted_archive(tx, destination.id, name) is None:
@@ -51,7 +49,7 @@ def set_aside(tx: Tx, kind: Kind, backup: str) -> None:
             location=destination.settings.location,
             listed_row=msgspec.json.encode(row, order="sorted").decode(),
         )
-    tx.execute(f"DELETE FROM {TABLES[kind]} WHERE id = ?", (backup,))
+    (places.unlist if kind == "vm" else archives.unlist)(tx, backup)
     details = {"purge_at": rfc3339(purge_at_ms) if purge_at_ms else ""}
     if kind == "vm":
         text = event_text("vm.backup-deleted", backup=backup, name=name)
@@ -65,13 +63,12 @@ def bring_back(tx: Tx, deleted: DeletedRow) -> None:
     row = deleted.columns
     if deleted.kind == "vm":
         # The time that a policy grants the backups of a deleted VM must not delete it again at once.
-        tx.insert("vm_backup", **row | {"project": _project_of(tx, deleted), "vm_deleted_at_ms": 0})
+        places.relist(tx, row | {"project": _project_of(tx, deleted), "vm_deleted_at_ms": 0})
         text = event_text("vm.backup-undeleted", backup=deleted.id, name=deleted.name)
         tx.event("vm.backup-undeleted", "vm-backup", deleted.id, text, vm=deleted.vm)
     else:
-        is_listed = "SELECT 1 FROM center_backup WHERE name = ? AND destination = ?"
-        if deleted.taken_at_ms and not tx.one(is_listed, (deleted.name, deleted.destination)):
-            tx.insert("center_backup", **row)
+        if deleted.taken_at_ms and not archives.is_listed(tx, deleted.destination, deleted.name):
+            archives.relist(tx, row)
         tx.event("backup.undeleted", "backup", deleted.id, event_text("backup.undeleted", name=deleted.name))
     forget(tx, deleted.id)
 
@@ -108,10 +105,7 @@ def hold_key(tx: Tx, key: str) -> None:
 
 def forget_destination(tx: Tx, destination: str) -> None:
     """Forget the deleted backups of a destination that is removed. Their files stay, and a scan finds them."""
-    keys = " UNION ".join(
-        f"SELECT key FROM {table} WHERE destination = ?1" for table in ("deleted_backup", *TABLES.values())
-    )
-    for key in tx.column(f"{keys} ORDER BY 1", (destination,)):
+    for key in keys_at(tx, destination):
         hold_key(tx, key)
     tx.execute("DELETE FROM deleted_backup WHERE destination = ?", (destination,))
 

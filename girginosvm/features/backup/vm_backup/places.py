@@ -6,7 +6,7 @@ The first row has the ID that ``vm.json`` names. Every further one has an ID of 
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup.records import StoredBackup
@@ -45,11 +45,38 @@ def other_places(db: Database, backup: StoredBackup) -> list[StoredBackup]:
     return [place for place in places if place.id != backup.id and not place.deleter]
 
 
+def count_on_request(db: Database, vm: str) -> int:
+    """Return how many unprotected backups of a VM no policy has made, each counted once."""
+    sql = f"SELECT count(*) FROM vm_backup b WHERE vm = ? AND policy = '' AND NOT protected AND NOT {IS_FURTHER_SQL}"
+    return db.value(sql, (vm,)) or 0
+
+
 def add_place(tx: Tx, original: str, index: int) -> str:
     """Return the ID for a further row of a backup, which the caller inserts. ``index``: see ``first_index``."""
     place = tx.new_id()
     tx.insert("backup_place", id=place, original=original, first_index=index)
     return place
+
+
+def row_of(tx: Tx, backup: str) -> dict[str, Any]:
+    """Return all columns of a place's row, or none."""
+    return tx.one("SELECT * FROM vm_backup WHERE id = ?", (backup,)) or {}
+
+
+def unlist(tx: Tx, backup: str) -> None:
+    """Delete the row of a place. Its files are not touched."""
+    tx.execute("DELETE FROM vm_backup WHERE id = ?", (backup,))
+
+
+def relist(tx: Tx, row: dict[str, Any]) -> None:
+    """Insert a row that ``row_of`` has returned."""
+    tx.insert("vm_backup", **row)
+
+
+def set_files(tx: Tx, backup: str, *, repository: str, snapshot: str, node: str) -> None:
+    """Record where a node has written a listed place again."""
+    sql = "UPDATE vm_backup SET repository = ?, snapshot = ?, node = ? WHERE id = ?"
+    tx.execute(sql, (repository, snapshot, node, backup))
 
 
 def have_same_files(db: Database, first: StoredBackup, second: StoredBackup) -> bool:

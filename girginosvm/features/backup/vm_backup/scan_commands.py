@@ -28,6 +28,11 @@ from girginosvm.state.versions import since
 MAX_ROWS: Final = 100  # of each kind in one report
 
 
+def _marked_so_far(tx: Tx, scan: BackupScan) -> int:
+    values = scan.destination, scan.created_index
+    return tx.value("SELECT marked FROM scan_result WHERE destination = ? AND scan_index = ?", values) or 0
+
+
 class ScanStarted(msgspec.Struct, frozen=True):
     """The request was accepted. ``operation`` ends when ``node`` has read all repositories."""
 
@@ -164,8 +169,7 @@ class ReportScan(Command, frozen=True, kw_only=True):
     @since(level=4)
     def _store_result(self, tx: Tx, scan: BackupScan, added: int, removed: int, marked: int) -> None:
         """A destination has answered if the scan could read it, even if some repositories were unreadable."""
-        sql = "SELECT marked FROM scan_result WHERE destination = ? AND scan_index = ?"
-        marked += tx.value(sql, (self.destination, self.scan)) or 0
+        marked += _marked_so_far(tx, scan)
         has_answered = self.failure is None or not self.failure.code.startswith(("destination-", "worker-", "program-"))
         ended_at_ms = tx.log_time_ms if self.is_last else 0
         tx.execute(
@@ -180,6 +184,6 @@ class ReportScan(Command, frozen=True, kw_only=True):
         )
         name = get_destination(tx, self.destination).name
         text = event_text("backup.scanned", name=name, added=scan.added, removed=scan.removed)
-        if marked := tx.value("SELECT marked FROM scan_result WHERE operation = ?", (scan.operation,)):
+        if marked := _marked_so_far(tx, scan):
             text = event_text("backup.scanned.marked", name=name, added=scan.added, removed=scan.removed, marked=marked)
         tx.event("backup.scanned", "destination", self.destination, text)

@@ -111,8 +111,8 @@ def readable_places(db: Database, backup: StoredBackup) -> list[StoredBackup]:
     """Return a backup and its other places. Those that are damaged, or on a node that is away or gone, come last."""
 
     def doubts(place: StoredBackup) -> tuple[bool, bool]:
-        node = needed_node(db, place)
-        return bool(node and nodes.unreachable_name(db, node)) or has_lost_its_node(db, place), bool(place.damage)
+        is_away = db.value("SELECT 1 FROM node_away WHERE node = ?", (needed_node(db, place),))
+        return bool(is_away) or has_lost_its_node(db, place), bool(place.damage)
 
     # A VM that has left its customer can have places in two projects.
     others = [place for place in places.other_places(db, backup) if place.project == backup.project]

@@ -20,7 +20,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import Customer
 from girginosvm.features.access.customer.service import get_customer
 from girginosvm.features.backup.vm_backup.commands import RemoveVmBackup, RunVmBackup
-from girginosvm.features.backup.vm_backup.places import IS_FURTHER_SQL
+from girginosvm.features.backup.vm_backup.places import count_on_request
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.network.firewall.commands import SetFirewall
@@ -192,9 +192,7 @@ def _check_firewall(tx: Tx, customer: Customer, command: SetFirewall) -> None:
 def _check_backup(tx: Tx, customer: Customer, command: RunVmBackup) -> None:
     if not is_offered(tx, "destination", command.destination, customer.id):
         raise Forbidden("provider-only", phrase("your provider offers no backups on request"))
-    sql = f"SELECT count(*) FROM vm_backup b WHERE vm = ? AND policy = '' AND NOT protected AND NOT {IS_FURTHER_SQL}"
-    count = tx.value(sql, (command.vm,))
-    if count >= limits.MAX_BACKUPS_OF_VM:
+    if count_on_request(tx, command.vm) >= limits.MAX_BACKUPS_OF_VM:
         detail = phrase("a VM can have {limit} backups on request; delete one first", limit=limits.MAX_BACKUPS_OF_VM)
         raise ResourceExhausted("quota-exceeded", detail)
 

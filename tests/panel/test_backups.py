@@ -388,26 +388,6 @@ def test_pages_are_accessible(open_panel: Any, node: BackupNode, look: tuple[int
     assert violations == []
 
 
-def test_restored_cluster_is_checked_and_confirmed(open_panel: Any, node: BackupNode) -> None:
-    """It replaces the state of the node, so it comes last."""
-    gone = node.create_vm("gone")
-    node.back_up(gone)
-    archive = center_archives.back_up(node)
-    node.finish("DELETE", f"/v1/vms/{gone}", force=True, purge=True)
-    node.create_vm("later")
-    center_archives.restore(node, archive, replace_cluster=True)
-    page = open_panel("#/overview")
-    page.get_by_role("link", name="Check the result").click()
-    expect(page.locator(".section", has_text="Missing VMs (1)")).to_contain_text(re.compile("gone.*backup of"))
-    expect(page.locator(".section", has_text="Changed VMs (1)")).to_contain_text("later")
-    expect(page.locator(".section", has_text="Users")).to_contain_text("viewer@example.org")
-    assert check(page, "backups-restored") == []
-    press(page, "Confirm restore…")
-    submit(page)
-    expect(page.locator(".backup-banners")).not_to_contain_text("The center was restored.")
-    assert node.call("GET", "/v1/cluster/restored")["state"] == "confirmed"
-
-
 def test_backups_are_copied_and_a_deleted_one_is_brought_back(open_panel: Any, node: BackupNode) -> None:
     (second := node.root / "second").mkdir()
     node.call("POST", "/v1/backup-destinations", {"name": "second", "kind": "local", "path": str(second)})
@@ -431,3 +411,24 @@ def test_backups_are_copied_and_a_deleted_one_is_brought_back(open_panel: Any, n
     submit(page)
     expect_toast(page, "The backup is in its list again.")
     assert backup in node.listed(vm)
+    node.call("DELETE", "/v1/backup-destinations/second", {})
+
+
+def test_restored_cluster_is_checked_and_confirmed(open_panel: Any, node: BackupNode) -> None:
+    """It replaces the state of the node, so it comes last."""
+    gone = node.create_vm("gone")
+    node.back_up(gone)
+    archive = center_archives.back_up(node)
+    node.finish("DELETE", f"/v1/vms/{gone}", force=True, purge=True)
+    node.create_vm("later")
+    center_archives.restore(node, archive, replace_cluster=True)
+    page = open_panel("#/overview")
+    page.get_by_role("link", name="Check the result").click()
+    expect(page.locator(".section", has_text="Missing VMs (1)")).to_contain_text(re.compile("gone.*backup of"))
+    expect(page.locator(".section", has_text="Changed VMs (1)")).to_contain_text("later")
+    expect(page.locator(".section", has_text="Users")).to_contain_text("viewer@example.org")
+    assert check(page, "backups-restored") == []
+    press(page, "Confirm restore…")
+    submit(page)
+    expect(page.locator(".backup-banners")).not_to_contain_text("The center was restored.")
+    assert node.call("GET", "/v1/cluster/restored")["state"] == "confirmed"

@@ -28,6 +28,7 @@ def test_restic_restores_a_full_and_an_incremental_backup_of_a_running_guest(tin
         node, host = cluster.nodes["h1"], cluster.hosts["h1"]
         api, share, guest = LocalApi(host.root), cluster.state / "share", Guest(node)
         share.mkdir()
+        node("backup", "deletion", "set", "--keep", "off")
         node("backup", "destination", "add", "nas", "--kind", "local", "--path", str(share))
         node("vm", "create", "web", "--image", "tiny", "--memory", "192", "--network", "lab")
         node("vm", "disk", "add", "web", "--size", "1")

@@ -162,7 +162,8 @@ def _copy_backups(c):
 
 
 def _add_destination(c):
-    return {"name": c.one("nas", "cloud")}
+    name = c.one("nas", "cloud")
+    return {"name": name, "deletes_at_once": name == "nas"}
 
 
 # Walks draw them only on request: they would push other actions out of the short walks of CI.

@@ -54,8 +54,10 @@ async def cut_witness(run, seconds):
     await asyncio.sleep(seconds)
 
 
-async def add_destination(run, name, shared=True, **options):
+async def add_destination(run, name, shared=True, deletes_at_once=False, **options):
     """Store a destination, as a node does after it has tested it for a user."""
+    if deletes_at_once:  # within a walk, that has an effect only before the first destination
+        await run.do("SetDeletionRules", keep="off")
     if not run.cluster.engine.rows("SELECT 1 FROM destination WHERE name = ?", name):
         settings = DestinationSettings(kind="local", path=f"/mnt/{name}", shared=shared, **options)
         await run.cluster.report("StoreDestination", name=name, settings=settings)

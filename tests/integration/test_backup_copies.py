@@ -13,7 +13,7 @@ from tests.integration.test_vm_backups import BackupNode
 from tests.support.repositories import files_of
 
 COPY = "/v1/backup-destinations/nas/copy"
-COPY_FAILPOINT = "agent/backup-copy.report:before"
+BACKUP_COPY_FAILPOINT = "agent/backup-copy.report:before"
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def test_copy_survives_a_kill_and_replaces_a_lost_destination(node: BackupNode, 
     archive = node.finish("POST", "/v1/backups", destination="nas")["name"]
     second = add_second(node, append_only=append_only)
 
-    (node.root / "fuse.new").write_text(COPY_FAILPOINT)
+    (node.root / "fuse.new").write_text(BACKUP_COPY_FAILPOINT)
     (node.root / "fuse.new").rename(node.root / "fuse")
     assert (node.finish("POST", COPY, to="second")["ended"]["state"], len(node.killed)) == ("done", 1)
     assert len(files_of(second / backup["repository"], "snapshots")) == 2

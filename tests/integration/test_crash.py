@@ -23,6 +23,7 @@ from girginosvm.hypervisor import drivers
 from tests.drivers.test_frozen_exports import FREEZE_FAILPOINTS
 from tests.integration.test_acme import ACME_FAILPOINTS
 from tests.integration.test_alert_channels import CHANNEL_FAILPOINTS
+from tests.integration.test_backup_copies import BACKUP_COPY_FAILPOINT
 from tests.integration.test_center_backup import CENTER_BACKUP_FAILPOINTS
 from tests.integration.test_center_restore import RESTORE_FAILPOINTS
 from tests.integration.test_cluster_comparison import REPLACEMENT_FAILPOINTS
@@ -124,6 +125,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *MIGRATION_FAILPOINTS,
         *STOPPED_FAILPOINTS,
         *CENTER_BACKUP_FAILPOINTS,
+        BACKUP_COPY_FAILPOINT,
         *RESTORE_FAILPOINTS,
         *RECOVERY_FAILPOINTS,
         *DATABASE_LOSS_FAILPOINTS,

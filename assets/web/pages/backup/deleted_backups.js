@@ -35,7 +35,7 @@ function rulesLine(rules) {
     keep === "off" ? t("deletion-rules.final") : t("deletion-rules.kept", { keep }),
     [],
     [
-      next && h("p", {}, stateMark("attention", t(next === "off" ? "deletion-rules.ends" : "deletion-rules.next", words))),
+      next && h("p", { class: "backup-warning" }, stateMark("attention", t(next === "off" ? "deletion-rules.ends" : "deletion-rules.next", words))),
       detail(t(rules.admin_only ? "deletion-rules.admins" : "deletion-rules.operators")),
     ],
     changeButton(t("vm-set"), "backupdeletion.change", () => change(rules)),

@@ -30,12 +30,13 @@ const change = (rules) =>
 
 function rulesLine(rules) {
   const { keep, next_keep: next, next_keep_at: nextAt } = rules;
-  const words = { keep: next, time: nextAt && dateTime(nextAt) };
+  const notice = () =>
+    t(next === "off" ? "deletion-rules.ends" : "deletion-rules.next", { keep: next, time: dateTime(nextAt) });
   return line(
     keep === "off" ? t("deletion-rules.final") : t("deletion-rules.kept", { keep }),
     [],
     [
-      next && h("p", { class: "backup-warning" }, stateMark("attention", t(next === "off" ? "deletion-rules.ends" : "deletion-rules.next", words))),
+      next && h("p", { class: "backup-warning" }, stateMark("attention", notice())),
       detail(t(rules.admin_only ? "deletion-rules.admins" : "deletion-rules.operators")),
     ],
     changeButton(t("vm-set"), "backupdeletion.change", () => change(rules)),
@@ -56,7 +57,11 @@ function deletedLine(backup) {
     label,
     backup.kind === "center" && tag(t("backups.tab.center")),
     [
-      detail(destination, backup.project, t("deleted.by", { time: dateTime(backup.deleted_at), name: backup.deleted_by })),
+      detail(
+        destination,
+        backup.project,
+        t("deleted.by", { time: dateTime(backup.deleted_at), name: backup.deleted_by }),
+      ),
       detail(purgeAt ? t("deleted.until", { time: dateTime(purgeAt) }) : t("deleted.left")),
     ],
     changeButton(t("undelete"), "vmbackup.undelete", undelete, label),

@@ -16,7 +16,11 @@ const MAX_BACKUPS = 1000;
 const backupLine = (backup) =>
   line(
     h("a", { href: to("backups", backup.id) }, dateTime(backup.taken_at)),
-    [backup.state !== "complete" && stateMark(backup.state), backup.protected && tag(t("backup.protected")), Boolean(backup.copy_of) && tag(t("backup.copy"))],
+    [
+      backup.state !== "complete" && stateMark(backup.state),
+      backup.protected && tag(t("backup.protected")),
+      Boolean(backup.copy_of) && tag(t("backup.copy")),
+    ],
     [
       detail(
         time(backup.taken_at),

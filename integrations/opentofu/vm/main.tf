@@ -125,7 +125,7 @@ resource "restapi_object" "disk" {
   create_path       = "/v1/vms/{id}/disks/resize"
   read_search       = { query_string = "fresh=1", results_key = "disks", search_key = "number", search_value = "0" }
   id_attribute      = "number"
-  ignore_changes_to = ["format", "full_copy", "image", "number", "path", "pool"]
+  ignore_changes_to = ["backup", "format", "full_copy", "image", "number", "path", "pool"]
   update_method     = "POST"
   update_path       = "/v1/vms/{id}/disks/resize"
   destroy_method    = "GET"

@@ -67,7 +67,7 @@ def test_vm_is_backed_up_and_restored(open_panel: Any, node: BackupNode) -> None
     choose(line, "Protect from deletion")
     expect(line).to_contain_text("protected")
     expect(line.get_by_role("menuitem", name="Delete…", include_hidden=True)).to_have_count(0)
-    choose(line, "End protection")
+    choose(open_panel(f"#/machines/{vm}/backups").locator(".entry-line"), "End protection")  # as an administrator
     expect(line).not_to_contain_text("protected")
 
     node.write(vm, "a mistake")

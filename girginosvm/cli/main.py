@@ -212,6 +212,15 @@ class CommandLine:
         if command["name"] == "cluster restored" and not invocation.values.get("confirm"):
             self._console.print_result(client.get(invocation.path, {"limit": _MAX_RESTORED_VMS}).value, invocation)
             return 0
+        if command["name"] == "vm backup restore-all":
+            from girginosvm.cli import restore  # rarely needed
+
+            return restore.restore_all(
+                invocation,
+                client,
+                self._console,
+                lambda: remote.send(invocation, client, can_server_wait=False)[0].value,
+            )
         if command["name"] in ("update apply", "update rollback", "update resume"):
             from girginosvm.cli import update  # rarely needed
 

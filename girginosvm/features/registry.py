@@ -96,6 +96,7 @@ FEATURES: Final = (
     "network.host_network.feature",
     "administration.cluster.comparison_feature",
     "administration.cluster_selftest.feature",
+    "backup.second_site.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

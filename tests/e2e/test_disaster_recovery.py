@@ -22,47 +22,27 @@ from tests.support.lab.cluster import LabCluster
 from tests.support.lab.lab_node import NETWORK_OPTIONS, LabNode
 from tests.support.lab.namespaces import run_command, wait_until
 from tests.support.lab.serial_guest import Guest
-from tests.support.node_processes import REPO, LocalApi
+from tests.support.node_processes import LocalApi
+from tests.support.recovery_page import PageReader
 
 pytestmark = pytest.mark.lab
 
-_PAGE = REPO / "docs/backups/disaster-recovery.md"
 _S3_ADDRESS = ("10.77.0.1", 9000)  # on the switch
 _PASSWORD = "correct horse battery"
-_PROGRAM = f'#!/bin/sh\nPYTHONPATH={REPO} PYTHONDONTWRITEBYTECODE=1 exec {sys.executable} -m girginosvm "$@"\n'
-# On a terminal these ask. A script answers with --yes.
-_ASKING = re.compile(r"^(girginosvm(-center restore| membership delete))", re.MULTILINE)
 
 
-class Operator:
-    """Runs the examples of the page in a shell on a host. ``home`` stands for /root."""
+class Operator(PageReader):
+    """Runs the examples of the page on a virtual host."""
 
     def __init__(self, node: LabNode, server: Server) -> None:
-        self._node, self.home = node, node.host.state / "home"
-        self.home.mkdir()
-        (self.home / "s3.secret").write_text(server.password)
-        for name in ("girginosvm", "girginosvm-center"):
-            (self.home / name).write_text(_PROGRAM)
-            (self.home / name).chmod(0o755)
-        self._places = {
-            "/root/": f"{self.home}/",
-            "/var/backups/": f"{node.host.root}/var/backups/",
+        places = {
             "AKIAEXAMPLE": server.fields()["access_key"],
             "https://s3.example.net": "http://{}:{} --insecure".format(*_S3_ADDRESS),
         }
-
-    def follow(self, heading: str, block: int | None = None, **placeholders: str) -> str:
-        """Run the examples of the section whose heading begins like this, or one of them. Returns the output."""
-        (section,) = (text for text in _PAGE.read_text().split("\n## ") if text.startswith(heading))
-        blocks = re.findall(r"^```sh\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
-        script = _ASKING.sub(r"\1 --yes", "".join(blocks) if block is None else blocks[block])
-        for old, new in (self._places | placeholders).items():
-            script = script.replace(old, new)
-        return self.run(script)
-
-    def run(self, script: str) -> str:
-        variables = (f"PATH={self.home}:{os.environ['PATH']}", f"GIRGINOSVM_ROOT={self._node.host.root}")
-        return self._node.host.run("env", *variables, "bash", "-euo", "pipefail", "-c", script, timeout=240).stdout
+        host = node.host
+        super().__init__(
+            host.root, host.state / "home", server.password, places, lambda argv: host.run(*argv, timeout=240).stdout
+        )
 
 
 @contextlib.contextmanager

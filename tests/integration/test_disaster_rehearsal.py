@@ -1,65 +1,161 @@
-"""A host rehearses the recovery from a disaster, and a real one follows: real processes on fake hosts."""
+"""Hosts rehearse the recovery from a disaster, or wait for it as a second site: real processes on fake hosts."""
 
 from __future__ import annotations
 
+import json
+import time
 from pathlib import Path
 from typing import Any
 
-import pytest
-
-from girginosvm.features.backup.center_backup.requests import RestoreCenter
-from tests.integration.test_center_backup import add_destination, listed
-from tests.support.center_archives import recovery_key, restore
+from tests.integration.test_center_backup import add_destination, listed, run_cli
+from tests.support.center_archives import back_up, recovery_key, restore
 from tests.support.node_cluster import StartNode, write_token
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.vm_pair import run_vm, wait_for_end
 
 POLICY = "/v1/backup-policies/nightly"
-# A restore cannot be declared a rehearsal yet.
-AS_REHEARSAL = {"rehearsal": True} if "rehearsal" in RestoreCenter.__struct_fields__ else {}
 
 
 def run_policy(node: Node) -> None:
-    """Wait for the backups of the policy, unless the node refuses to make them."""
-    if "code" not in node.call("POST", f"{POLICY}/run", {}):
-        node.wait_for(POLICY, lambda policy: policy["state"] != "running")
+    """Wait for the backups of the policy."""
+    assert "code" not in node.call("POST", f"{POLICY}/run", {})
+    node.wait_for(POLICY, lambda policy: policy["state"] != "running")
 
 
-def restore_center(node: Node, share: Path, key: str, **options: Any) -> str:
-    """Restore the first archive of the list and scan, as the manual says. Returns the backup of the missing VM."""
-    add_destination(node.ready(), share)
-    name = listed(node, "?destination=nas")[0]["name"]
-    archive = node.call("POST", f"/v1/backups/{name}/download", {"destination": "nas"})["path"]
-    restore(node, Path(archive), key=key, replace_cluster=True, **options)
-    assert wait_for_end(node, node.call("POST", "/v1/backup-destinations/nas/scan", {}))["state"] == "done"
-    (missing,) = node.call("GET", "/v1/cluster/restored")["missing"]
-    return str(missing["backup"])
-
-
-@pytest.mark.xfail(reason="nothing tells the backups of a rehearsal from those of its original", raises=AssertionError)
-def test_recovery_after_a_rehearsal_takes_the_backups_of_the_original(start_node: StartNode, tmp_path: Path) -> None:
-    original, share = start_node("n1").ready(), tmp_path / "nas"
+def start_original(start_node: StartNode, share: Path) -> Node:
+    """Start a cluster whose VM "web" and whose center have a backup."""
+    original = start_node("n1").ready()
     add_destination(original, share)
-    original.upload_image("tiny", create_qcow2(tmp_path / "tiny.qcow2"))
+    original.upload_image("tiny", create_qcow2(share.with_name("tiny.qcow2")))
     run_vm({"n1": original}, name="web")
     policy = {"name": "nightly", "destination": "nas", "all_vms": True, "center": True, "cron": "@yearly"}
-    original.call("POST", "/v1/backup-policies", policy)
+    original.call("POST", "/v1/backup-policies", policy | {"restore_test": "off"})
     run_policy(original)
-    key = recovery_key(original)
+    return original
 
-    rehearsal = start_node("rehearsal")
-    backup = restore_center(rehearsal, share, key, **AS_REHEARSAL)
-    assert wait_for_end(rehearsal, rehearsal.call("POST", f"/v1/vm-backups/{backup}/restore", {}))["state"] == "done"
+
+def download(node: Node, name: str) -> Any:
+    return node.call("POST", f"/v1/backups/{name}/download", {"destination": "nas"})
+
+
+def restore_center(node: Node, key: str, **options: Any) -> Any:
+    """Restore the newest archive of the original and scan, as the manual says. Returns the missing VM."""
+    name = next(row["name"] for row in listed(node, "?destination=nas") if row["line"] == "original")
+    restore(node, Path(download(node, name)["path"]), key=key, **options)
+    assert wait_for_end(node, node.call("POST", "/v1/backup-destinations/nas/scan", {}))["state"] == "done"
+    (missing,) = node.call("GET", "/v1/cluster/restored")["missing"]
+    return missing
+
+
+def restore_all(node: Node, *words: str) -> str:
+    result = run_cli(node, "vm", "backup", "restore-all", "--yes", *words)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout
+
+
+def files_in(share: Path) -> dict[Path, bytes]:
+    return {path: path.read_bytes() for path in share.rglob("*") if path.is_file()}
+
+
+def newest_backup(node: Node) -> str:
+    return str(node.call("GET", "/v1/vm-backups?vm=web")["items"][0]["id"])
+
+
+def test_rehearsal_changes_nothing_at_the_destination_and_can_be_repeated(
+    start_node: StartNode, tmp_path: Path
+) -> None:
+    share = tmp_path / "nas"
+    original = start_original(start_node, share)
+    hook = {"name": "hook", "kind": "webhook", "url": f"https://127.0.0.1:{original.port}/no-receiver"}
+    assert "code" not in original.call("POST", "/v1/alert-channels", hook)
+    run_policy(original)
+    key, host = recovery_key(original), start_node("rehearsal").ready()
+    add_destination(host, share)
+    before = files_in(share)
+
+    restore_center(host, key, rehearsal=True)
+    assert "web: restored on rehearsal" in restore_all(host)
+    host.call("POST", "/v1/cluster/restored", {"confirm": True})
+    assert host.call("POST", "/v1/backups", {"destination": "nas"})["code"] == "destination-restricted"
+    host.call("POST", f"{POLICY}/run", {})
+    host.call("DELETE", f"/v1/vm-backups/{newest_backup(host)}", {})
+    assert "is a rehearsal" in host.call("POST", "/v1/alert-channels/hook/test", {})["detail"]
+    assert "is a rehearsal of a recovery" in run_cli(host, "doctor").stdout
+
+    own = {"file": str(back_up(host)), "key": key, "confirm": True}
+    assert host.call("POST", "/v1/backups/restore", own)["detail"] == "a rehearsal has written this archive"
+    assert "originals: web;" in host.call("POST", "/v1/backups/restore", own | {"rehearsal": True})["detail"]
+    wait_for_end(host, host.call("DELETE", "/v1/vms/web", {"force": True, "purge": True}))
+    assert restore_center(host, key, rehearsal=True)["backup"] == newest_backup(original)
+    assert files_in(share) == before
+
+
+def test_recovery_after_an_undeclared_rehearsal_takes_the_backups_of_the_original(
+    start_node: StartNode, tmp_path: Path
+) -> None:
+    share = tmp_path / "nas"
+    original = start_original(start_node, share)
+    key, rehearsal = recovery_key(original), start_node("rehearsal").ready()
+    add_destination(rehearsal, share)
+    restore_center(rehearsal, key, replace_cluster=True)
+    later_s = int(time.time()) + 1  # archives and lines are named after their second
+    restore_all(rehearsal)
     rehearsal.call("POST", "/v1/cluster/restored", {"confirm": True})
 
+    original.wait_until(lambda: time.time() > later_s, "the next second")
     write_token(original, "added-later")
     run_policy(original)
-    newest = original.call("GET", "/v1/vm-backups?vm=web")["items"][0]["id"]
+    newest = newest_backup(original)
     run_policy(rehearsal)
     for node in (original, rehearsal):
         node.stop()
 
-    new = start_node("new")
-    backup = restore_center(new, share, key)
-    tokens = [token["name"] for token in new.call("GET", "/v1/tokens")["items"]]
-    assert {"archive": tokens, "backup": backup} == {"archive": ["added-later"], "backup": newest}
+    new = start_node("new").ready()
+    add_destination(new, share)
+    first = listed(new, "?destination=nas")[0]
+    assert (first["overlaps"], download(new, first["name"])["code"]) == (True, "backup-other-line")
+    missing = restore_center(new, key)
+    assert (missing["backup"], missing["other_line"]) == (newest, first["line"])
+    assert [token["name"] for token in new.call("GET", "/v1/tokens")["items"]] == ["added-later"]
+    refused = run_cli(new, "vm", "backup", "restore-all", "--yes")
+    assert (refused.returncode != 0, "web: failed: its newest backup is in doubt" in refused.stdout) == (True, True)
+    restore_all(new, "--other-lines", "skip")
+    assert [
+        event for event in new.call("GET", "/v1/events?filter=kind=vm.restored")["items"] if newest in event["text"]
+    ]
+
+
+def test_archive_that_the_destination_has_lost_leaves_the_list(start_node: StartNode, tmp_path: Path) -> None:
+    node = start_original(start_node, tmp_path / "nas")
+    node.wait_for("/v1/backups", lambda archives: len(archives["items"]) == 1)
+    (tmp_path / "nas" / node.call("GET", "/v1/membership")["cluster"] / "center" / listed(node)[0]["name"]).unlink()
+    node.call("POST", "/v1/backup-destinations/nas/scan", {})
+    node.wait_for("/v1/backups", lambda archives: archives["items"] == [])
+    assert len(node.call("GET", "/v1/events?filter=kind=backup.missing")["items"]) == 1
+
+
+def test_second_site_tests_the_copies_and_takes_the_vms_over(start_node: StartNode, tmp_path: Path) -> None:
+    share = tmp_path / "nas"
+    original, second = start_original(start_node, share), start_node("second").ready()
+    before = files_in(share)
+    second.call("POST", "/v1/backup-keys", {"recovery_key": recovery_key(original)})
+    for words in (
+        ("backup", "destination", "create", "first", "--kind", "local", "--path", str(share), "--read-only"),
+        ("net", "add", "spare", "--bridge", "br-spare"),
+        ("backup", "site", "set", "first", "--network", "default=spare"),
+    ):
+        result = run_cli(second, *words)
+        assert result.returncode == 0, result.stderr
+    second.wait_for("/v1/backup-site-vms", lambda vms: [vm["restore_test"] for vm in vms["items"]] == ["passed"])
+    (copy,) = json.loads(run_cli(second, "backup", "site", "status", "--json").stdout)
+    assert (copy["name"], copy["state"], copy["backup"]) == ("web", "ready", newest_backup(original))
+
+    original.stop()
+    assert (
+        copy["backup"] in run_cli(second, "vm", "backup", "restore-all", "--destination", "first", "--dry-run").stdout
+    )
+    assert "confirm-missing" in run_cli(second, "vm", "backup", "restore-all", "--destination", "first").stderr
+    restore_all(second, "--destination", "first", "--start")
+    assert second.wait_for("/v1/vms/web", lambda vm: vm["state"] == "running")["id"] == copy["id"]
+    assert [vm["name"] for vm in second.call("GET", "/v1/vms?filter=network=spare")["items"]] == ["web"]
+    assert files_in(share) == before

@@ -18,7 +18,7 @@ from girginosvm.features.backup.files.responses import BackupFile, BackupFiles
 from tests.integration.test_vm_backups import BackupNode
 from tests.panel.test_three_nodes import go
 from tests.support import center_archives
-from tests.support.accessibility import LOOK_PARAMS, check
+from tests.support.accessibility import LOOK_PARAMS, LOOKS, check
 from tests.support.panel_sessions import MARKUP, add_users, choose, expect_toast, panel_sessions, press, submit
 
 pytestmark = pytest.mark.web
@@ -388,6 +388,36 @@ def test_pages_are_accessible(open_panel: Any, node: BackupNode, look: tuple[int
     assert violations == []
 
 
+def test_second_site_is_set_up_and_takes_the_vms_over(chromium: Browser, node: BackupNode, tmp_path: Path) -> None:
+    with BackupNode(tmp_path / "second", node.share) as second, panel_sessions(chromium, second) as open_panel:
+        add_users(second.ready())
+        second.call("POST", "/v1/backup-keys", {"recovery_key": node.key()})
+        first = {"name": "first", "kind": "local", "path": str(node.share), "read_only": True}
+        second.call("POST", "/v1/backup-destinations", first)
+        page = open_panel("#/backups/site")
+        press(page, "Watch a destination…")
+        submit(page, restore_test="off")
+        expect(page.locator(".section", has_text="Copies of VMs")).to_contain_text(
+            re.compile("web.*Ready.*not tested yet")
+        )
+        choose(page.locator(".entry-line").first, "Change…")
+        submit(page, max_age="8h")
+        expect(page.locator(".entry-line").first).to_contain_text("copies of up to 8h")
+        violations = []
+        for look in LOOKS:
+            other = open_panel("#/backups/site", look=look)
+            other.wait_for_selector(".entry-line .state")
+            violations += check(other, f"second-site-{look[0]}")
+            other.locator(".entry-line .btn").first.click()
+            other.wait_for_selector("dialog [name=other_lines]")
+            violations += check(other, f"restore-all-{look[0]}")
+        assert violations == []
+        press(page, "Restore all VMs…")
+        submit(page)
+        expect_toast(page, "The VMs are restored.")
+        assert second.call("GET", "/v1/vms/web")["id"] == node.call("GET", "/v1/vms/web")["id"]
+
+
 def test_backups_are_copied_and_a_deleted_one_is_brought_back(open_panel: Any, node: BackupNode) -> None:
     (second := node.root / "second").mkdir()
     node.call("POST", "/v1/backup-destinations", {"name": "second", "kind": "local", "path": str(second)})
@@ -432,3 +462,10 @@ def test_restored_cluster_is_checked_and_confirmed(open_panel: Any, node: Backup
     submit(page)
     expect(page.locator(".backup-banners")).not_to_contain_text("The center was restored.")
     assert node.call("GET", "/v1/cluster/restored")["state"] == "confirmed"
+
+    center_archives.restore(node, archive, replace_cluster=True, rehearsal=True)
+    for look, text in zip(LOOKS, ("This cluster is a rehearsal.", "Bu küme bir prova."), strict=True):
+        page = open_panel("#/backups/restored", look=look)
+        expect(page.locator(".backup-banners")).to_contain_text(text)
+        page.wait_for_selector(".restored .with-button")
+        assert check(page, f"backups-rehearsal-{look[0]}") == []

@@ -4,13 +4,22 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from girginosvm.core.backup.destinations import DestinationSettings
+from girginosvm.features.administration.batch.restores import ContinueRestores, RestoreVms
 from girginosvm.features.administration.join.returning_settings import ReturningGroup, ReturnSettings
+from girginosvm.features.backup.center_backup.commands import BackUpCenter
+from girginosvm.features.backup.center_backup.reports import ReportCenterBackup, ReportMissingArchives
 from girginosvm.features.backup.cluster_restore.arrival import Return
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
 from girginosvm.features.backup.cluster_restore.copies import ReportCopyEnded, ReturnCopy
+from girginosvm.features.backup.cluster_restore.origin import KeepArchivedSettings, RecordOrigin
+from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.second_site.commands import RemoveSecondSite, SetSecondSite
+from girginosvm.features.backup.second_site.steps import ContinueSecondSite
 from girginosvm.features.network.firewall.rules import FirewallRule
 from girginosvm.features.replication.replica.returning_copies import CopiedDisk, ReturningCopy
+from tests.support.center_archives import archive_facts
 from tests.support.log_recorder import ADA, LogRecorder
 from tests.support.member_records import VM_ID, add_member, import_vm
 
@@ -34,3 +43,21 @@ def record_cluster_restore(log: LogRecorder) -> None:
     log.run(ReturnCopy(node=_FIRST, copy=copy), node=_FIRST)
     log.run(ReportCopyEnded(node=_FIRST, vm=VM_ID), node=_FIRST)
     assert log.run(ConfirmRestore(confirm=True), actor=ADA)["vms_started"] == 1
+    if log.engine.reader.level >= 4:
+        _record_rehearsal(log)
+
+
+def _record_rehearsal(log: LogRecorder) -> None:
+    settings = DestinationSettings(kind="local", path="/mnt/first-site", shared=True)
+    destination = log.run(StoreDestination(name="first-site", settings=settings), node=_FIRST)["destination"]
+    name = log.run(BackUpCenter(destination=destination), node=_FIRST)["name"]
+    archive = log.id("center_backup", name)
+    log.run(ReportCenterBackup(backup=archive, state="running", archive=archive_facts(name)), node=_FIRST)
+    log.run(ReportMissingArchives(node=_FIRST, backups=(archive,)), node=_FIRST)
+    log.run(RecordOrigin(line_s=0, rehearsal=True), node=_FIRST)
+    log.run(KeepArchivedSettings(settings={_SECOND: {"api_access": [{}]}}), node=_FIRST)
+    log.run(SetSecondSite(destination=destination, networks=("public=default",), max_age="8h"), actor=ADA)
+    log.run(ContinueSecondSite(destination=destination, node=_FIRST), node=_FIRST)
+    batch = log.run(RestoreVms(), actor=ADA)["operation"]
+    log.run(ContinueRestores(batch=batch, node=_FIRST), node=_FIRST)
+    log.run(RemoveSecondSite(destination=destination), actor=ADA)

@@ -578,6 +578,8 @@ export default {
   "title.backup-ambiguous": "Merkezin bu yedeği birden çok yerde var",
   "title.backup-missing": "Merkezin yedeği bulunamadı",
   "title.cluster-running": "Küme hâlâ çalışıyor",
+  "title.second-site-missing": "Küme bu hedefin ikinci lokasyonu değil",
+  "title.backup-other-line": "Yedek bir provaya ait olabilir",
   "title.backup-unusable": "Yedek kullanılamıyor",
   "title.backup-opening": "Yedek henüz açılmadı",
   "title.guest-file-missing": "Yedekte bu dosya yok",

@@ -31,6 +31,7 @@ const TABS = [
   ["backups/policies", "backups.tab.policies", ""],
   ["backups/destinations", "backups.tab.destinations", "s3 sftp"],
   ["backups/center", "backups.tab.center", ""],
+  ["backups/site", "backups.tab.site", "disaster"],
   ["backups/key", "backups.tab.key", "recovery", "recoverykey.read"],
   ["customers/projects", "customers.tab.projects", "quotas"],
   ["customers/offers", "customers.tab.offers", ""],

@@ -37,6 +37,7 @@ const destinations = lazyPage("backup/destinations.js", "destinationsPage");
 const centerBackups = lazyPage("backup/center_backups.js", "centerBackupsPage");
 const deletedBackups = lazyPage("backup/deleted_backups.js", "deletedBackupsPage");
 const recoveryKey = lazyPage("backup/recovery_key.js", "recoveryKeyPage");
+const secondSite = lazyPage("backup/second_site.js", "secondSitePage");
 const restored = lazyPage("backup/restored_cluster.js", "restoredClusterPage");
 const customers = lazyPage("customers/customers.js", "customersPage");
 const customer = lazyPage("customers/customers.js", "customerPage");
@@ -75,6 +76,7 @@ const BACKUP_PAGES = {
   destinations,
   center: centerBackups,
   deleted: deletedBackups,
+  site: secondSite,
   key: recoveryKey,
   restored,
 };

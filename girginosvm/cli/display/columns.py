@@ -21,7 +21,9 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "alert list": ("severity", "state", "rule", "since", "text", "id"),
     "alert rule list": ("name", "enabled", "severity", "delay", "alerts", "text"),
     "alert silence list": ("rule", "object_name", "until", "created_by", "reason", "id"),
-    "backup list": ("name", "taken_at", "state", "size_bytes", "destination", "node", "cluster"),
+    "backup list": ("name", "taken_at", "state", "size_bytes", "destination", "node", "cluster", "line", "overlaps"),
+    "backup site list": ("destination", "vms", "scanned_at", "max_age", "restore_test", "networks", "pools"),
+    "backup site status": ("name", "project", "state", "age", "restore_test", "destination", "problem"),
     "backup deleted list": ("id", "name", "taken_at", "destination", "deleted_at", "deleted_by", "purge_at"),
     "backup key list": ("id", "current", "waiting", "origin", "created_at", "confirmed_at"),
     "backup destination list": (

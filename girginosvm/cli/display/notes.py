@@ -46,6 +46,10 @@ def result_notes(command: str, result: Any) -> list[str]:
         return ["No alert channel gets this report. To send it each day: girginosvm backup report set CHANNEL"]
     if command == "backup report set" and not result.get("next_at"):
         return ["It is no longer sent there."]
+    if command == "vm backup list" and (
+        others := [row["id"] for row in result.get("items", ()) if row.get("other_line")]
+    ):
+        return [f"These backups may have the data of a rehearsal (--fields id,line): {', '.join(others[:10])}"]
     if command == "cluster restored":
         return _restore_notes(result)
     if command.startswith("backup destination ") and "nodes" in result:
@@ -129,9 +133,11 @@ def _restore_notes(result: dict[str, Any]) -> list[str]:
     join = "Let each absent host join with its VMs; girginosvm membership token create shows the command."
     scan = (
         "A destination may have newer backups of the missing VMs. Find them before you restore one: "
-        "girginosvm backup scan DESTINATION"
+        "girginosvm backup scan DESTINATION. Then restore them: girginosvm vm backup restore-all"
     )
+    other = "Another line has newer backups of some VMs, perhaps a rehearsal: girginosvm explain backup-other-line"
     return [
+        *([other] if any(vm.get("other_line") for vm in result.get("missing", ())) else []),
         *([join] if result["absent_nodes"] else []),
         *([scan] if result["vms_missing"] else []),
         "Schedules and backup policies are paused. Check the lists, then: girginosvm cluster restored --confirm",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -13,11 +14,14 @@ from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.backup.jobs import Job
 
 ARCHIVE_FORMAT: Final = 1
-NAME_PATTERN: Final = r"^center-[0-9]{4}-[0-9]{2}-[0-9]{2}(-[0-9]{6}-[0-9a-f]{4})?\.tar\.zst\Z"
+NAME_PATTERN: Final = r"^center-[0-9]{4}-[0-9]{2}-[0-9]{2}(-[0-9]{6}-[0-9a-f]{4}(-r[0-9]{10})?)?\.tar\.zst\Z"
 
 
 class ArchiveManifest(msgspec.Struct, frozen=True, kw_only=True):
-    """The content of ``manifest.json``. ``node``: the name of its author. ``key``: the ID of its recovery key."""
+    """The content of ``manifest.json``. ``node``: the name of its author. ``key``: the ID of its recovery key.
+
+    ``line_s``: the second in which its cluster was last restored, or 0. It is None in an archive of release 0.3.0.
+    """
 
     format: int = ARCHIVE_FORMAT
     cluster: str
@@ -28,6 +32,7 @@ class ArchiveManifest(msgspec.Struct, frozen=True, kw_only=True):
     log_index: int
     key: str
     daily: bool
+    line_s: int | None = None
 
 
 class NodeFiles(msgspec.Struct, frozen=True):
@@ -55,10 +60,36 @@ def is_archive_name(name: str) -> bool:
     return re.search(NAME_PATTERN, name) is not None
 
 
-def archive_name(at_ms: int, unique_id: str = "") -> str:
-    """Return the name of a daily archive, or with a UUID one that no other archive has. The time is UTC."""
+def archive_name(at_ms: int, unique_id: str = "", line_s: int = 0) -> str:
+    """Return the name of a daily archive, or with a UUID one that no other archive has. The time is UTC.
+
+    The second kind goes to destinations, and so names the line of a restored cluster: a list needs no more than names.
+    """
     time = datetime.fromtimestamp(at_ms // 1000, UTC)
-    return f"center-{time:%Y-%m-%d}" + (f"-{time:%H%M%S}-{unique_id[-4:]}" if unique_id else "") + ".tar.zst"
+    line = f"-r{line_s:010d}" if line_s else ""
+    return f"center-{time:%Y-%m-%d}" + (f"-{time:%H%M%S}-{unique_id[-4:]}{line}" if unique_id else "") + ".tar.zst"
+
+
+def line_in_name(name: str) -> int:
+    """Return the line that has written an archive at a destination."""
+    found = re.search(r"-r([0-9]{10})\.", name)
+    return int(found[1]) if found else 0
+
+
+def overlapping_lines(writes: Iterable[tuple[str, int, int]]) -> set[tuple[str, int]]:
+    """Return each cluster and line after whose beginning an older line has still written.
+
+    ``writes`` has a cluster, a line and a time in milliseconds for each backup or archive.
+    """
+    last_ms: dict[tuple[str, int], int] = {}
+    for cluster, line_s, at_ms in writes:
+        last_ms[cluster, line_s] = max(at_ms, last_ms.get((cluster, line_s), 0))
+    return {
+        (cluster, line_s)
+        for cluster, line_s in last_ms
+        for (other, older_s), at_ms in last_ms.items()
+        if other == cluster and older_s < line_s < at_ms // 1000
+    }
 
 
 def local_directory(root: str) -> Path:
@@ -95,6 +126,7 @@ class WriteArchive(Job[WrittenArchive], frozen=True, kw_only=True):
     created_at_ms: int
     daily: bool
     key: str
+    line_s: int = 0
     destination: DestinationSpec | None = None
 
 

@@ -20,7 +20,7 @@ from girginosvm.features.administration.join.admission import AdmitMember
 from girginosvm.features.cluster.membership import join_tokens, requests, responses, service
 from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.features.shared.context import ReadFn
-from girginosvm.features.shared.restore_pause import restored_at_ms
+from girginosvm.features.shared.restore_pause import is_rehearsal, restored_at_ms
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
@@ -105,6 +105,8 @@ class AdmissionHandler:
             rows = service.members(reader)
             if any(row.id == request.member for row in rows):  # a retry of a node that was admitted
                 return rows, ()
+            if request.brought.vms and is_rehearsal(reader):
+                return rows, ("that cluster is a rehearsal, so only hosts without VMs can join it",)
             return rows, join_conflicts.find_conflicts(
                 reader, request.name, request.address, request.brought, release=request.release, level=request.level
             )

@@ -22,6 +22,7 @@ from girginosvm.daemon.cluster.join_token import ca_fingerprint
 from girginosvm.daemon.cluster.node_import import build_import_plan, node_inventory
 from girginosvm.daemon.cluster.proposal_gate import ProposalGate
 from girginosvm.features.administration.join import export
+from girginosvm.features.backup.cluster_restore.origin import rehearsal_obstacle
 from girginosvm.features.cluster.membership import requests, responses, service
 from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.features.registry import REGISTRY
@@ -149,6 +150,8 @@ class JoinHandler:
         answer = await _request_admission(request.center, admission, context)
         # A node that has lost its cluster can neither finish its work nor change its VMs, so it brings it along.
         conflicts = (*answer.conflicts, *(await self._own_conflicts(addresses.member) if is_alone else ()))
+        if obstacle := await self._query_database(lambda reader: rehearsal_obstacle(reader, addresses.member)):
+            conflicts = (*conflicts, obstacle.text)
         archive = f"{addresses.cluster}-{self._clock.wall_ms()}"
         result = responses.JoinResult(
             member=admission.member,

@@ -29,10 +29,13 @@ from girginosvm.features.backup.center_backup.local_files import scratch_directo
 from girginosvm.features.backup.center_backup.requests import RestoreCenter
 from girginosvm.features.backup.center_backup.responses import CenterRestore
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.cluster_restore.lines import line_name
+from girginosvm.features.backup.cluster_restore.origin import RecordOrigin, rehearsal_obstacle
 from girginosvm.features.backup.destination.service import load_keys
 from girginosvm.features.cluster.node.service import vm_names_on
 from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Caller, Result
 
@@ -72,14 +75,14 @@ class RestoreService:
             cluster = await asyncio.to_thread(
                 restored_state.examine, database, archive, self._random_source, context.clock.wall_ms()
             )
-            report = await self._report(archive, cluster)
-            refusal = await self._find_refusal(cluster, replace_cluster=request.replace_cluster)
+            report = await self._report(archive, cluster, rehearsal=request.rehearsal)
+            refusal = await self._find_refusal(cluster, request)
             if not request.confirm:
                 refused = f"{refusal.detail}; {refusal.hint}" if refusal else ""
                 return Result(value=msgspec.structs.replace(report, refused=refused), status=200)
             if refusal:
                 raise refusal
-            member, old_state = await self._stage(database, archive, cluster, path.name, actor)
+            member, old_state = await self._stage(database, archive, cluster, request, actor)
         return Result(value=msgspec.structs.replace(report, done=True, member=member, old_state=old_state), status=202)
 
     async def _keys(self, request: RestoreCenter) -> tuple[str, ...]:
@@ -93,7 +96,7 @@ class RestoreService:
             hint=phrase("name the file with the recovery key of that time: --key-file FILE"),
         )
 
-    async def _report(self, archive: OpenedArchive, cluster: ArchivedCluster) -> CenterRestore:
+    async def _report(self, archive: OpenedArchive, cluster: ArchivedCluster, *, rehearsal: bool) -> CenterRestore:
         manifest, context = archive.manifest, self._context
         return CenterRestore(
             cluster=manifest.cluster,
@@ -105,12 +108,24 @@ class RestoreService:
             vms=cluster.vm_count,
             users=cluster.users,
             tokens=cluster.tokens,
+            tenants=cluster.tenants,
+            tenant_tokens=cluster.tenant_tokens,
+            line=line_name(cluster.line_s),
+            rehearsal=rehearsal,
             own_vms=len(await context.read(lambda reader: vm_names_on(reader, context.node))),
         )
 
-    async def _find_refusal(self, cluster: ArchivedCluster, *, replace_cluster: bool) -> SafetyCheckFailed | None:
-        """Return why the restore could take a working cluster apart, or None."""
+    async def _find_refusal(self, cluster: ArchivedCluster, request: RestoreCenter) -> SafetyCheckFailed | None:
+        """Return why the restore could take a working cluster apart, or take the data of a rehearsal; or None."""
         context, snapshot = self._context, await self._membership.snapshot()
+        if cluster.is_rehearsal and not request.rehearsal:
+            return SafetyCheckFailed(
+                "backup-other-line",
+                phrase("a rehearsal has written this archive"),
+                hint=phrase("choose an archive of the original, or add --rehearsal"),
+            )
+        if obstacle := await context.read(lambda reader: rehearsal_obstacle(reader, context.node)):
+            return SafetyCheckFailed("backup-other-line", obstacle, hint="girginosvm cluster restored")
         has_others = any(row.id != context.node for row in snapshot.view.rows)
         has_quorum = bool(snapshot.view.leader) and not self._membership.removed
         if has_others and has_quorum and await context.read(lambda reader: load_policy(reader).armed):
@@ -119,26 +134,26 @@ class RestoreService:
                 phrase("failover is armed, so the other nodes would take over the VMs of this host"),
                 hint=phrase("run girginosvm ha disarm, then repeat the command with --replace-cluster"),
             )
-        if replace_cluster:
+        if request.replace_cluster:
             return None
         hint = phrase("to replace it by the backup, and lose all changes since then: --replace-cluster")
         # A new host is a cluster of its own, which has nothing to lose but its users.
-        if has_quorum and (has_others or cluster.id == context.cluster):
+        if has_quorum and (has_others or cluster.id == context.cluster) and not await context.read(is_rehearsal):
             return SafetyCheckFailed("cluster-running", phrase("the cluster of this node has a quorum"), hint=hint)
-        if running := await _running_members(cluster, snapshot.addresses.api):
+        if not request.rehearsal and (running := await _running_members(cluster, snapshot.addresses.api)):
             detail = phrase("the cluster of the backup is still running on {names}", names=", ".join(running))
             return SafetyCheckFailed("cluster-running", detail, hint=hint)
         return None
 
     async def _stage(
-        self, database: Path, archive: OpenedArchive, cluster: ArchivedCluster, name: str, actor: Actor
+        self, database: Path, archive: OpenedArchive, cluster: ArchivedCluster, request: RestoreCenter, actor: Actor
     ) -> tuple[str, str]:
         """Stage the new state and restart. Returns the new member ID, and the directory for the old state."""
         context, settings = self._context, self._context.settings
         if not self._gate.is_open:
             raise Unavailable("joining", phrase("this node is joining another cluster"), retry_after_s=5)
         old_state, member = f"{context.cluster}-{context.clock.wall_ms()}", self._new_id()
-        files = self._initial_files(archive, cluster, member, name, actor)
+        files = self._initial_files(archive, cluster, member, request, actor)
 
         def write_state(staging: Path) -> None:
             segment_bytes = settings.journal_segment_bytes
@@ -154,27 +169,28 @@ class RestoreService:
         except BaseException:
             self._gate.open()
             raise
-        context.log.warning("cluster.restores", backup=name, cluster=cluster.id, member=member)
+        context.log.warning("cluster.restores", backup=Path(request.file).name, cluster=cluster.id, member=member)
         asyncio.get_running_loop().call_later(_RESTART_DELAY_S, self._restart)
         return member, str(settings.path("archive", old_state))
 
     def _initial_files(
-        self, archive: OpenedArchive, cluster: ArchivedCluster, member: str, name: str, actor: Actor
+        self, archive: OpenedArchive, cluster: ArchivedCluster, member: str, request: RestoreCenter, actor: Actor
     ) -> dict[str, bytes]:
         """Return the files by their path below ``join/``. There is no CA among them, so the agent creates one."""
         entry = RestoreCluster(
             member=member,
             name=self._context.node_name,
             restore=self._new_id(),
-            backup=name[:_MAX_NAME_LENGTH],
+            backup=Path(request.file).name[:_MAX_NAME_LENGTH],
             backup_at_ms=archive.manifest.created_at_ms,
             backup_index=cluster.position.index,
         )
+        origin = RecordOrigin(line_s=cluster.line_s, rehearsal=request.rehearsal)
         files = {
             # The new key encrypts from now on; the old ones stay for the secrets in the database.
             "pki/cluster.key": encode_keys(*cluster.keyring.with_fresh_key().keys).encode(),
             "raft/member.json": msgspec.json.encode(NodeIdentity(member, cluster.id, self._context.clock.wall_ms())),
-            f"raft/{PLAN_FILE}": msgspec.json.encode(RestorePlan(entry, actor)),
+            f"raft/{PLAN_FILE}": msgspec.json.encode(RestorePlan(entry, actor, origin, cluster.settings)),
         }
         return files | ({"pki/restored-settings.toml": archive.files.settings} if archive.files.settings else {})
 

@@ -17,10 +17,12 @@ from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.secrets import Keyring, load_keyring
 from girginosvm.features.administration.cluster.service import key_fingerprint
+from girginosvm.features.backup.cluster_restore.queries import TENANT_TOKENS, TENANTS
 from girginosvm.features.cluster.membership import service as members
 from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.features.cluster.membership.votes import reported_voters
 from girginosvm.features.registry import REGISTRY
+from girginosvm.features.shared.restore_pause import is_rehearsal, present_line
 from girginosvm.raft.consensus.recovery import TERM_GAP
 from girginosvm.raft.log.disk import DirectoryDisk
 from girginosvm.raft.log.journal import Journal
@@ -28,12 +30,17 @@ from girginosvm.raft.log.journal_records import EntryId, HardState
 from girginosvm.state import feature_level
 from girginosvm.state.later_tables import LaterTables
 from girginosvm.state.reader import Reader
+from girginosvm.state.saved_settings import Settings, read_settings
 from girginosvm.state.schema_changes import SchemaChanges
 from girginosvm.state.snapshot import applied_position, open_snapshot
+from girginosvm.state.sqlite import Row
 
 
 class ArchivedCluster(msgspec.Struct, frozen=True, kw_only=True):
-    """What the database of an archive says. ``users`` and ``tokens`` are those that can sign in, with their roles."""
+    """What the database of an archive says. ``users`` and ``tokens`` are those that can sign in, with their roles.
+
+    ``settings`` has those of its VMs if its feature level has no table that keeps them.
+    """
 
     id: str
     position: AppliedPosition
@@ -43,6 +50,11 @@ class ArchivedCluster(msgspec.Struct, frozen=True, kw_only=True):
     vm_count: int
     users: list[str]
     tokens: list[str]
+    tenants: list[str]
+    tenant_tokens: list[str]
+    line_s: int
+    is_rehearsal: bool
+    settings: dict[str, Settings]
 
 
 def examine(database: Path, archive: OpenedArchive, random_source: RandomSource, now_ms: int) -> ArchivedCluster:
@@ -73,7 +85,18 @@ def examine(database: Path, archive: OpenedArchive, random_source: RandomSource,
                 "WHERE revoked_at_ms IS NULL AND ifnull(expires_at_ms > ?, true) ORDER BY name",
                 (now_ms,),
             ),
+            tenants=_with_roles(reader.all(TENANTS, (reader.applied_index + 1,))),
+            tenant_tokens=_with_roles(reader.all(TENANT_TOKENS, (reader.applied_index + 1, now_ms))),
+            line_s=present_line(reader),
+            is_rehearsal=is_rehearsal(reader),
+            settings={}
+            if reader.has_table("lost_settings")
+            else read_settings(reader, reader.holdings, "SELECT id FROM vm"),
         )
+
+
+def _with_roles(rows: list[Row]) -> list[str]:
+    return [f"{row['name']} ({row['role']})" for row in rows]
 
 
 def _load_keys(reader: Reader, content: bytes, file: Path, random_source: RandomSource) -> Keyring:

@@ -35,7 +35,7 @@ from girginosvm.features.network.network.records import all_networks
 from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.shared.restore_pause import is_paused, is_rehearsal
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.vm.vm.user_data import names_over_limit
@@ -58,6 +58,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     failover: facts.Failover | None = None
     shared_risks: tuple[SharedRisk, ...] | None = None
     vms_missing_since_restore: int | None = None
+    is_rehearsal: bool = False
     vms_with_damaged_backups: tuple[str, ...] = ()
     vms_with_failed_backup_checks: tuple[str, ...] = ()
     vms_with_failed_restore_tests: tuple[str, ...] = ()
@@ -138,6 +139,7 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
         tables,
         comparison=comparison_facts(reader, context.node, now_ms),
         vms_missing_since_restore=count_missing(reader) if is_paused(reader) else None,
+        is_rehearsal=is_rehearsal(reader),
         vms_with_damaged_backups=backup_checks.vms_with_damage(reader),
         vms_with_failed_backup_checks=backup_checks.vms_with_failed_checks(reader),
         vms_with_failed_restore_tests=restore_tests.vms_with_failed_tests(reader),

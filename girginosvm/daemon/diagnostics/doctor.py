@@ -185,6 +185,7 @@ class Doctor:
             replication_network=tables.replication_network,
             failover=tables.failover,
             vms_missing_since_restore=tables.vms_missing_since_restore,
+            is_rehearsal=tables.is_rehearsal,
             vms_with_damaged_backups=tables.vms_with_damaged_backups,
             vms_with_failed_backup_checks=tables.vms_with_failed_backup_checks,
             vms_with_failed_restore_tests=tables.vms_with_failed_restore_tests,

@@ -201,12 +201,22 @@ class RaftInstance:
 
     async def _complete_restore(self) -> None:
         """After a restore, take the VMs and the old members out of the database, before the agent can read it."""
+
+        async def raise_level() -> int:
+            await self._upgrade.run_before_start()
+            return self._state_machine.active_level
+
         plan = restore.load_plan(self._directory)
         if plan is not None:
             await self._upgrade.update_schema()
             level = self._state_machine.active_level
             await restore.complete_restore(
-                self._directory, plan, self.raft.propose, self._upgrade.new_request_id, level=level
+                self._directory,
+                plan,
+                self.raft.propose,
+                self._upgrade.new_request_id,
+                level=level,
+                raise_level=raise_level,
             )
             self._log.warning("raft.restored", backup=plan.entry.backup)
 

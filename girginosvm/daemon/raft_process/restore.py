@@ -1,12 +1,12 @@
 """The Raft process's part of ``restore``: the first entries after a database came out of an archive.
 
-They are applied before the agent can connect, so the old rows never drive a host. Both can be repeated, and the plan is
+They are applied before the agent can connect, so the old rows never drive a host. All can be repeated, and the plan is
 deleted last: the next start completes an interrupted restore.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -14,21 +14,26 @@ import msgspec
 
 from girginosvm.core import codec, feature_levels
 from girginosvm.core.access import Actor
+from girginosvm.core.action import Command
 from girginosvm.core.errors import HostError, problem_from_body
 from girginosvm.core.failpoints import failpoint
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.center_backup.reports import RecordRestore
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.cluster_restore.origin import KeepArchivedSettings, RecordOrigin
+from girginosvm.state.saved_settings import Settings
 
 PLAN_FILE: Final = "restore"
 
 
 class RestorePlan(msgspec.Struct, frozen=True):
-    """The content of ``raft/restore``: the first entry, and who has asked for it."""
+    """The content of ``raft/restore``: the first entry, who has asked for it, and what follows at the newest level."""
 
     entry: RestoreCluster
     actor: Actor
+    origin: RecordOrigin | None = None
+    settings: dict[str, Settings] = {}
 
 
 def load_plan(directory: Path) -> RestorePlan | None:
@@ -49,9 +54,14 @@ async def complete_restore(
     new_request_id: Callable[[], str],
     *,
     level: int,
+    raise_level: Callable[[], Awaitable[int]],
 ) -> None:
-    """Propose the entries at the feature level of the archive, and delete the plan."""
-    for command in (plan.entry, RecordRestore()):
+    """Propose the entries, and delete the plan. ``raise_level`` returns the level that the node has reached.
+
+    The first entries have the feature level of the archive, since its old nodes hold the level down until then.
+    """
+
+    async def run(command: Command, level: int) -> None:
         failpoint("restore.entry:before")
         versioned = feature_levels.encode_for_level(command, level)
         envelope = codec.Envelope(
@@ -67,7 +77,30 @@ async def complete_restore(
         if outcome.problem is not None:
             raise problem_from_body(outcome.problem)
         failpoint("restore.entry:after")
+
+    await run(plan.entry, level)
+    await run(RecordRestore(), level)
+    level = await raise_level()
+    # A real recovery goes on at the old level. A rehearsal must not start without its entry.
+    if plan.origin is not None and (
+        plan.origin.rehearsal or feature_levels.newest_version(RecordOrigin.action.levels, level)
+    ):
+        for command in (plan.origin, *_in_entries(plan.settings)):
+            await run(command, level)
     failpoint("restore.recorded:before")
     (directory / PLAN_FILE).unlink()
     fsync_path(directory)
     failpoint("restore.recorded:after")
+
+
+def _in_entries(settings: dict[str, Settings]) -> Iterator[KeepArchivedSettings]:
+    part: dict[str, Settings] = {}
+    part_bytes = 0
+    for vm, rows in settings.items():
+        size = len(codec.encode({vm: rows}))
+        if part and part_bytes + size > codec.MAX_COMMAND_BYTES // 2:
+            yield KeepArchivedSettings(settings=part)
+            part, part_bytes = {}, 0
+        part[vm], part_bytes = rows, part_bytes + size
+    if part:
+        yield KeepArchivedSettings(settings=part)

@@ -27,6 +27,7 @@ from girginosvm.features.access.center.certificate_commands import RemindOfCerti
 from girginosvm.features.access.center.certificates import CenterCertificate, OrderPlan
 from girginosvm.features.access.center.service import list_centers
 from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.raft.status import Status
 from girginosvm.state.reader import Reader
@@ -77,7 +78,8 @@ class CertificateOrderReconciler:
 
         def load(reader: Reader) -> tuple[OrderPlan | None, CenterCertificate | None, int]:
             now_ms = self._log_clock.now_ms(reader.log_time_ms)
-            return certificates.get_order_plan(reader), certificates.get_certificate(reader), now_ms
+            plan = None if is_rehearsal(reader) else certificates.get_order_plan(reader)  # the names are its original's
+            return plan, certificates.get_certificate(reader), now_ms
 
         plan: OrderPlan | None
         certificate: CenterCertificate | None

@@ -25,3 +25,8 @@ def restored_at_index(db: Database) -> int:
 def present_line(db: Database) -> int:
     """Return the line of the cluster, which its backups name: the second of its last restore, or 0 for the original."""
     return restored_at_ms(db) // 1000
+
+
+def is_rehearsal(db: Database) -> bool:
+    """Return whether the cluster was restored for practice. It then sends nothing in the name of its original."""
+    return db.has_table("rehearsal") and db.one("SELECT 1 FROM rehearsal") is not None

@@ -51,6 +51,9 @@ LEFT_OUT = {
         "ReserveAddress",
         "ReleaseAddress",
     },
+    "they only begin scans, restore tests and restores, as the walk does itself; see test_second_site.py": {
+        *("second_site", "RestoreVms", "ContinueRestores"),
+    },
     "it only requests and deletes backups, as the walk does itself": {"backup_policy"},
     "alerts only tell of what is in the database": {"alert"},
     "it only refuses commands; the walk checks the use that it counts": {"quota"},

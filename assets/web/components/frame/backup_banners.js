@@ -1,13 +1,18 @@
-// Banners above every page of an administrator: a restore of the center, or the recovery key, is not confirmed yet.
+// Banners above every page of an administrator: a rehearsal, or a restore or a recovery key that is not confirmed.
 import { t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { rowsOf, watch } from "../../store.js";
 import { h, shape } from "../dom.js";
 
-// By the page that ends each.
+// By the page that ends each, unless it has a `page`.
 const BANNERS = {
-  restored: { list: "restoreState", permission: "restore.read", isOpen: (row) => row.state === "unconfirmed" },
+  rehearsal: { list: "restoreState", permission: "restore.read", isOpen: (row) => row.rehearsal, page: "restored" },
+  restored: {
+    list: "restoreState",
+    permission: "restore.read",
+    isOpen: (row) => row.state === "unconfirmed" && !row.rehearsal,
+  },
   key: {
     list: "recoveryKeys",
     permission: "recoverykey.read",
@@ -16,7 +21,7 @@ const BANNERS = {
 };
 
 function banner(page) {
-  const link = h("a", { class: "link", href: to("backups", page) }, t(`backups.banner.${page}.open`));
+  const link = h("a", { class: "link", href: to("backups", BANNERS[page].page ?? page) }, t(`backups.banner.${page}.open`));
   const text = h("p", {}, h("b", {}, t(`backups.banner.${page}`)), ` ${t(`backups.banner.${page}.say`)} `, link);
   return h("div", { class: "status-note attn" }, shape("attn"), text);
 }

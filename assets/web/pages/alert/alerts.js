@@ -31,6 +31,7 @@ function addressOf({ resource, object, node, rule }) {
   if (resource === "project") return to("customers", "projects");
   if (resource === "rack") return to("racks", object);
   if (resource === "backup-policy") return to("backups", "policies");
+  if (resource === "destination" && object.includes("/")) return to("backups", "site");
   if (resource === "update") return to("updates");
   if (resource === "channel") return to("alerts", "channels");
   if (resource === "destination") return to("backups", "destinations");

@@ -11,6 +11,7 @@ const TABS = {
   destinations: "destination.read",
   center: "backup.read",
   deleted: "vmbackup.read",
+  site: "secondsite.read",
   key: "recoverykey.read",
 };
 

@@ -3,6 +3,7 @@ import { replaceKeepingFocus, section } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { keyedDialog } from "../../components/forms/keyed_dialog.js";
 import { detail, line, tag } from "../../components/lists/entry_lines.js";
+import { stateMark } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
 import { dateTime, findText, number, t } from "../../i18n.js";
@@ -10,6 +11,7 @@ import { to } from "../../router.js";
 import { loadState, rowsOf, watch } from "../../store.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { backupPage } from "./backup_frame.js";
+import { restoreAllButton } from "./restore_all.js";
 
 const vmLink = (vm) => h("a", { href: to("machines", vm.id) }, vm.name);
 const onNode = (node) => node && t("on-node", { node });
@@ -17,7 +19,7 @@ const onNode = (node) => node && t("on-node", { node });
 const missingLine = (vm) =>
   line(
     vm.name,
-    [],
+    vm.other_line && stateMark("attention", t("restored.other-line")),
     detail(
       vm.project,
       onNode(vm.node),
@@ -47,10 +49,10 @@ const settingLine = ({ kind, name, node }) =>
 const loginLine = ({ name, role }) => line(name, tag(t(`role.${role}`)), []);
 
 /** A list with what to do about it; nothing if it is empty. `count`: how many there are, also beyond `lines`. */
-function part(name, lines, count = lines.length) {
+function part(name, lines, count = lines.length, button = "") {
   if (!count) return "";
   const title = t(`restored.${name}`);
-  const element = section(`${title} (${number(count)})`, lines);
+  const element = section(`${title} (${number(count)})`, lines, "", button);
   element.firstChild.after(h("p", { class: "secondary small pad" }, t(`restored.${name}.say`)));
   if (count > lines.length)
     element.append(h("p", { class: "muted small pad" }, t("restored.more", { n: number(count - lines.length) })));
@@ -88,12 +90,14 @@ const parts = (status) => [
     "nodes",
     status.absent_nodes.map((name) => line(name, [], [])),
   ),
-  part("missing", status.missing.map(missingLine), status.vms_missing),
+  part("missing", status.missing.map(missingLine), status.vms_missing, restoreAllButton(status.vms_missing)),
   part("changed", status.changed.map(changedLine), status.vms_changed),
   part("stopped", status.stopped.map(stoppedLine), status.vms_stopped),
   part("settings", status.settings.map(settingLine)),
   part("users", status.users.map(loginLine)),
   part("tokens", status.tokens.map(loginLine)),
+  part("tenants", status.tenants.map(loginLine)),
+  part("tenant-tokens", status.tenant_tokens.map(loginLine)),
 ];
 
 function restoreStatus() {

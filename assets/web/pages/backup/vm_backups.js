@@ -70,6 +70,7 @@ function backupDetails(backup) {
   const isAboutIt = ({ id, subject_id: subject }) => id === backup.operation || subject === backup.id;
   return [
     runningOperations(isAboutIt).map(workNote),
+    backup.other_line && statusNote("attn", t("backup.other-line"), t("backup.other-line.say", backup)),
     backup.damage && statusNote("fault", t("backup.damaged"), causeText(backup.damage)),
     h(
       "dl",

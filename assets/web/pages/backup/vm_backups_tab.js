@@ -20,6 +20,7 @@ const backupLine = (backup) =>
       backup.state !== "complete" && stateMark(backup.state),
       backup.protected && tag(t("backup.protected")),
       Boolean(backup.copy_of) && tag(t("backup.copy")),
+      backup.other_line && stateMark("attention", t("backup.other-line")),
     ],
     [
       detail(

@@ -68,6 +68,7 @@ def _write_and_read_back(job: archives.WriteArchive, file: Path) -> archives.Wri
         log_index=position.index,
         key=key_id(job.key),
         daily=job.daily,
+        line_s=job.line_s,
     )
     write_archive(file, manifest, files, database, key=job.key, scratch=scratch)
     _drop_from_cache(file)

@@ -7,6 +7,7 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.batch import restores
 from girginosvm.features.backup.check.service import cancel_check
 from girginosvm.features.backup.copies.service import cancel_copy
 from girginosvm.features.backup.vm_backup import runs as backup_runs
@@ -53,7 +54,7 @@ class CancelOperation(Command, frozen=True, kw_only=True):
             raise NotFound("operation-missing", phrase("there is no operation {operation}", operation=self.operation))
         kind, name = row.kind, row.subject_name
         parts = _running_parts(tx, row.id) if row.resource == "batch" else [row]
-        if not sum(_cancel(tx, part) for part in parts):
+        if not restores.give_up(tx, row.id) + sum(_cancel(tx, part) for part in parts):
             if row.state != "running":
                 raise Conflict(
                     "not-cancellable", phrase("operation {kind} of {name} has ended already", kind=kind, name=name)

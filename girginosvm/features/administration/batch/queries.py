@@ -8,6 +8,7 @@ from girginosvm.core.action import Query, action
 from girginosvm.core.errors import ErrorInfo, NotFound, ProblemBody
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.features.cluster.operation.queries import shown_problem
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -15,7 +16,8 @@ from girginosvm.state.sqlite import Row
 
 class BatchResult(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: running, done or failed. ``operation``: that of this VM; empty if the request was refused for it.
-    ``refusal`` is then the error that a request for this VM alone would have got."""
+    ``refusal`` is then the error that a request for this VM alone would have got. ``remarks``: what a restored VM
+    lacks, or has in another way than before."""
 
     vm: str
     name: str
@@ -24,6 +26,7 @@ class BatchResult(msgspec.Struct, frozen=True, kw_only=True):
     operation: str
     problem: ErrorInfo | None
     refusal: ProblemBody | None
+    remarks: list[str] = []
 
 
 class BatchResults(msgspec.Struct, frozen=True):
@@ -32,7 +35,20 @@ class BatchResults(msgspec.Struct, frozen=True):
     items: list[BatchResult]
 
 
-def _to_response(row: Row) -> BatchResult:
+def _remarks(reader: Reader, batch: str) -> dict[str, list[str]]:
+    """Return the remarks of the restores in a batch by VM. They are events of the entry that has begun each."""
+    remarks: dict[str, list[str]] = {}
+    for row in reader.all(
+        "SELECT r.vm, e.text FROM batch_result r CROSS JOIN operation o ON o.id = r.operation "
+        "CROSS JOIN event e ON e.log_index = o.created_index AND +e.subject_id = r.vm AND +e.kind = 'vm.return-remark' "
+        "WHERE r.batch = ? AND o.kind = 'vm.restore' ORDER BY e.log_index, e.n",
+        (batch,),
+    ):
+        remarks.setdefault(row["vm"], []).append(decode_text(row["text"], "event.vm.return-remark"))
+    return remarks
+
+
+def _to_response(row: Row, remarks: list[str]) -> BatchResult:
     return BatchResult(
         vm=row["vm"],
         name=row["name"],
@@ -41,6 +57,7 @@ def _to_response(row: Row) -> BatchResult:
         operation=row["operation"],
         problem=ErrorInfo(row["problem_code"], shown_problem(row["problem"])) if row["problem_code"] else None,
         refusal=msgspec.json.decode(row["refusal"], type=ProblemBody) if row["refusal"] else None,
+        remarks=remarks,
     )
 
 
@@ -66,4 +83,5 @@ class ListBatchResults(Query, frozen=True, kw_only=True):
             "WHERE batch = ? ORDER BY n",
             (self.operation,),
         )
-        return BatchResults([_to_response(row) for row in rows])
+        remarks = _remarks(reader, self.operation)
+        return BatchResults([_to_response(row, remarks.get(row["vm"], [])) for row in rows])

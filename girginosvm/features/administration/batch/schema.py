@@ -1,6 +1,7 @@
 """The table of the results of batches.
 
-Triggers end the operation of a batch with that of its last VM, whichever command ends that one.
+Triggers end the operation of a batch with that of its last VM, whichever command ends that one. ``batch_restore`` has
+the restores of all VMs in which those from ``position`` on have not begun.
 """
 
 from typing import Final
@@ -35,5 +36,14 @@ CREATE TRIGGER batch_deleted AFTER DELETE ON operation WHEN old.noun = 'batch' B
 END;
 """,
         level=2,
+    ),
+    SchemaChange(
+        2,
+        """
+CREATE TABLE batch_restore (
+  batch TEXT PRIMARY KEY, position INTEGER NOT NULL, options TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+""",
+        level=4,
     ),
 )

@@ -10,9 +10,10 @@ from girginosvm.features.backup.center_backup import commands, reports, requests
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
     from girginosvm.features.backup.center_backup.daily import DailyBackupReconciler  # only the agent needs them
+    from girginosvm.features.backup.center_backup.presence import ArchivePresenceReconciler
     from girginosvm.features.backup.center_backup.reconciler import CenterBackupReconciler
 
-    return CenterBackupReconciler(context), DailyBackupReconciler(context)
+    return CenterBackupReconciler(context), DailyBackupReconciler(context), ArchivePresenceReconciler(context)
 
 
 def _handlers() -> dict[Any, Any]:
@@ -32,6 +33,7 @@ MANIFEST: Final = Feature(
         commands.RemoveCenterBackup,
         reports.ReportCenterBackup,
         reports.ReportLocalArchives,
+        reports.ReportMissingArchives,
         reports.RecordRestore,
     ),
     schema=schema.CHANGES,
@@ -60,6 +62,7 @@ MANIFEST: Final = Feature(
         "backup.rm-asked": "the deletion of the backup {name} of the center was requested",
         "backup.created": "the center was backed up as {name}",
         "backup.found": "the node has the backup {name} of the center",
+        "backup.missing": "the destination no longer has the backup {name} of the center as it was written",
         "backup.failed": "the backup {name} of the center failed: {why}",
         "backup.deleted": "the backup {name} of the center was deleted",
         "backup.not-deleted": "the backup {name} of the center could not be deleted: {why}",

@@ -8,15 +8,17 @@ from typing import Any, Final
 
 from girginosvm.core.access import Actor
 from girginosvm.core.backup import archives
-from girginosvm.core.errors import NotFound
+from girginosvm.core.errors import NotFound, SafetyCheckFailed
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.center_backup import local_files, requests
 from girginosvm.features.backup.center_backup.commands import backup_missing
 from girginosvm.features.backup.center_backup.records import select_backups
 from girginosvm.features.backup.center_backup.responses import CenterBackup, CenterBackups, DownloadedBackup
+from girginosvm.features.backup.cluster_restore.lines import line_name
 from girginosvm.features.backup.destination.service import load_destination
 from girginosvm.features.cluster.node.service import node_names
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.restore_pause import present_line
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 
@@ -43,6 +45,18 @@ async def download_backup(
     archive = next((archive for archive in stored if archive.name == request.name), None)
     if archive is None:
         raise backup_missing(request.name)
+    line_s = archives.line_in_name(archive.name)
+    is_own = (archive.cluster, line_s) == (context.cluster, await context.read(present_line))
+    if (archive.cluster, line_s) in _overlapping(stored) and not (request.overlapping or is_own):
+        raise SafetyCheckFailed(
+            "backup-other-line",
+            phrase(
+                "{name} may be that of a rehearsal: its line began at {time}, and an older one has written later",
+                name=archive.name,
+                time=line_name(line_s),
+            ),
+            hint=phrase("choose an archive of the older line, or take this one with --overlapping"),
+        )
     root = context.settings.root
     async with local_files.scratch_directory(context.settings) as scratch:
         job = archives.DownloadArchive(root=root, scratch=str(scratch), destination=destination, archive=archive)
@@ -82,6 +96,7 @@ async def _known(context: NodeContext) -> list[CenterBackup]:
                 cluster=row.cluster or context.cluster,
                 daily=row.daily,
                 release=row.release,
+                line=line_name(archives.line_in_name(row.name)) if row.destination else "",
             )
             for row in select_backups(reader, "NOT (node = ? AND destination = '' AND state = 'ready')", context.node)
         ]
@@ -109,26 +124,34 @@ async def _on_destination(context: NodeContext, destination: str) -> list[Center
     async with context.workers.listing_slots:
         stored = await context.workers.run(archives.ListArchives(destination=spec))
     rows = await context.read(lambda reader: select_backups(reader, "destination = ?", destination))
-    states = {row.name: row.state for row in rows}
+    states, overlapping = {row.name: row.state for row in rows}, _overlapping(stored)
     return [
         CenterBackup(
             name=archive.name,
-            taken_at=_time_in_name(archive.name),
+            taken_at=rfc3339(_time_in_name(archive.name)),
             state=states.get(archive.name, "ready"),
             size_bytes=archive.size_bytes,
             destination=spec.name,
             cluster=archive.cluster,
+            line=line_name(archives.line_in_name(archive.name)),
+            overlaps=(archive.cluster, archives.line_in_name(archive.name)) in overlapping,
         )
         for archive in stored
     ]
 
 
-def _time_in_name(name: str) -> str:
+def _overlapping(stored: list[archives.StoredArchive]) -> set[tuple[str, int]]:
+    return archives.overlapping_lines(
+        (archive.cluster, archives.line_in_name(archive.name), _time_in_name(archive.name)) for archive in stored
+    )
+
+
+def _time_in_name(name: str) -> int:
     digits = "".join(filter(str.isdigit, name))[:14].ljust(14, "0")
     try:
-        return rfc3339(1000 * int(datetime.strptime(digits, "%Y%m%d%H%M%S").replace(tzinfo=UTC).timestamp()))
+        return 1000 * int(datetime.strptime(digits, "%Y%m%d%H%M%S").replace(tzinfo=UTC).timestamp())
     except ValueError:
-        return rfc3339(0)
+        return 0
 
 
 def _local_path(context: NodeContext, name: str) -> str:

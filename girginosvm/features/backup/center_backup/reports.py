@@ -10,6 +10,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.center_backup import service
 from girginosvm.features.backup.center_backup.records import StoredBackup, select_backups
+from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.cluster.membership.service import forget_credentials
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.cluster.operation import service as operations
@@ -117,6 +118,30 @@ class ReportLocalArchives(Command, frozen=True, kw_only=True):
                 _store_facts(tx, backup.id, facts)
         for backup in known.values():
             tx.execute("DELETE FROM center_backup WHERE id = ? AND state = 'ready'", (backup.id,))
+        return {"recorded": True}
+
+
+@action(
+    "POST /v1/backups/missing",
+    permission="backup.report",
+    summary="Report archives that their destination no longer has",
+    audit="report missing backups of the center",
+    response=Answer,
+    levels=(4,),
+)
+class ReportMissingArchives(Command, frozen=True, kw_only=True):
+    """They leave the list. So does an archive whose file has another size."""
+
+    node: Annotated[str, field("Member ID of the node.", max_length=64)]
+    backups: Annotated[tuple[str, ...], field("IDs of the backups.", max_length=MAX_REPORTED)]
+
+    def apply(self, tx: Tx) -> Answer:
+        require_own_node(tx, self.node)
+        for missing in self.backups:
+            for backup in select_backups(tx, "id = ? AND state = 'ready' AND destination <> ''", missing):
+                deleted.hold_key(tx, tx.value("SELECT key FROM center_backup WHERE id = ?", (backup.id,)))
+                tx.execute("DELETE FROM center_backup WHERE id = ?", (backup.id,))
+                tx.event("backup.missing", service.RESOURCE, backup.id, event_text("backup.missing", name=backup.name))
         return {"recorded": True}
 
 

@@ -57,6 +57,9 @@ class DownloadCenterBackup(AgentRequest, frozen=True, kw_only=True):
     destination: Annotated[
         str, field("Where the archive is; empty: where `backup list` shows it.", resource="destination", max_length=63)
     ] = ""
+    overlapping: Annotated[
+        bool, field("Also an archive whose line has run beside an older one, as a rehearsal does.")
+    ] = False
 
 
 @action(
@@ -70,6 +73,7 @@ class DownloadCenterBackup(AgentRequest, frozen=True, kw_only=True):
     examples=(
         "girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --dry-run",
         "girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key",
+        "girginosvm-center restore /var/backups/center-2026-05-18.tar.zst --key-file /root/recovery.key --rehearsal",
     ),
 )
 class RestoreCenter(AgentRequest, frozen=True, kw_only=True):
@@ -89,4 +93,7 @@ class RestoreCenter(AgentRequest, frozen=True, kw_only=True):
         ),
     ] = ""
     replace_cluster: Annotated[bool, field("Restore although a cluster with a quorum is running.")] = False
+    rehearsal: Annotated[
+        bool, field("For practice, while the original runs: its destinations are read-only, and nothing is sent.")
+    ] = False
     confirm: Annotated[bool, field("Confirm the restore. Without it, the node only shows what it would do.")] = False

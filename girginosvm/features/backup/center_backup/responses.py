@@ -8,7 +8,9 @@ import msgspec
 class CenterBackup(msgspec.Struct, frozen=True, kw_only=True):
     """An archive is on ``destination``, or else in the file ``path`` on ``node``.
 
-    ``cluster`` is the ID of the cluster that it restores. ``daily``: a node has made it by itself.
+    ``cluster`` is the ID of the cluster that it restores. ``daily``: a node has made it by itself. ``line``:
+    `original`, or the time of the restore that its cluster came from; only for an archive at a destination.
+    ``overlaps``: an older line has still written there after that restore, so this one may be a rehearsal.
     """
 
     name: str
@@ -21,6 +23,8 @@ class CenterBackup(msgspec.Struct, frozen=True, kw_only=True):
     cluster: str
     daily: bool = False
     release: str = ""
+    line: str = ""
+    overlaps: bool = False
 
 
 class CenterBackups(msgspec.Struct, frozen=True):
@@ -47,9 +51,10 @@ class DownloadedBackup(msgspec.Struct, frozen=True):
 class CenterRestore(msgspec.Struct, frozen=True, kw_only=True):
     """What an archive has, and what its restore does to this node.
 
-    ``users`` and ``tokens`` work after the restore. ``own_vms``: the VMs on this host, which it keeps. ``refused``: why
-    the restore would be refused. ``member`` is the node's new ID, and ``old_state`` the directory with its state from
-    before; both are empty after a dry run.
+    ``users``, ``tokens``, ``tenants`` and ``tenant_tokens`` work after the restore. ``line``: `original`, or the time
+    of the restore that the archive's cluster came from. ``own_vms``: the VMs on this host, which it keeps. ``refused``:
+    why the restore would be refused. ``member`` is the node's new ID, and ``old_state`` the directory with its state
+    from before; both are empty after a dry run.
     """
 
     done: bool = False
@@ -62,6 +67,10 @@ class CenterRestore(msgspec.Struct, frozen=True, kw_only=True):
     vms: int
     users: list[str]
     tokens: list[str]
+    tenants: list[str] = []
+    tenant_tokens: list[str] = []
+    line: str = ""
+    rehearsal: bool = False
     own_vms: int
     refused: str = ""
     member: str = ""

@@ -11,8 +11,9 @@ from girginosvm.features.backup.destination.records import find_destination
 from girginosvm.features.backup.destination.service import may_write, require_writable
 from girginosvm.features.cluster.membership.service import membership_of
 from girginosvm.features.cluster.operation import service as operations
-from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.shared.restore_pause import is_paused, present_line
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 RESOURCE: Final = "backup"
 CREATION: Final = 1  # the generations of a backup's operations
@@ -28,13 +29,18 @@ def request_center_backup(tx: Tx, *, node: str, destination: str = "", policy: s
     if find_destination(tx, destination):
         require_writable(tx, destination)
     backup = tx.new_id()
-    name = archive_name(tx.log_time_ms, backup)
+    name = archive_name(tx.log_time_ms, backup, _line_for_name(tx))
     operation = operations.start(
         tx, kind="backup.run", resource=RESOURCE, subject_id=backup, name=name, node=node, generation=CREATION
     )
     return insert_backup(
         tx, backup, name, node, destination=destination, policy=policy, keep=keep, state="running", operation=operation
     )
+
+
+@since(level=4, before=lambda tx: 0)
+def _line_for_name(tx: Tx) -> int:
+    return present_line(tx)
 
 
 def insert_backup(tx: Tx, backup: str, name: str, node: str, **columns: str | int) -> StoredBackup:
@@ -85,6 +91,18 @@ def apply_retention(tx: Tx, newest: StoredBackup) -> None:
         others = [row for row in backups_of_policy(tx, newest.policy, newest.destination) if row.id != newest.id]
         for backup in others[newest.keep - 1 :]:
             remove_center_backup(tx, backup)
+
+
+@since(level=4)
+def remove_replaced(tx: Tx, newest: str, since_ms: int) -> None:
+    """Delete the archives that a policy has written since that time, before the one with the ID ``newest``."""
+    condition = (
+        "state = 'ready' AND (policy, destination) = (SELECT policy, destination FROM center_backup WHERE id = ?1) "
+        "AND created_index < (SELECT created_index FROM center_backup WHERE id = ?1) "
+        "AND (SELECT created_at_ms FROM operation o WHERE o.id = operation) >= CAST(?2 AS INTEGER)"
+    )
+    for backup in select_backups(tx, condition, newest, str(since_ms)):
+        remove_center_backup(tx, backup)
 
 
 def forget_node(tx: Tx, node: str) -> None:

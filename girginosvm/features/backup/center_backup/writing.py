@@ -7,6 +7,7 @@ from girginosvm.features.backup.center_backup import local_files
 from girginosvm.features.backup.center_backup.reports import ArchiveFacts
 from girginosvm.features.backup.destination.service import ensure_key, load_destination
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.restore_pause import present_line
 
 
 async def write_archive(
@@ -28,6 +29,7 @@ async def write_archive(
             created_at_ms=context.clock.wall_ms(),
             daily=daily,
             key=key.text,
+            line_s=await context.read(present_line),
             destination=spec,
         )
         written = await context.workers.run(job, operation=operation)

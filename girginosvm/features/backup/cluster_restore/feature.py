@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.backup.cluster_restore import commands, confirmation, copies, queries, schema
+from girginosvm.features.backup.cluster_restore import commands, confirmation, copies, origin, queries, schema
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -17,6 +17,8 @@ MANIFEST: Final = Feature(
     name="cluster_restore",
     actions=(
         commands.RestoreCluster,
+        origin.RecordOrigin,
+        origin.KeepArchivedSettings,
         queries.ShowRestore,
         confirmation.ConfirmRestore,
         copies.ReturnCopy,
@@ -32,6 +34,7 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     event_messages={
         "cluster.restored": "the center was restored from the backup {backup} of {time}; VMs in it: {count}",
+        "cluster.rehearsal": "this cluster is a rehearsal: its destinations are read-only, and it sends no alerts",
         "cluster.restore-confirmed": "the restore was confirmed; VMs started: {started}, still missing: {missing}",
         "vm.copy-returned": "the copy of the disks of VM {name} on {node} is its second copy again",
         "vm.brought-twice": "VM {name} was on two hosts: it stays on {node}, and its disks on {other} are retained",

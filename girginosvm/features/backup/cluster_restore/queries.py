@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import field
 from girginosvm.features.backup.cluster_restore.doubts import find_doubts
+from girginosvm.features.backup.cluster_restore.lines import Lines, line_name
 from girginosvm.features.backup.cluster_restore.responses import (
     ChangedVm,
     DifferingSetting,
@@ -17,6 +18,7 @@ from girginosvm.features.backup.cluster_restore.responses import (
     StoppedVm,
     WorkingLogin,
 )
+from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
@@ -35,14 +37,17 @@ _STOPPED: Final = """SELECT vm.name, vm.project, ifnull(node.name, vm.node) AS n
   ORDER BY vm.name, vm.id"""
 _MISSING: Final = """SELECT e.name, e.project, e.node_name AS node, e.vm AS id, e.was_deleted,
   (SELECT min(node.name) FROM node JOIN vm_foreign f ON f.node = node.id AND f.id = e.vm) AS domain_on,
-  (SELECT min(node.name) FROM waiting_copy c JOIN node ON node.id = c.node WHERE c.vm = e.vm) AS copy_on,
-  b.id AS backup, b.taken_at_ms
-  FROM expected_vm e LEFT JOIN vm_backup b ON b.id = (SELECT id FROM vm_backup WHERE vm = e.vm AND damage = ''
-    AND deleter = '' ORDER BY taken_at_ms DESC, id DESC LIMIT 1)
-  WHERE e.state = 'missing' ORDER BY e.name, e.project, e.vm LIMIT ?"""
+  (SELECT min(node.name) FROM waiting_copy c JOIN node ON node.id = c.node WHERE c.vm = e.vm) AS copy_on
+  FROM expected_vm e WHERE e.state = 'missing' ORDER BY e.name, e.project, e.vm LIMIT ?"""
 _USERS: Final = "SELECT email AS name, role FROM user WHERE NOT disabled AND created_index < ? ORDER BY email"
 _TOKENS: Final = """SELECT name, role FROM token WHERE created_index < ? AND revoked_at_ms IS NULL
   AND ifnull(expires_at_ms > ?, 1) ORDER BY name"""
+# The users of customers, and their API tokens. The parameters are as above.
+TENANTS: Final = """SELECT c.name || '/' || u.email AS name, u.role FROM tenant_user u
+  JOIN customer c ON c.id = u.customer WHERE NOT u.is_locked AND u.created_index < ? ORDER BY 1"""
+TENANT_TOKENS: Final = """SELECT c.name || '/' || u.email || '/' || t.name AS name, t.role FROM tenant_token t
+  JOIN tenant_user u ON u.id = t.user JOIN customer c ON c.id = u.customer
+  WHERE NOT u.is_locked AND t.created_index < ? AND ifnull(t.expires_at_ms > ?, 1) ORDER BY 1"""
 
 
 class _Restore(Record, frozen=True, kw_only=True):
@@ -61,8 +66,6 @@ class _MissingRow(Record, frozen=True, kw_only=True):
     was_deleted: bool
     domain_on: str | None
     copy_on: str | None
-    backup: str | None
-    taken_at_ms: int | None
 
 
 def count_missing(db: Database) -> int:
@@ -95,6 +98,7 @@ class ShowRestore(Query, frozen=True, kw_only=True):
         changed = reader.all(f"{_CHANGED} ORDER BY name, id LIMIT ?", (self.limit,))
         notes = reader.all("SELECT kind, name, node_name AS node FROM restore_note ORDER BY kind, name, node_name")
         logins, stopped = tuple[WorkingLogin, ...], _stopped_vms(reader)
+        lines, index = Lines(reader), restore.created_index
         return RestoreStatus(
             state="confirmed" if restore.confirmed_at_ms else "unconfirmed",
             backup=restore.backup,
@@ -106,16 +110,20 @@ class ShowRestore(Query, frozen=True, kw_only=True):
             vms_missing=count_missing(reader),
             vms_changed=reader.value(f"SELECT count(*) FROM ({_CHANGED})"),
             vms_stopped=len(stopped),
-            missing=tuple(map(_missing_vm, reader.load(_MissingRow, _MISSING, (self.limit,)))),
+            missing=tuple(_missing_vm(row, lines) for row in reader.load(_MissingRow, _MISSING, (self.limit,))),
             changed=msgspec.convert(changed, tuple[ChangedVm, ...]),
             stopped=tuple(stopped[: self.limit]),
             settings=msgspec.convert(notes, tuple[DifferingSetting, ...]),
             users=msgspec.convert(reader.all(_USERS, (restore.created_index,)), logins),
             tokens=msgspec.convert(reader.all(_TOKENS, (restore.created_index, reader.log_time_ms)), logins),
+            tenants=msgspec.convert(reader.all(TENANTS, (index,)), logins),
+            tenant_tokens=msgspec.convert(reader.all(TENANT_TOKENS, (index, reader.log_time_ms)), logins),
+            rehearsal=is_rehearsal(reader),
         )
 
 
-def _missing_vm(row: _MissingRow) -> MissingVm:
+def _missing_vm(row: _MissingRow, lines: Lines) -> MissingVm:
+    backup, other = lines.newest(row.id)
     found = "unmanaged" if row.domain_on else "copy" if row.copy_on else "was-being-deleted" if row.was_deleted else ""
     return MissingVm(
         name=row.name,
@@ -123,8 +131,9 @@ def _missing_vm(row: _MissingRow) -> MissingVm:
         node=row.node,
         found=found,
         found_on=row.domain_on or row.copy_on or "",
-        backup=row.backup or "",
-        backup_at=rfc3339(row.taken_at_ms) if row.taken_at_ms else None,
+        backup=backup.id if backup else "",
+        backup_at=rfc3339(backup.taken_at_ms) if backup else None,
+        other_line=line_name(other.line_s) if other else "",
         id=row.id,
     )
 

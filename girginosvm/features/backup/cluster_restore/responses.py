@@ -11,7 +11,8 @@ class MissingVm(msgspec.Struct, frozen=True, kw_only=True):
     """A VM of the backup that no host has brought. ``node`` had it then.
 
     ``found``: `unmanaged` if a node has its libvirt domain, `copy` if a node has a copy of its replicated disks,
-    `was-being-deleted`, or empty. ``backup`` is its newest backup without damage that the cluster knows.
+    `was-being-deleted`, or empty. ``backup`` is its newest backup without damage that the cluster knows, and that is of
+    its own line. ``other_line`` names a line that has a newer one: a rehearsal, or a later recovery.
     """
 
     name: str
@@ -21,6 +22,7 @@ class MissingVm(msgspec.Struct, frozen=True, kw_only=True):
     found_on: str
     backup: str
     backup_at: str | None
+    other_line: str = ""
     id: str
 
 
@@ -68,9 +70,11 @@ class DifferingSetting(msgspec.Struct, frozen=True, kw_only=True):
 
 class RestoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     """What the cluster has got back since the last restore of its center. The lists of VMs end at the limit; the
-    numbers are complete. ``absent_nodes`` have neither joined nor been removed."""
+    numbers are complete. ``absent_nodes`` have neither joined nor been removed. ``tenants`` are the users of
+    customers. ``rehearsal``: the cluster was restored for practice."""
 
     state: Literal["never-restored", "unconfirmed", "confirmed"]
+    rehearsal: bool = False
     backup: str = ""
     backup_at: str | None = None
     restored_at: str | None = None
@@ -86,6 +90,8 @@ class RestoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     settings: tuple[DifferingSetting, ...] = ()
     users: tuple[WorkingLogin, ...] = ()
     tokens: tuple[WorkingLogin, ...] = ()
+    tenants: tuple[WorkingLogin, ...] = ()
+    tenant_tokens: tuple[WorkingLogin, ...] = ()
 
 
 class Confirmation(msgspec.Struct, frozen=True, kw_only=True):

@@ -4,6 +4,10 @@
 get device numbers from here on, since hosts that have not joined yet use lower ones. ``restore_note``: settings in
 which a host differed from the backup. ``waiting_copy``: copies of replicated disks whose VM has not returned yet, as a
 ``ReturningCopy`` in JSON.
+
+``rehearsal`` has a row in a cluster that was restored for practice. ``line_ancestor`` has the lines that this cluster
+comes from, each with the time at which its successor began, or 0 for the line of the last archive. ``line_seen`` has
+the newest backup of a VM that each line of a cluster is known to have written.
 """
 
 from typing import Final
@@ -28,5 +32,16 @@ CREATE TABLE waiting_copy (
 CREATE INDEX waiting_copy_node ON waiting_copy (node, vm);
 """,
         level=3,
+    ),
+    SchemaChange(
+        2,
+        """
+CREATE TABLE rehearsal (one INTEGER PRIMARY KEY CHECK (one = 1)) STRICT;
+CREATE TABLE line_ancestor (line_s INTEGER PRIMARY KEY, until_ms INTEGER NOT NULL) STRICT;
+CREATE TABLE line_seen (
+  cluster TEXT NOT NULL, line_s INTEGER NOT NULL, last_ms INTEGER NOT NULL, PRIMARY KEY (cluster, line_s)
+) STRICT, WITHOUT ROWID;
+""",
+        level=4,
     ),
 )

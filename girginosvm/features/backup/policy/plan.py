@@ -67,12 +67,17 @@ def _window_steps(db: Database, policy: Policy, node: str, now_ms: int, *, delay
         missing = selection.count_vms(db, selection.remaining(policy))
         yield CloseBackupWindow(policy=policy.name, node=node, opened_ms=policy.opened_ms, missing_vms=missing)
     elif policy.is_open(now_ms) and policy.opened_ms <= turn_ms and selection.is_center_due(db, policy, turn_ms):
-        yield AttemptPolicyBackup(policy=policy.name, node=node, vm=CENTER)
+        # The archive is written when the window opens, and again when its VMs are done.
+        is_first = selection.lacks_center_backup(db, policy, policy.opened_ms)
+        if is_first or (not delay_ms and selection.has_tried_all(db, policy)):
+            yield AttemptPolicyBackup(policy=policy.name, node=node, vm=CENTER)
 
 
 def _is_complete(db: Database, policy: Policy) -> bool:
     if db.one("SELECT 1 FROM backup_run WHERE policy = ? LIMIT 1", (policy.name,)):
         return False  # this spares the search through all VMs for most of the window
+    if selection.has_outdated_archive(db, policy):
+        return False
     missing = selection.remaining(policy)
     return not selection.lacks_center_backup(db, policy, policy.opened_ms) and not db.one(
         f"SELECT 1 FROM vm WHERE {missing.sql} LIMIT 1", missing.values

@@ -10,6 +10,7 @@ from girginosvm.features.backup.policy.records import CENTER, Policy, Selection
 from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
 from girginosvm.features.shared import activity
 from girginosvm.state.records import Database
+from girginosvm.state.versions import since
 
 FIRST_PAUSE_MS: Final = 5 * 60_000
 LONGEST_PAUSE_MS: Final = 60 * 60_000
@@ -119,9 +120,38 @@ def lacks_center_backup(db: Database, policy: Policy, since_ms: int) -> bool:
     )
 
 
+@since(level=4, before=lambda *_: False)
+def has_outdated_archive(db: Database, policy: Policy) -> bool:
+    """Return whether the policy has backed up a VM since its last archive, which so lists backups that are gone."""
+    return policy.settings.selection.center and bool(
+        db.value(
+            "SELECT 1 FROM vm_backup INDEXED BY vm_backup_order WHERE policy = ?1 AND destination = ?2 "
+            "AND created_index > (SELECT max(created_index) FROM center_backup WHERE policy = ?1 AND destination = ?2 "
+            "AND state = 'ready') LIMIT 1",
+            (policy.name, policy.destination),
+        )
+    )
+
+
+def has_tried_all(db: Database, policy: Policy) -> bool:
+    """Return whether each VM on a reachable node has had its attempt in the open window, and its retention."""
+    untried = remaining(policy).also(
+        "vm.node NOT IN (SELECT node FROM node_away) AND NOT EXISTS "
+        "(SELECT 1 FROM backup_attempt a WHERE a.policy = ? AND a.vm = vm.id AND a.at_ms >= ?)",
+        policy.name,
+        policy.opened_ms,
+    )
+    return not db.one(
+        "SELECT 1 FROM backup_attempt a JOIN operation o ON o.id = a.operation WHERE a.policy = ? "
+        "AND o.state <> 'failed' AND a.node NOT IN (SELECT node FROM node_away) LIMIT 1",
+        (policy.name,),
+    ) and not db.one(f"SELECT 1 FROM vm WHERE {untried.sql} LIMIT 1", untried.values)
+
+
 def is_center_due(db: Database, policy: Policy, now_ms: int) -> bool:
     """Return whether an open window can request a backup of the center now. One on an unreachable node has failed."""
-    return lacks_center_backup(db, policy, policy.opened_ms) and not db.one(
+    is_needed = lacks_center_backup(db, policy, policy.opened_ms) or has_outdated_archive(db, policy)
+    return is_needed and not db.one(
         "SELECT 1 FROM backup_attempt a LEFT JOIN operation o ON o.id = a.operation WHERE a.policy = ? AND a.vm = ? "
         "AND (o.state = 'running' AND a.node NOT IN (SELECT node FROM node_away) "
         f"OR a.at_ms >= ? AND NOT {_PAUSE_IS_OVER})",

@@ -187,6 +187,7 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
         if not may_write(tx, policy.destination):
             pass  # it has become read-only since the backup
         elif self.vm == CENTER:
+            center_backups.remove_replaced(tx, attempt["subject_id"], policy.opened_ms)
             _delete_center_backups(tx, policy, attempt["subject_id"])
         else:
             _delete_vm_backups(tx, policy, self.vm, attempt["created_at_ms"])

@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.restore_test.records import had_agent, is_postponed, running_test, store_attempt
 from girginosvm.features.backup.restore_test.task import RestoreTestTask
+from girginosvm.features.backup.second_site.records import find_site
 from girginosvm.features.backup.vm_backup import service as backups
 from girginosvm.features.backup.vm_backup.records import StoredBackup, get_backup
 from girginosvm.features.backup.vm_restore.new_vm import create_vm
@@ -29,7 +30,9 @@ def request_test(tx: Tx, backup: str, timeout_s: int = DEFAULT_TIMEOUT_S) -> bac
     row = backups.get_readable_backup(tx, backup)
     _require_testable(tx, row)
     name = f"restore-test-{row.spec.name[:_NAME_LENGTH]}-{tx.index}"
-    vm, restore, _ = create_vm(tx, row, RestoreRequest(backup=backup, name=name, is_isolated=True))
+    site = find_site(tx, row.destination)
+    request = RestoreRequest(backup=backup, name=name, is_isolated=True, pools=site.settings.pools if site else {})
+    vm, restore, _ = create_vm(tx, row, request)
     task = RestoreTestTask(**asdict(restore), timeout_s=timeout_s, expects_agent=had_agent(tx, row))
     operation = tasks.start_task(tx, vm, task).operation
     store_attempt(tx, row, is_postponed=False)

@@ -10,6 +10,7 @@ from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.cluster_restore.lines import with_lines
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import DestinationRef
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, disk_numbers
@@ -59,7 +60,8 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     empty if no backup policy has made it. ``restore_test``: empty, `passed`, `unconfirmed` if the guest has run
     without a guest agent, or `failed` with a ``restore_test_problem``. A backup is listed once for each destination
     that has it: the further items have the ID of the first one as ``copy_of``. ``excluded_disks``: the numbers of
-    the disks that it has left out."""
+    the disks that it has left out. ``line``: `original`, or the time of the restore that its cluster came from.
+    ``other_line``: it may have the data of a rehearsal."""
 
     id: str
     vm: str
@@ -84,6 +86,8 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     operation: str
     excluded_disks: tuple[int, ...] = ()
     copy_of: str = ""
+    line: str = ""
+    other_line: bool = False
 
 
 class BackupPlace(msgspec.Struct, frozen=True):
@@ -145,7 +149,7 @@ def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> V
     request = msgspec.structs.replace(request, sort=request.sort or "-taken_at")
     sql, indexed = f"SELECT * FROM ({_SQL}) WHERE {condition}", frozenset({"taken_at"})
     rows, cursor = fetch_page(reader, sql, _COLUMNS, request, indexed_fields=indexed, sql_params=values)
-    return VmBackups([_to_response(row) for row in rows], cursor, reader.applied_index)
+    return VmBackups([_to_response(row) for row in with_lines(reader, rows)], cursor, reader.applied_index)
 
 
 @action(
@@ -208,7 +212,10 @@ class ShowVmBackup(Query, frozen=True, kw_only=True):
         listed = reader.one(f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.backup,))
         if listed is None:
             raise NotFound("vm-backup-missing", phrase("there is no backup {backup}", backup=self.backup))
-        values, row = msgspec.structs.asdict(_to_response(listed)), find_backup(reader, self.backup)
+        values, row = (
+            msgspec.structs.asdict(_to_response(*with_lines(reader, [listed]))),
+            find_backup(reader, self.backup),
+        )
         if row is None:
             return VmBackupDetails(**values)
         spec = row.spec

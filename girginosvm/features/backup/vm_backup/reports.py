@@ -17,6 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.access.customer.records import find_project
 from girginosvm.features.access.customer.service import ensure_project, project_for_stranger
+from girginosvm.features.backup.cluster_restore import lines
 from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.backup.deleted.records import find_deleted
 from girginosvm.features.backup.destination.records import get_destination
@@ -91,6 +92,7 @@ def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:
         size_bytes=sum(disk.size_bytes for disk in spec.disks),
         **columns,
     )
+    lines.record_backup(tx, backup.cluster, spec.line_s, backup.taken_at_ms)
     _distrust_before_repair(tx, backup.id)
 
 

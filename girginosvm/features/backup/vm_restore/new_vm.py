@@ -33,6 +33,7 @@ from girginosvm.features.network.network.leases import macs
 from girginosvm.features.network.network.leases.changes import regain_secondary
 from girginosvm.features.network.network.projects import check_project
 from girginosvm.features.network.network.records import Network
+from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected_vms
 from girginosvm.features.vm.schedule.service import insert_schedule
@@ -122,6 +123,8 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
         remarks += _lost_addresses(tx, spec)
         remarks += lost_settings.give_to_restored(tx, vm, spec.settings, backup.taken_at_ms)
         lost_settings.record_remarks(tx, vm, remarks)
+        if spec.nics and is_rehearsal(tx):
+            remarks.append(phrase("it has the addresses of its original: start it only in a network that is cut off"))
     return get_vm(tx, vm), task, remarks
 
 

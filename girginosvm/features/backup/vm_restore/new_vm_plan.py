@@ -82,7 +82,9 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
         remarks.append(
             phrase("its disks were replicated; to have that again: girginosvm ha prepare {name}", name=spec.name)
         )
-    pools = choose_pools(db, spec.disks, {disk.number: request.pool for disk in spec.disks})
+    pools = choose_pools(
+        db, spec.disks, {disk.number: request.pool or _mapped_pool(db, disk, request) for disk in spec.disks}
+    )
     if request.live:
         require_possible(backup, pools.values())
     return NewVmPlan(
@@ -166,6 +168,12 @@ def _require_free_name(db: Reader | Tx, spec: VmSpec, *, returns: bool) -> None:
     expected = find_expected(db, spec.id) if returns else None
     if expected is None or (expected.project, expected.name) != (spec.project, spec.name):
         require_name_not_reserved(db, spec.project, spec.name)
+
+
+def _mapped_pool(db: Reader | Tx, disk: SavedDisk, request: RestoreRequest) -> str:
+    """Return the ID of the pool that replaces that of a disk, or an empty text."""
+    name = request.pools.get(disk.pool, "")
+    return db.value("SELECT id FROM pool WHERE name = ?", (name,)) or name
 
 
 def _choose_networks(db: Reader | Tx, spec: VmSpec, replacements: dict[str, str]) -> dict[SavedNic, Network]:

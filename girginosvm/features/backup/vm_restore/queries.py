@@ -26,7 +26,7 @@ from girginosvm.features.backup.vm_restore.commands import (
 from girginosvm.features.backup.vm_restore.in_place import plan_in_place
 from girginosvm.features.backup.vm_restore.new_vm_plan import placement_inputs, plan_new_vm
 from girginosvm.features.backup.vm_restore.request import Remark, RestoreRequest, as_remarks
-from girginosvm.features.backup.vm_restore.service import damage_remarks
+from girginosvm.features.backup.vm_restore.service import damage_remarks, line_remarks
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool.records import Pool
@@ -115,7 +115,7 @@ def _in_place(reader: Reader, backup: StoredBackup, request: RestoreRequest, pre
         result="replaced",
         node=nodes.node_name(reader, plan.vm.node),
         disks=_disks(plan.pools),
-        remarks=as_remarks((*damage_remarks(backup), lost, *plan.remarks)),
+        remarks=as_remarks((*damage_remarks(backup), *line_remarks(reader, backup), lost, *plan.remarks)),
     )
 
 
@@ -129,7 +129,7 @@ def _new_vm(reader: Reader, backup: StoredBackup, request: RestoreRequest, previ
         node=nodes.node_name(reader, placement.node),
         disks=_disks(plan.pools),
         networks=[network.name for network in plan.networks.values()],
-        remarks=as_remarks((*damage_remarks(backup), *plan.remarks)),
+        remarks=as_remarks((*damage_remarks(backup), *line_remarks(reader, backup), *plan.remarks)),
     )
 
 

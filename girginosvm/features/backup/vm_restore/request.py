@@ -21,7 +21,8 @@ from girginosvm.state.tx import Tx
 
 
 class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """``node`` and ``pool`` are IDs. ``networks`` has the name or ID of the network that replaces one of the backup.
+    """``node`` and ``pool`` are IDs. ``networks`` has the name or ID of the network that replaces one of the backup,
+    and ``pools`` that of a pool.
 
     A VM that ``is_isolated`` is always a copy, and has no interface and no dedicated cores. It suits a test.
     ``disks`` has the numbers of the only disks that a restore in place replaces.
@@ -35,6 +36,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     node: str = ""
     pool: str = ""
     networks: dict[str, str] = {}
+    pools: dict[str, str] = {}
     start: bool = False
     live: bool = False
     is_isolated: bool = False

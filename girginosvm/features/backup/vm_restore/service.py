@@ -6,6 +6,7 @@ from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
+from girginosvm.features.backup.cluster_restore.lines import Lines, other_line_text
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import get_readable_backup
 from girginosvm.features.backup.vm_restore.in_place import book_new_disks
@@ -13,7 +14,9 @@ from girginosvm.features.backup.vm_restore.new_vm import create_vm
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.vm import tasks
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
@@ -24,9 +27,18 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     if lost_settings.is_lost(tx, vm.id) and not request.replace and tx.actor.kind != TENANT_KIND:
         tx.check_changes(ConfirmRestore())  # the return of a lost VM is part of a recovery, which no quota refuses
     tx.event("vm.restore-asked", "vm", vm.id, event_text("vm.restore-asked", name=vm.name, backup=backup.id))
-    return RestoreStarted(vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *remarks]))
+    return RestoreStarted(
+        vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *line_remarks(tx, backup), *remarks])
+    )
 
 
 def damage_remarks(backup: StoredBackup) -> list[Message]:
     """A damaged backup is tried nevertheless: its destination may have been repaired, and every chunk is checked."""
     return [phrase("the backup was found damaged: {reason}", reason=backup.damage)] if backup.damage else []
+
+
+@since(level=4, before=lambda *_: [])
+def line_remarks(db: Database, backup: StoredBackup) -> list[Message]:
+    """Return a remark for the backup of another line. A user who names one gets it."""
+    line_s = backup.spec.line_s
+    return [other_line_text(line_s)] if Lines(db).is_other(backup.cluster, line_s, backup.taken_at_ms) else []

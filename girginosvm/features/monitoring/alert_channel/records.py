@@ -11,6 +11,7 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.monitoring.alert.records import Severity
+from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.state.records import Database, Record
 
 ChannelKind = Literal["email", "webhook", "heartbeat"]
@@ -159,6 +160,11 @@ def get_channel(db: Database, channel: str) -> StoredChannel:
 def all_channels(db: Database) -> list[StoredChannel]:
     """Return all channels, by name."""
     return db.load(StoredChannel, "SELECT * FROM alert_channel ORDER BY name")
+
+
+def channels_in_use(db: Database) -> list[StoredChannel]:
+    """Return the channels that get messages: none in a rehearsal, whose receivers would take it for its original."""
+    return [] if is_rehearsal(db) else all_channels(db)
 
 
 def pending_deliveries(db: Database, channel: str, topic: Topic) -> list[StoredDelivery]:

@@ -294,6 +294,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     # A rack or device, and the VMs that lose both copies with it. None: no VM has both of its nodes in racks.
     shared_risks: tuple[tuple[str, tuple[str, ...]], ...] | None = None
     vms_missing_since_restore: int | None = None  # None: no restore of the center waits for its confirmation
+    is_rehearsal: bool = False
     vms_with_damaged_backups: tuple[str, ...] = ()
     vms_with_failed_backup_checks: tuple[str, ...] = ()
     vms_with_failed_restore_tests: tuple[str, ...] = ()

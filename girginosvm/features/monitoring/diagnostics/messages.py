@@ -144,6 +144,8 @@ MESSAGES: Final = {
     "replication-network.ok": "disks are replicated from the address {address}",
     "replication.ok": "copies of disks on this node: {count}; all are up to date",
     "failover.nested": "this node is a VM on node {node}; if that host fails, the cluster loses two votes",
+    "restore.rehearsal": "this cluster is a rehearsal of a recovery: it sends no alerts, renews no certificate, and "
+    "writes nothing to the destinations of its original",
     "restore.unconfirmed": "the restore of the center is not confirmed, so schedules and backup policies are paused; "
     "missing VMs: {count}",
     "failover.off": "VMs have replicated disks, but automatic failover is off",

@@ -8,7 +8,9 @@ from girginosvm.features.monitoring.diagnostics.responses import Check
 
 
 def check_restore(facts: Facts) -> list[Check]:
-    """No restore waits for its confirmation, which holds schedules and backup policies back."""
+    """The cluster is no rehearsal, and no restore waits for its confirmation, which holds backup policies back."""
+    if facts.is_rehearsal:
+        return [check_result("restore", "warn", "restore.rehearsal", "restore")]
     if facts.vms_missing_since_restore is None:
         return []
     return [check_result("restore", "warn", "restore.unconfirmed", "restore", count=facts.vms_missing_since_restore)]

@@ -198,13 +198,15 @@ def test_every_destructive_command_has_preview(
         "/v1/identity-providers/x",
         "/v1/users/x/totp",
         "/v1/backups/x",
+        "/v1/batches/restore",
         "/v1/vm-backups/x",
         "/v1/vm-backups/x/restore",
         "/v1/vm-backups/x",
         "/v1/vm-backups/x/restore",
         "/v1/pools/x/nodes/x/acceptance",
     ):
-        agent.on("GET", path, (200, {"items": [preview]} if "disks" in path or "centers" in path else preview))
+        is_list = any(word in path for word in ("disks", "centers", "batches"))
+        agent.on("GET", path, (200, {"items": [preview]} if is_list else preview))
     result = run_cli([*command_words(command), "--dry-run"])
     assert result.code == 0
     assert "what would go" in result.stdout

@@ -255,6 +255,6 @@ def test_output_is_valid_in_every_encoding(form: str, encoding: str) -> None:
 def test_every_list_command_has_default_columns() -> None:
     lists = {command["name"] for command in COMMANDS if command.get("paged")}
     lists |= {"installation list", "node evacuation", "node numa", "operation results", "schedule list"}
-    lists |= {"customer quota", "module list", "quota set", "quota show"}
+    lists |= {"customer quota", "module list", "quota set", "quota show", "backup site list", "backup site status"}
     lists |= {"alert rule list", "backup list", "image mirror list", "node network", "vm address list", "vm local"}
     assert lists | {"cpu-model list", "ha outages", "vm disk list", "vm snapshot list", "vm top"} == set(output.COLUMNS)

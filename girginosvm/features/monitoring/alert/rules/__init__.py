@@ -20,6 +20,7 @@ from girginosvm.features.monitoring.alert.rules import (
     portal,
     quotas,
     racks,
+    second_sites,
     storage,
     updates,
     vms,
@@ -29,7 +30,7 @@ from girginosvm.state.records import Database
 
 _MODULES: Final = (
     *(nodes, databases, racks, findings, storage, vms, drills),
-    *(updates, licences, portal, backups, backup_gaps, destinations, channels, quotas),
+    *(updates, licences, portal, backups, backup_gaps, destinations, second_sites, channels, quotas),
 )
 RULES: Final = {rule.name: rule for module in _MODULES for rule in module.RULES}
 

@@ -83,7 +83,7 @@ class QuorumWatch:
         return _POLL_S
 
     def _read(self, reader: Reader) -> tuple[list[StoredChannel], bool]:
-        channels = [channel for channel in records.all_channels(reader) if channel.kind != "heartbeat"]
+        channels = [channel for channel in records.channels_in_use(reader) if channel.kind != "heartbeat"]
         now_ms = self._context.log_clock.now_ms(reader.log_time_ms)
         return channels, bool(channels) and alerts.is_silenced(reader, RULE, self._context.node, now_ms)
 

@@ -46,7 +46,7 @@ class DeliveryReconciler:
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Start what is due. Returns the seconds until the next step."""
-        channels = await self._context.read(records.all_channels)
+        channels = await self._context.read(records.channels_in_use)
         if not channels:
             return None
         if not await self._is_leading():

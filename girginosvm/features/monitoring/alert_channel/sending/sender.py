@@ -13,6 +13,7 @@ from girginosvm.features.monitoring.alert_channel.deliveries import Attempt
 from girginosvm.features.monitoring.alert_channel.notification import Notification
 from girginosvm.features.monitoring.alert_channel.records import OpenChannel, StoredChannel
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.restore_pause import is_rehearsal
 
 
 class Sender:
@@ -26,6 +27,8 @@ class Sender:
         self, channel: StoredChannel, message_id: str, message: Notification | None, settled: Collection[str] = ()
     ) -> Attempt:
         """Send a message, or none for a heartbeat. ``settled`` are the recipients of an e-mail to leave out."""
+        if await self._context.read(is_rehearsal):
+            return Attempt(phrase("this cluster is a rehearsal, and sends nothing"))
         try:
             opened = channel.open(self._context.decrypt)
         except Problem as problem:

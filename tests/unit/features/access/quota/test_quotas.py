@@ -166,6 +166,7 @@ NOT_HELD = {
     *("MigrateVm", "MigrateVms", "MoveDisk", "CancelMigration", "FailOperation", "CancelOperation"),
     *("PrepareVm", "UnprepareVm", "PromoteReplica", "RecoverReplicas", "FailBack", "StartDrill"),
     *("ArmHa", "DisarmHa", "PauseFailover", "ResumeFailover", "EndHold", "ChangeHaSettings"),
+    "RestoreVms",
 }
 NOTHING: dict[str, Any] = dict.fromkeys(("vms", "vcpu", "memory_mb", "disk_gb", "addresses", "snapshots"), 0)
 

@@ -12,6 +12,7 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.errors import Problem
 from girginosvm.features.access.quota.commands import SetQuota
+from girginosvm.features.backup.cluster_restore.origin import RecordOrigin
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.vm_backup import vm_spec
 from girginosvm.features.backup.vm_backup.commands import RunVmBackup
@@ -91,7 +92,7 @@ class Site:
         run = {"vm": self.vm, "node": THIRD, "backup": self.backup}
         self.engine.run(BeginVmBackup(**run), node=THIRD)
         spec = vm_spec.load_spec(self.engine.reader, get_vm(self.engine.reader, self.vm))
-        place = {"cluster": "c", "repository": f"c/vm/{self.vm}", "key": "k", "snapshot": "0" * 64}
+        place = {"cluster": "test", "repository": f"test/vm/{self.vm}", "key": "k", "snapshot": "0" * 64}
         self.written = CompleteBackup(
             id=self.backup, taken_at_ms=self.engine.now_ms, consistency="frozen", spec=spec, **place
         )
@@ -99,6 +100,7 @@ class Site:
 
     def lose_cluster(self, archive_at_ms=None):
         restore(self.engine, replace(RESTORE, backup_at_ms=archive_at_ms or self.engine.now_ms))
+        self.engine.run(RecordOrigin(line_s=0), node=FIRST)
 
     def lose_node(self):
         self.add_node(FIRST, "n2")

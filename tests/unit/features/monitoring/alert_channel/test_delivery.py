@@ -14,6 +14,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
+from girginosvm.features.backup.cluster_restore.origin import RecordOrigin
 from girginosvm.features.monitoring.alert.lifecycle import RuleSettings
 from girginosvm.features.monitoring.alert.reports import ReportCauses
 from girginosvm.features.monitoring.alert_channel import plan
@@ -265,6 +266,15 @@ def test_restore_of_the_center_sends_nothing_old_and_no_heartbeat_until_it_is_co
     node.engine.run(ConfirmRestore(confirm=True))
     node.pass_time(60)
     assert len(node.sent_to("alive")) == 1
+
+
+def test_rehearsal_sends_no_message_and_no_heartbeat(node) -> None:
+    add_channel(node.engine, "hook", **WEBHOOK)
+    add_channel(node.engine, "alive", **HEARTBEAT)
+    node.engine.run(RecordOrigin(line_s=0, rehearsal=True))
+    start_alerts(node.engine, ["a"])
+    node.pass_time(600)
+    assert (node.attempts, states(node)) == ([], [])
 
 
 def test_doctor_warns_of_a_channel_after_ten_minutes_and_only_points_out_that_there_is_none(node) -> None:

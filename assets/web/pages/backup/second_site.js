@@ -1,0 +1,84 @@
+// The destinations of other clusters that this one watches, and how old the copy of each of their VMs is.
+import { h } from "../../components/dom.js";
+import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
+import { loadedList } from "../../components/lists/loaded_list.js";
+import { stateMark } from "../../components/status.js";
+import { toast } from "../../components/toast.js";
+import { dateTime, number, t, translateMessage } from "../../i18n.js";
+import { to } from "../../router.js";
+import { changeButton } from "../vm/vm_dialog.js";
+import { withDestinations } from "./backup_dialog.js";
+import { backupPage } from "./backup_frame.js";
+import { restoreAllButton, siteFields } from "./restore_all.js";
+
+const FIELDS = ["networks", "pools", "left_out", "other_lines", "scan", "max_age", "restore_test"];
+const NEW_SITE = { other_lines: "refuse", scan: "1h", max_age: "36h", restore_test: "30d" };
+const SHAPES = { ready: "ready", old: "overdue", blocked: "failed", "test-failed": "failed", "left-out": "disabled" };
+const TABLES = ["second_site", "scan_result", "vm_backup", "restore_test_status", "vm", "network", "pool"];
+
+const siteDialog = (action, key, site, options) =>
+  keyedDialog(action, key, site, { done: () => toast(t(`${key}.said`)), ...options });
+
+function create(choices) {
+  const overrides = { destination: named("destination", { choices }), ...siteFields(FIELDS, NEW_SITE) };
+  const formOptions = { preset: { destination: choices[0][0] }, overrides };
+  siteDialog("SetSecondSite", "second-site-create", {}, { formOptions });
+}
+
+function siteLine(site) {
+  const fixed = { destination: site.destination };
+  const formOptions = { overrides: siteFields(FIELDS, site) };
+  const change = () => siteDialog("SetSecondSite", "second-site-change", site, { fixed, formOptions });
+  const remove = () => siteDialog("RemoveSecondSite", "second-site-delete", site, { fixed, danger: true });
+  return line(
+    site.destination,
+    [],
+    detail(
+      t("site.count", { n: number(site.vms) }),
+      site.scanned_at ? t("site.scanned", { time: dateTime(site.scanned_at) }) : t("site.not-scanned"),
+      t("site.max-age", { age: site.max_age }),
+      ...site.networks,
+      ...site.pools,
+    ),
+    [
+      site.vms > 0 && restoreAllButton(site.vms, site),
+      moreMenu(site.destination, [
+        ["vm-set", "secondsite.change", change],
+        ["delete", "secondsite.change", remove, true],
+      ]),
+    ],
+  );
+}
+
+const vmLine = (vm) =>
+  line(vm.name, stateMark(SHAPES[vm.state], t(`site.state.${vm.state}`)), [
+    detail(
+      vm.project,
+      vm.destination,
+      vm.backup && h("a", { class: "link", href: to("backups", vm.backup) }, t("site.age", { age: vm.age })),
+      t(`site.test.${vm.restore_test || "none"}`),
+    ),
+    vm.problem && h("p", { class: "bad" }, translateMessage(vm.problem_said) ?? vm.problem),
+  ]);
+
+/** The page. */
+export const secondSitePage = () =>
+  backupPage("site", () => [
+    loadedList({
+      path: "/v1/backup-sites",
+      tables: TABLES,
+      title: t("site.title"),
+      lines: (sites) => sites.map(siteLine),
+      emptyText: t("site.none"),
+      button: () => changeButton(t("second-site-create"), "secondsite.change", () => withDestinations(create)),
+      note: t("site.note"),
+    }),
+    loadedList({
+      path: "/v1/backup-site-vms",
+      tables: TABLES,
+      title: t("site.vms"),
+      lines: (vms) => vms.toSorted((a, b) => (a.state === "ready") - (b.state === "ready")).map(vmLine),
+      emptyText: t("site.vms.none"),
+    }),
+  ]);

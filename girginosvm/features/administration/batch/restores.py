@@ -1,0 +1,255 @@
+"""Restores all VMs that are missing, or that a destination has, as one batch."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.action import Command, Query, action
+from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, field_error
+from girginosvm.core.fields import field
+from girginosvm.core.texts.messages import Message, event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.batch.commands import BatchStarted
+from girginosvm.features.backup.cluster_restore.lines import Lines, OtherLines
+from girginosvm.features.backup.second_site import absent_vms
+from girginosvm.features.backup.second_site.absent_vms import AbsentVm, LeftOut, Networks, Pools
+from girginosvm.features.backup.second_site.records import Mapping, find_site
+from girginosvm.features.backup.vm_restore.service import start_restore
+from girginosvm.features.cluster.node.service import require_own_node
+from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.shared.timestamps import parse_time_ms, rfc3339
+from girginosvm.features.vm.vm.records import find_vm
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+VMS_IN_AN_ENTRY: Final = 10  # each is placed among all nodes, and no other entry is applied meanwhile
+Source = Annotated[
+    str,
+    field("Take all VMs that have a backup here; empty: those that were lost.", resource="destination", max_length=63),
+]
+Before = Annotated[str, field("Take only backups from before this time, such as 2026-05-18T03:00:00Z.", max_length=40)]
+
+
+class _Order(Mapping, frozen=True, kw_only=True):
+    """What a batch does with each of its VMs."""
+
+    destination: str
+    start: bool
+    before_ms: int
+
+
+def _parse_before(text: str) -> int:
+    """Return the time in milliseconds, or 0 for an empty text. Without a zone it is UTC."""
+    try:
+        return max(1, parse_time_ms(text)) if text else 0
+    except ValueError as error:
+        detail = phrase("{value} is no time; example: 2026-05-18T03:00:00Z", value=repr(text))
+        raise Invalid("body-invalid", detail, errors=(field_error("/before", detail),)) from error
+
+
+def _to_mapping(db: Database, request: RestoreVms | PreviewRestores) -> Mapping:
+    """Return the options of a request on top of those that a second site has stored."""
+    site = find_site(db, request.destination)
+    stored = site.settings if site else Mapping()
+    networks, pools, left_out = (
+        tuple(value.split(",")) if isinstance(value, str) else value or ()
+        for value in (request.networks, request.pools, request.left_out)
+    )
+    return Mapping(
+        networks=stored.networks | absent_vms.parse_pairs("/networks", networks),
+        pools=stored.pools | absent_vms.parse_pairs("/pools", pools),
+        left_out=(*stored.left_out, *absent_vms.parse_names(left_out)),
+        other_lines=request.other_lines or stored.other_lines,
+    )
+
+
+def _wanted(db: Database, destination: str, mapping: Mapping) -> list[AbsentVm]:
+    return [vm for vm in absent_vms.absent_vms(db, destination) if not mapping.leaves_out(vm.id, vm.name, vm.project)]
+
+
+@action(
+    "POST /v1/batches/restore",
+    cli="vm backup restore-all",
+    permission="restore.vms",
+    summary="Restore all VMs that were lost, or that a destination has",
+    audit="restore all VMs",
+    response=BatchStarted,
+    status=202,
+    levels=(4,),
+    destructive=True,
+    preview_path="/v1/batches/restore",
+    examples=(
+        "girginosvm vm backup restore-all --dry-run",
+        "girginosvm vm backup restore-all --pool fast=default --network public=lan",
+        "girginosvm vm backup restore-all --destination s3-prod --start",
+    ),
+)
+class RestoreVms(Command, frozen=True, kw_only=True):
+    """Each VM comes from its newest intact backup, with its ID, its name, its settings and, where they are free, its
+    addresses. All nodes work at once. If one VM fails, the others continue, and the command can be repeated. A second
+    site adds its stored networks and pools. Make sure that the originals are off, or the VMs run twice."""
+
+    destination: Source = ""
+    networks: Networks = None
+    pools: Pools = None
+    left_out: LeftOut = None
+    other_lines: Annotated[OtherLines | None, field(absent_vms.OTHER_LINES_HELP)] = None
+    before: Before = ""
+    start: Annotated[bool, field("Start each VM that was on at the time of its backup.")] = False
+
+    def apply(self, tx: Tx) -> BatchStarted:
+        mapping = _to_mapping(tx, self)
+        given = Mapping(
+            networks=absent_vms.parse_pairs("/networks", self.networks or ()),
+            pools=absent_vms.parse_pairs("/pools", self.pools or ()),
+        )
+        absent_vms.require_targets(tx, given)  # a stored name that is gone concerns only the VMs that need it
+        vms = _wanted(tx, self.destination, mapping)
+        if not vms:
+            hint = phrase("a destination may have further backups: girginosvm backup scan DESTINATION")
+            raise NotFound("vm-backup-missing", phrase("there is no VM to restore"), hint=hint)
+        name = f"{len(vms)} VM{'s' * (len(vms) > 1)}"
+        batch = operations.start(
+            tx, kind="vm.restore", resource="batch", subject_id=tx.new_id(), name=name, node="", generation=1
+        )
+        empty = dict.fromkeys(("operation", "node", "problem_code", "problem", "refusal"), "")
+        for number, vm in enumerate(vms):
+            tx.insert("batch_result", batch=batch, n=number, vm=vm.id, name=vm.name, state="running", **empty)
+        order = _Order(
+            destination=self.destination,
+            start=self.start,
+            before_ms=_parse_before(self.before),
+            **msgspec.structs.asdict(mapping),
+        )
+        tx.insert("batch_restore", batch=batch, position=0, options=msgspec.json.encode(order, order="sorted").decode())
+        tx.event("cluster.restore-all-asked", "cluster", "", event_text("cluster.restore-all-asked", count=len(vms)))
+        refused = _continue(tx, self, batch)
+        return BatchStarted(batch, len(vms) - refused, refused)
+
+
+@action(
+    "POST /v1/batches/restore/continue",
+    permission="restore.report",
+    summary="Begin the restores of the next VMs of a batch",
+    audit="continue the restore of all VMs",
+    response=dict[str, int],
+    levels=(4,),
+)
+class ContinueRestores(Command, frozen=True, kw_only=True):
+    """Sent by the first reachable node until each VM has its operation."""
+
+    batch: Annotated[str, field("ID of the operation of the batch.", max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+
+    def apply(self, tx: Tx) -> dict[str, int]:
+        require_own_node(tx, self.node)
+        return {"refused": _continue(tx, self, self.batch)}
+
+
+def _continue(tx: Tx, command: Command, batch: str) -> int:
+    """Begin the next restores of a batch, and return how many of them were refused."""
+    row = tx.one("SELECT * FROM batch_restore WHERE batch = ?", (batch,))
+    if row is None:
+        return 0
+    order = msgspec.json.decode(row["options"], type=_Order)
+    lines, end = Lines(tx, order.before_ms), row["position"] + VMS_IN_AN_ENTRY
+    is_running = tx.one("SELECT 1 FROM operation WHERE id = ? AND state = 'running'", (batch,))
+    numbers = (batch, row["position"], end if is_running else 0)
+    vms = tx.mapping("SELECT n, vm FROM batch_result WHERE batch = ? AND n >= ? AND n < ? ORDER BY n", numbers)
+    refused = sum(not _begin(tx, command, (batch, number), vm, order, lines) for number, vm in vms.items())
+    tx.execute("UPDATE batch_restore SET position = ? WHERE batch = ?", (end, batch))
+    if not is_running:
+        give_up(tx, batch)
+    elif not tx.one("SELECT 1 FROM batch_result WHERE batch = ? AND n = ?", (batch, end)):
+        tx.execute("DELETE FROM batch_restore WHERE batch = ?", (batch,))
+    return refused
+
+
+def _begin(tx: Tx, command: Command, key: tuple[str, int], vm: str, order: _Order, lines: Lines) -> bool:
+    try:
+        with tx.savepoint():
+            if present := find_vm(tx, vm):  # the restore would make a copy
+                raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=present.name))
+            request = absent_vms.to_request(tx, lines, vm, order.destination, order)
+            started = start_restore(tx, msgspec.structs.replace(request, start=request.start and order.start))
+            tx.check_changes(command)
+    except Problem as problem:
+        refusal = msgspec.json.encode(problem.stored_body(tx.level)).decode()
+        tx.execute(
+            "UPDATE batch_result SET state = 'failed', problem_code = ?, problem = ?, refusal = ?, finished_at_ms = ? "
+            "WHERE batch = ? AND n = ?",
+            (problem.code, problem.detail, refusal, tx.log_time_ms, *key),
+        )
+        return False
+    sql = "UPDATE batch_result SET operation = ?, node = ? WHERE batch = ? AND n = ?"
+    tx.execute(sql, (started.operation, started.node, *key))
+    return True
+
+
+def give_up(tx: Tx, batch: str) -> bool:
+    """Begin no further restore of a batch. Returns whether some had not begun."""
+    if not tx.execute("DELETE FROM batch_restore WHERE batch = ?", (batch,)):
+        return False
+    tx.execute(
+        "UPDATE batch_result SET state = 'failed', problem_code = 'cancelled', problem = 'the restore was cancelled', "
+        "finished_at_ms = ? WHERE batch = ? AND state = 'running' AND operation = ''",
+        (tx.log_time_ms, batch),
+    )
+    return True
+
+
+class PlannedRestore(msgspec.Struct, frozen=True, kw_only=True):
+    """A VM and the backup that it would come from. ``problem``: why it would be refused, apart from a lack of room."""
+
+    name: str
+    project: str
+    backup: str
+    backup_at: str | None
+    problem: str
+    problem_said: Message | None
+    id: str
+
+
+class PlannedRestores(msgspec.Struct, frozen=True):
+    """By name."""
+
+    items: list[PlannedRestore]
+
+
+@action(
+    "GET /v1/batches/restore",
+    permission="restore.read",
+    summary="Show what a restore of all VMs would do",
+    response=PlannedRestores,
+)
+class PreviewRestores(Query, frozen=True, kw_only=True):
+    """Changes nothing. `vm backup restore-all --dry-run` shows this."""
+
+    computes_long = True
+    destination: Source = ""
+    networks: Annotated[str, field("Pairs OLD=NEW of networks, separated by commas.", max_length=8192)] = ""
+    pools: Annotated[str, field("Pairs OLD=NEW of pools, separated by commas.", max_length=8192)] = ""
+    left_out: Annotated[str, field("VMs that are not wanted, separated by commas.", max_length=8192)] = ""
+    other_lines: Annotated[OtherLines | None, field(absent_vms.OTHER_LINES_HELP)] = None
+    before: Before = ""
+
+    def fetch(self, reader: Reader) -> PlannedRestores:
+        mapping, lines, items = _to_mapping(reader, self), Lines(reader, _parse_before(self.before)), []
+        for vm in _wanted(reader, self.destination, mapping):
+            backup = absent_vms.newest_backup(lines, vm.id, self.destination, mapping)
+            refusal = absent_vms.find_refusal(reader, lines, vm.id, self.destination, mapping)
+            items.append(
+                PlannedRestore(
+                    name=vm.name,
+                    project=vm.project,
+                    backup=backup.id if backup else "",
+                    backup_at=rfc3339(backup.taken_at_ms) if backup else None,
+                    problem=refusal.detail if refusal else "",
+                    problem_said=phrase("{reason}", reason=refusal.cause) if refusal else None,
+                    id=vm.id,
+                )
+            )
+        return PlannedRestores(items)

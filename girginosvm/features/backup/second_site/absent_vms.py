@@ -1,0 +1,116 @@
+"""Finds the VMs that have backups and do not exist here, and how each of them would be restored."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+import msgspec
+
+from girginosvm.core.errors import Invalid, NotFound, Problem, SafetyCheckFailed, field_error
+from girginosvm.core.fields import field
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.cluster_restore.lines import Lines, NewestBackup, other_line_text, own_cluster
+from girginosvm.features.backup.second_site.records import Mapping
+from girginosvm.features.backup.vm_backup.records import get_backup
+from girginosvm.features.backup.vm_restore.new_vm_plan import plan_new_vm
+from girginosvm.features.backup.vm_restore.request import RestoreRequest
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database, Record
+
+_Pairs = Annotated[tuple[Annotated[str, msgspec.Meta(max_length=127)], ...], msgspec.Meta(max_length=500)]
+Networks = Annotated[
+    _Pairs | None, field("OLD=NEW: put the interfaces of network OLD into network NEW.", flag="network", separated=True)
+]
+Pools = Annotated[
+    _Pairs | None, field("OLD=NEW: put the disks of pool OLD into pool NEW.", flag="pool", separated=True)
+]
+LeftOut = Annotated[
+    _Pairs | None, field("VMs that are not wanted, by name, project/name or ID.", flag="leave-out", separated=True)
+]
+OTHER_LINES_HELP: Final = (
+    "If a rehearsal or another restored cluster has a newer backup of a VM: refuse, skip or use that."
+)
+
+# The newest backup gives the name. ``?1`` is this cluster, and ``?2`` a destination. A deletion here says nothing about
+# the VM of another cluster.
+_AT_DESTINATION: Final = """SELECT vm AS id, vm_name AS name, project, max(taken_at_ms) FROM vm_backup
+  WHERE destination = ?2 AND deleter = '' AND (vm_deleted_at_ms = 0 OR cluster <> ?1) GROUP BY vm"""
+# Those of the archive, of lost nodes, and those that the cluster ``?1`` has created after its archive.
+_LOST: Final = """SELECT vm AS id, name, project FROM expected_vm WHERE state = 'missing'
+  UNION ALL SELECT id, name, project FROM (SELECT vm AS id, vm_name AS name, project, max(taken_at_ms) FROM vm_backup
+    WHERE deleter = '' AND vm_deleted_at_ms = 0 AND vm NOT IN (SELECT vm FROM expected_vm WHERE state = 'missing')
+    AND (vm IN (SELECT vm FROM lost_settings) OR cluster = ?1 AND EXISTS (SELECT 1 FROM cluster_restore r
+      WHERE taken_at_ms BETWEEN r.backup_at_ms AND r.restored_at_ms)) GROUP BY vm)"""
+
+
+class AbsentVm(Record, frozen=True, kw_only=True):
+    """A VM that a restore would bring back."""
+
+    id: str
+    name: str
+    project: str
+
+
+def absent_vms(db: Database, destination: str) -> list[AbsentVm]:
+    """Return the VMs with a backup at a destination, or without one those that were lost. No user has deleted them."""
+    source, values = (_AT_DESTINATION, (destination,)) if destination else (_LOST, ())
+    sql = f"SELECT * FROM ({source}) WHERE id NOT IN (SELECT id FROM vm) ORDER BY name, project, id"
+    return db.load(AbsentVm, sql, (own_cluster(db), *values))
+
+
+def parse_pairs(pointer: str, pairs: tuple[str, ...]) -> dict[str, str]:
+    """Return the new name for each old one. Raises Invalid."""
+    found: dict[str, str] = {}
+    for pair in filter(None, pairs):
+        old, _, new = (part.strip().lower() for part in pair.partition("="))
+        if not (old and new) or found.setdefault(old, new) != new:
+            detail = phrase("expected OLD=NEW, once for each name, and not {value}", value=repr(pair))
+            raise Invalid("body-invalid", detail, errors=(field_error(pointer, detail),))
+    return found
+
+
+def parse_names(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Return the VMs to leave out as ``Mapping`` has them."""
+    return tuple(dict.fromkeys(filter(None, (name.strip().lower() for name in names))))
+
+
+def require_targets(db: Database, mapping: Mapping) -> None:
+    """Raise NotFound unless the cluster has each network and pool that is to replace another one."""
+    for name in sorted(mapping.networks.values()):
+        if not db.one("SELECT 1 FROM network WHERE name = ?", (name,)):
+            raise NotFound("network-missing", phrase("there is no network {name}", name=name))
+    for name in sorted(mapping.pools.values()):
+        if not db.one("SELECT 1 FROM pool WHERE name = ?", (name,)):
+            raise NotFound("pool-missing", phrase("there is no storage pool {name}", name=name))
+
+
+def newest_backup(lines: Lines, vm: str, destination: str, mapping: Mapping) -> NewestBackup | None:
+    """Return the backup whose age counts for a VM, or None if it has no intact one."""
+    own, other = lines.newest(vm, destination)
+    return other if other and mapping.other_lines == "use" else own
+
+
+def to_request(db: Database, lines: Lines, vm: str, destination: str, mapping: Mapping) -> RestoreRequest:
+    """Return the request that restores a VM and starts it if it was on. Raises why no backup can be taken."""
+    own, other = lines.newest(vm, destination)
+    if other and mapping.other_lines == "refuse":
+        detail = phrase("its newest backup is in doubt: {reason}", reason=other_line_text(other.line_s))
+        raise SafetyCheckFailed("backup-other-line", detail, hint=phrase("decide with --other-lines skip or use"))
+    chosen = other if other and mapping.other_lines == "use" else own
+    if chosen is None:
+        raise NotFound(
+            "vm-backup-missing", phrase("it has no intact backup"), hint="girginosvm backup scan DESTINATION"
+        )
+    spec = get_backup(db, chosen.id).spec
+    networks = {nic.network: mapping.networks[nic.network] for nic in spec.nics if nic.network in mapping.networks}
+    return RestoreRequest(backup=chosen.id, networks=networks, pools=mapping.pools, start=spec.was_on is not False)
+
+
+def find_refusal(reader: Reader, lines: Lines, vm: str, destination: str, mapping: Mapping) -> Problem | None:
+    """Return why a VM could not be restored now, apart from a lack of room."""
+    try:
+        request = to_request(reader, lines, vm, destination, mapping)
+        plan_new_vm(reader, get_backup(reader, request.backup), request)
+    except Problem as problem:
+        return problem
+    return None

@@ -1,0 +1,40 @@
+"""The manifest of the feature ``second_site``."""
+
+from typing import Any, Final
+
+from girginosvm.core.holdings import Delete, Holding
+from girginosvm.core.registry import Feature
+from girginosvm.features.backup.second_site import commands, queries, schema, steps
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.backup.second_site.reconciler import SecondSiteReconciler  # only the agent needs it
+
+    return (SecondSiteReconciler(context),)
+
+
+def _handlers() -> dict[Any, Any]:
+    from girginosvm.features.backup.second_site.handlers import HANDLERS  # only the agent needs them
+
+    return HANDLERS
+
+
+MANIFEST: Final = Feature(
+    name="second_site",
+    actions=(
+        queries.ListSecondSites,
+        queries.ListSiteVms,
+        commands.SetSecondSite,
+        commands.RemoveSecondSite,
+        steps.ContinueSecondSite,
+    ),
+    schema=schema.CHANGES,
+    holdings=(Holding("second_site", destination=Delete()),),
+    admin_permissions=("secondsite.change",),
+    reconcilers=_reconcilers,
+    handlers=_handlers,
+    event_messages={
+        "backup.site-set": "this cluster is a second site for destination {name}; its settings were stored",
+        "backup.site-removed": "this cluster is no longer a second site for destination {name}",
+    },
+)

@@ -1,0 +1,95 @@
+"""The commands with which a node begins the scans and the restore tests of a second site, and finds those that are due.
+
+They check everything again by the time of the log, so that sending one twice or too early changes nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated
+
+from girginosvm.core.action import Command, action
+from girginosvm.core.fields import field
+from girginosvm.features.backup.cluster_restore.lines import Lines
+from girginosvm.features.backup.restore_test.records import RETRY_MS, is_any_running
+from girginosvm.features.backup.restore_test.service import attempt_test
+from girginosvm.features.backup.second_site.absent_vms import absent_vms, newest_backup
+from girginosvm.features.backup.second_site.records import Site, all_sites, find_site
+from girginosvm.features.backup.vm_backup.records import find_scan
+from girginosvm.features.backup.vm_backup.scan_commands import ScanDestination
+from girginosvm.features.cluster.node.service import require_own_node
+from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+
+@action(
+    "POST /v1/backup-sites/{destination}/steps",
+    permission="secondsite.report",
+    summary="Begin a scan or a restore test that a second site needs",
+    audit="continue the second site for destination {destination}",
+    response=dict[str, bool],
+    levels=(4,),
+)
+class ContinueSecondSite(Command, frozen=True, kw_only=True):
+    """Sent by the first reachable node, which then scans."""
+
+    destination: Annotated[str, field("ID of the destination.", max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    vm: Annotated[str, field("ID of the VM to test; empty: scan.", max_length=64)] = ""
+
+    def apply(self, tx: Tx) -> dict[str, bool]:
+        require_own_node(tx, self.node)
+        site = find_site(tx, self.destination)
+        if site is None or is_paused(tx):
+            return {"changed": False}
+        if not self.vm and _is_scan_due(tx, site, tx.log_time_ms):
+            ScanDestination(destination=site.destination, node=self.node).apply(tx)
+            tx.execute("UPDATE second_site SET asked_ms = ? WHERE destination = ?", (tx.log_time_ms, site.destination))
+            return {"changed": True}
+        if self.vm and not is_any_running(tx) and _due_since(tx, site, self.vm, tx.log_time_ms) is not None:
+            if backup := newest_backup(Lines(tx), self.vm, site.destination, site.settings):
+                attempt_test(tx, backup.id)
+            return {"changed": backup is not None}
+        return {"changed": False}
+
+
+def due_steps(db: Database, node: str, now_ms: int) -> Iterator[ContinueSecondSite]:
+    """Yield the scans that a node has to begin now, and the restore test that has waited longest."""
+    sites = all_sites(db)
+    first = (
+        "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) "
+        "ORDER BY id IN (SELECT node FROM node_away), id LIMIT 1"
+    )
+    if not sites or is_paused(db) or db.value(first) != node:
+        return
+    for site in sites:
+        if _is_scan_due(db, site, now_ms):
+            yield ContinueSecondSite(destination=site.destination, node=node)
+    if not is_any_running(db) and (tests := [test for site in sites for test in _due_tests(db, site, now_ms)]):
+        _, destination, vm = min(tests)
+        yield ContinueSecondSite(destination=destination, node=node, vm=vm)
+
+
+def _is_scan_due(db: Database, site: Site, now_ms: int) -> bool:
+    return site.asked_ms + site.settings.scan_ms <= now_ms and find_scan(db, site.destination) is None
+
+
+def _due_tests(db: Database, site: Site, now_ms: int) -> Iterator[tuple[int, str, str]]:
+    settings, lines = site.settings, Lines(db)
+    for vm in absent_vms(db, site.destination) if settings.restore_test_ms else ():
+        last_ms = None if settings.leaves_out(vm.id, vm.name, vm.project) else _due_since(db, site, vm.id, now_ms)
+        if last_ms is not None and newest_backup(lines, vm.id, site.destination, settings):
+            yield last_ms, site.destination, vm.id
+
+
+def _due_since(db: Database, site: Site, vm: str, now_ms: int) -> int | None:
+    """Return the time of the last attempt, or 0, if the test of a VM is due. One that has failed is repeated sooner."""
+    interval_ms = site.settings.restore_test_ms
+    row = db.one("SELECT * FROM restore_test_status WHERE vm = ? AND destination = ?", (vm, site.destination))
+    if not interval_ms or row is None:
+        return 0 if interval_ms else None
+    is_needed = row["result"] in ("", "failed") or row["tested_ms"] + interval_ms <= now_ms
+    return (
+        int(row["attempted_ms"]) if is_needed and row["attempted_ms"] + min(interval_ms, RETRY_MS) <= now_ms else None
+    )

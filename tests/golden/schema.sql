@@ -107,6 +107,9 @@ CREATE TABLE backup_use (
 CREATE TABLE backup_wish (
   backup TEXT PRIMARY KEY, verify INTEGER NOT NULL, is_full INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE batch_restore (
+  batch TEXT PRIMARY KEY, position INTEGER NOT NULL, options TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER batch_ended AFTER UPDATE OF state ON batch_result
 WHEN NOT EXISTS (SELECT 1 FROM batch_result WHERE batch = new.batch AND state = 'running') BEGIN
   UPDATE operation SET (state, step, problem_code, problem) = (
@@ -497,6 +500,10 @@ CREATE TABLE lease_history (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX lease_history_end ON lease_history (until_ms, id);
 CREATE INDEX lease_history_text ON lease_history (text);
+CREATE TABLE line_ancestor (line_s INTEGER PRIMARY KEY, until_ms INTEGER NOT NULL) STRICT;
+CREATE TABLE line_seen (
+  cluster TEXT NOT NULL, line_s INTEGER NOT NULL, last_ms INTEGER NOT NULL, PRIMARY KEY (cluster, line_s)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE liveness_node_setting (node TEXT PRIMARY KEY, dead_after_ms INTEGER) STRICT, WITHOUT ROWID;
 CREATE TABLE liveness_policy (
   id INTEGER PRIMARY KEY CHECK (id = 1), dead_after_ms INTEGER, is_inherited INTEGER NOT NULL
@@ -781,6 +788,7 @@ CREATE INDEX rack_site ON rack (site);
 CREATE TABLE recovery_code (
   user TEXT NOT NULL, code_hash TEXT NOT NULL, PRIMARY KEY (user, code_hash)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE rehearsal (one INTEGER PRIMARY KEY CHECK (one = 1)) STRICT;
 CREATE TABLE released_address (
   network TEXT NOT NULL, version INTEGER NOT NULL, number INTEGER NOT NULL, released_index INTEGER NOT NULL,
   at_ms INTEGER NOT NULL, PRIMARY KEY (network, version, number)
@@ -1007,6 +1015,9 @@ CREATE TABLE second_factor (
   last_step INTEGER NOT NULL DEFAULT 0, failures INTEGER NOT NULL DEFAULT 0, failed_at_ms INTEGER NOT NULL DEFAULT 0
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE second_factor_role (role TEXT PRIMARY KEY, one INTEGER NOT NULL DEFAULT 1) STRICT, WITHOUT ROWID;
+CREATE TABLE second_site (
+  destination TEXT PRIMARY KEY, created_at_ms INTEGER NOT NULL, settings TEXT NOT NULL, asked_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE security_group (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, rules TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;

@@ -9,11 +9,11 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
+import os
 import re
 import ssl
 import subprocess
 import uuid
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -22,7 +22,7 @@ from girginosvm.backup.stores import open_destination
 from girginosvm.core.errors import HostError
 from girginosvm.features.shared.timestamps import rfc3339
 from tests.drivers.test_append_only_destinations import next_second_ms, policy_with
-from tests.support.backup_servers import MinIo, Server, run_server
+from tests.support.backup_servers import NEWEST_PROGRAMS, MinIo, Server, run_server
 from tests.support.node_cluster import StartNode
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.recovery_page import PageReader
@@ -145,7 +145,7 @@ class Intruder:
         for name in _NAMES:
             self.succeed("DELETE", f"/v1/vms/{name}", force=True, purge=True)
         self.succeed("POST", "/v1/backups", destination="s3-prod")
-        self.succeed("POST", "/v1/backup-destinations/s3-prod/settings", append_only=False)
+        self.send("POST", "/v1/backup-destinations/s3-prod/settings", append_only=False)  # a REST server fails its test
         for backup in items(node, "/v1/vm-backups"):
             self.succeed("POST", f"/v1/vm-backups/{backup['id']}/protect", off=True)
             self.succeed("DELETE", f"/v1/vm-backups/{backup['id']}")
@@ -192,8 +192,9 @@ def rehearse(host: Node, operator: PageReader) -> None:
 
 @pytest.mark.parametrize("kind", ["minio", "rest-appending"])
 def test_each_vm_returns_with_its_last_record_its_addresses_and_its_settings(
-    kind: str, start_node: StartNode, tmp_path: Path
+    kind: str, start_node: StartNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setenv("PATH", f"{NEWEST_PROGRAMS}:{os.environ['PATH']}")  # --at needs a recent rclone
     with run_server(kind) as server:
         if isinstance(server, MinIo):
             server.allow(policy_with())

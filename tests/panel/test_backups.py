@@ -400,7 +400,7 @@ def test_second_site_is_set_up_and_takes_the_vms_over(chromium: Browser, node: B
         expect(page.locator(".section", has_text="Copies of VMs")).to_contain_text(
             re.compile("web.*Ready.*not tested yet")
         )
-        choose(page.locator(".entry-line").first, "Change…")
+        choose(page.locator(".entry-line").first, "Edit…")
         submit(page, max_age="8h")
         expect(page.locator(".entry-line").first).to_contain_text("copies of up to 8h")
         violations = []

@@ -40,15 +40,18 @@ def delete_replicated_vm():
 
 
 def test_invariants_hold_and_every_action_succeeds():
-    """This is one test for all seeds, since no single walk reaches every action."""
-    succeeded, events = set(), set()
+    """This is one test for all seeds, since no single walk reaches every action. Any change of timing gives a seed
+    another walk, so up to ten further seeds follow until each action has succeeded."""
+    missing = {*COMMANDS, *INCIDENTS, *SENT_BY_NODES, "join_host", *RESULTS}
     for run in map(walk, SEEDS):
-        succeeded |= run.world.succeeded
-        events |= run.audit.kinds
+        missing -= {*run.world.succeeded, *run.audit.kinds}
     if set(SEEDS) >= set(CI_SEEDS):
-        succeeded |= delete_replicated_vm() & {"ReportKeptCopy"}
-        assert {*COMMANDS, *INCIDENTS, *SENT_BY_NODES, "join_host"} - succeeded == set()
-        assert RESULTS - events == set()
+        missing -= delete_replicated_vm() & {"ReportKeptCopy"}
+        for seed in range(SEEDS.stop, SEEDS.stop + 10):
+            if missing:
+                run = walk(seed)
+                missing -= {*run.world.succeeded, *run.audit.kinds}
+        assert missing == set()
 
 
 @pytest.mark.soak

@@ -172,7 +172,7 @@ def destroy_files(server: Server, cluster: str) -> list[str]:
 
 def newest_archive(listing: str, before: str = "9") -> str:
     names = re.findall(r"^center-\S+", listing, re.MULTILINE)
-    return str(next(name for name in names if re.sub(r"\D", "", name)[:14] < re.sub(r"\D", "", before)))
+    return str(next(name for name in names if re.sub(r"\D", "", name)[:14] < re.sub(r"\D", "", before)[:14]))
 
 
 def rehearse(host: Node, operator: PageReader) -> None:

@@ -114,6 +114,8 @@ def other_line_text(line_s: int | None) -> Message:
 
 def with_lines(db: Database, rows: list[Row]) -> list[Row]:
     """Return rows of the list of backups with ``line`` and ``other_line``."""
+    if not rows:
+        return rows
     sql = "SELECT id, spec ->> 'line_s' AS line_s FROM vm_backup WHERE id IN (SELECT value FROM json_each(?))"
     found, lines = db.mapping(sql, (msgspec.json.encode([row["id"] for row in rows]).decode(),)), Lines(db)
     return [

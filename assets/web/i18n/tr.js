@@ -2658,7 +2658,7 @@ export default {
   "site.lines.use": "Yeni yedeği kullan",
   "field.site-start": "Açık olan sanal makineleri başlat",
   "hint.site-start": "Her biri geri yüklenir yüklenmez başlar.",
-  "field.site-before": "Yalnızca şu andan önceki yedekler",
+  "field.site-before": "Yalnızca bu zamandan önceki yedekler",
   "hint.site-before": "Bir saldırıdan sonra: 2026-05-18T03:00:00Z gibi bir zaman.",
   "field.site-scan": "Tarama aralığı",
   "hint.site-scan": "Örneğin 15m veya 1h.",

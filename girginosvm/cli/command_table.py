@@ -5432,7 +5432,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'networks', 'help': 'OLD=NEW: put the interfaces of network OLD into network NEW.', 'flag': 'network', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'start', 'help': 'Start the VM when it is restored.', 'flag': 'start', 'type': 'bool', 'default': False},
             {'name': 'live', 'help': 'Start the new VM at once; it reads from the backup until its disks are complete.', 'flag': 'live', 'type': 'bool', 'default': False},
-            {'name': 'disks', 'help': 'With --replace: restore only the disk with this number, and keep the others as they are.', 'flag': 'disk', 'type': 'list', 'item': 'int', 'separated': True},
+            {'name': 'disks', 'help': 'With --replace: restore only the disk with this number, and keep the others as they are.', 'flag': 'disk', 'type': 'list', 'item': 'int'},
         ],
         'idempotent': True,
         'destructive': True,

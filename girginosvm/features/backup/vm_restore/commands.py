@@ -123,7 +123,6 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         field(
             "With --replace: restore only the disk with this number, and keep the others as they are.",
             flag="disk",
-            separated=True,
             max_length=_MAX_DISKS,
             since=2,
         ),

@@ -21,7 +21,7 @@ from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.backup.vm_backup.losses import make_check_due
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_backup.reports import Failure, NodeId, insert_copy, work_ended
-from girginosvm.features.backup.vm_backup.service import clear_damage, hold_backup, release_backups
+from girginosvm.features.backup.vm_backup.service import clear_damage, hold_backup, holds_other_backup, release_backups
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.state.tx import Tx
@@ -89,6 +89,8 @@ class ReportBackupCopy(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> Answer:
         copy, row = _get_own_copy(tx, self.copy, self.node), find_backup(tx, self.backup)
+        if holds_other_backup(tx, copy.operation, self.backup):  # a late repetition: the next copy has begun
+            return {"copy": self.copy}
         _set_repository(tx, copy, "")
         if self.is_damaged:
             if row is not None:

@@ -15,6 +15,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination import records
 from girginosvm.features.backup.destination.service import DestinationRef, store_settings
 from girginosvm.features.backup.destination.validation import parse_time
+from girginosvm.features.cluster.node.service import delete_report_numbers
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
@@ -108,5 +109,6 @@ class RemoveDestination(Command, frozen=True, kw_only=True):
             detail = phrase("cannot remove destination {name}: {reason}", name=row.name, reason=obstacle.reason)
             raise InUse("destination-in-use", detail, hint=obstacle.hint)
         removals.delete(tx, "destination", row.id)
+        delete_report_numbers(tx, row.id)
         tx.event("destination.removed", "destination", row.id, event_text("destination.removed", name=row.name))
         return {"destination": row.id}

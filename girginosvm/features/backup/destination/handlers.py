@@ -16,6 +16,7 @@ from girginosvm.core.errors import (
     HostError,
     NoQuorum,
     OutcomeUnknown,
+    PreconditionFailed,
     Problem,
     SafetyCheckFailed,
     Unavailable,
@@ -140,7 +141,8 @@ async def _try_deletion(context: NodeContext, destination: str) -> TriedDeletion
         tried = await _run(context, spec, TryDeletion(spec))
     except HostError as error:
         tried = TriedDeletion("unknown", error.detail)
-    with contextlib.suppress(NoQuorum, OutcomeUnknown, Unavailable):  # a test needs no quorum
+    # A test needs no quorum, and a newer report may have overtaken this one.
+    with contextlib.suppress(NoQuorum, OutcomeUnknown, PreconditionFailed, Unavailable):
         await context.propose(
             ReportDestination(id=row.id, node=context.node, revision=row.revision, deletion=tried.result)
         )

@@ -9,10 +9,10 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.backup.destination_jobs import MeasuredDestination
 from girginosvm.core.backup.destinations import Deletion
-from girginosvm.core.fields import field
+from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.backup.destination import records, service
-from girginosvm.features.cluster.node.service import require_own_node
+from girginosvm.features.cluster.node.service import reject_stale_report, require_own_node
 from girginosvm.state.tx import Tx
 
 
@@ -32,12 +32,14 @@ class ReportDestination(Command, frozen=True, kw_only=True):
     revision: Annotated[str, field("Of the settings that the node has used.", max_length=64)]
     space: Annotated[MeasuredDestination | None, field("What is used and free there.")] = None
     deletion: Annotated[Deletion | None, field("What the server has done with the deletion of a test file.")] = None
+    sequence: ReportNumber = 0
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         require_own_node(tx, self.node)
         row = records.find_destination(tx, self.id)
         if row is None or row.revision != self.revision:
             return {"recorded": False}
+        reject_stale_report(tx, self.node, row.id, self.sequence)
         if self.deletion is not None:
             _record_deletion(tx, row, self.deletion)
         if (space := self.space) is not None:

@@ -173,6 +173,11 @@ def release_backups(tx: Tx, operation: str) -> None:
     tx.execute("DELETE FROM backup_use WHERE operation = ?", (operation,))
 
 
+def holds_other_backup(db: Database, operation: str, backup: str) -> bool:
+    """Whether an operation holds a backup other than this one."""
+    return bool(db.one("SELECT 1 FROM backup_use WHERE operation = ? AND backup <> ?", (operation, backup)))
+
+
 def user_of(db: Database, backup: str) -> str:
     """Return the kind of a running operation that reads a backup, or an empty text."""
     return db.value(f"{_USERS_SQL} = ? ORDER BY o.id LIMIT 1", (backup,)) or ""

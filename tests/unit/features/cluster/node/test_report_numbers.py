@@ -9,6 +9,8 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.action import Command
+from girginosvm.core.backup.destination_jobs import MeasuredDestination
+from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import PinViolation
@@ -16,6 +18,9 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.daemon.agent.reporter import Reporter
 from girginosvm.features.access.center.commands import ReportCenter
 from girginosvm.features.access.portal.commands import ReportPortal
+from girginosvm.features.backup.destination.commands import RemoveDestination, StoreDestination
+from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.destination.reports import ReportDestination
 from girginosvm.features.cluster.node.commands import ReportNode, ReportRelease
 from girginosvm.features.cluster.processor.commands import ReportProcessor
 from girginosvm.features.ha.failover.commands import CreateReplicas
@@ -46,6 +51,9 @@ UNNUMBERED = {
     "ReportVmBackupDeletion",  # is sent by the only node that deletes the backup
     "ReportBackupCheck",  # names its operation
     "ReportCenterBackup",  # names its backup and the state that it ends
+    "ReportMissingArchives",  # only removes rows, and an archive that is copied again has another ID
+    "ReportLostBackups",  # never makes a backup intact, and makes the check due that corrects it
+    "ReportBackupCopy",  # names its operation, and is ignored while that holds another backup
     "ReportLocalArchives",  # is repeated until the database has it
     "ReportNodeUpdate",  # names its check or its turn
     "ReportDigests",  # names the log index of its comparison
@@ -194,6 +202,14 @@ def report_violation(engine: Engine, vm: str, value: int, number: int) -> Comman
     return ReportViolations(node=NODE, violations=(violation,), sequence=number)
 
 
+def report_destination(engine: Engine, vm: str, value: int, number: int) -> Command:
+    if not engine.rows("SELECT 1 FROM destination"):
+        engine.run(StoreDestination(name="nas", settings=DestinationSettings(kind="local", path="/srv/nas")))
+    row, space = get_destination(engine.reader, "nas"), MeasuredDestination(value, None)
+    return ReportDestination(id=row.id, node=NODE, revision=row.revision, space=space, sequence=number)
+
+
+SUBJECTS["ReportDestination"] = (report_destination, "SELECT used_bytes AS value FROM destination_space")
 SUBJECTS["ReportFirewalls"] = (report_firewall, "SELECT revision AS value FROM firewall_found")
 SUBJECTS["ReportViolations"] = (report_violation, "SELECT CAST(port AS INTEGER) AS value FROM pin_violation")
 SUBJECTS["ReportReplica"] = (report_replica, "SELECT synced_percent AS value FROM replica_found")
@@ -233,6 +249,8 @@ def test_deleted_subject_leaves_no_number(engine: Engine, vm: str) -> None:
     engine.run(ReportVm(vm=vm, node=NODE, state="gone", observed_generation=2, sequence=3))
     engine.run(SUBJECTS["ReportVm"][0](engine, vm, 1, 2))  # a late report on a deleted VM
     engine.run(RemovePool(pool=pool(engine)))
+    engine.run(report_destination(engine, vm, 1, 4))
+    engine.run(RemoveDestination(destination=get_destination(engine.reader, "nas").id))
     assert engine.rows("SELECT * FROM report") == []
 
 

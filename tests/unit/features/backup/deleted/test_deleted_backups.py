@@ -29,14 +29,21 @@ OPERATOR = Actor("token", "t1", "ansible", Role.OPERATOR)
 
 
 class Cluster(PolicyCluster):
-    """The policy "nightly" has backed up the VM "web" and the center once."""
+    """The policy "nightly" has backed up the VM "web" and the center once.
 
-    def __init__(self, engine: Engine) -> None:
+    The first archive of that window, which the last one has replaced, is purged already.
+    """
+
+    def __init__(self, engine: Engine, *, purges_replaced: bool = True) -> None:
         engine.furnish()
         super().__init__(engine)
         self.vm = self.create_vm("web")
         self.set(all_vms=True, center=True, restore_test="off")
         self.run_window()
+        if purges_replaced:
+            self.wait(7 * DAY_MS)
+            self.purge()
+            self.engine.run(ReportCenterBackup(backup=self.deleted()[0].id, state="deleting"))
         self.backup, self.archive = self.value("SELECT id FROM vm_backup"), self.value("SELECT name FROM center_backup")
 
     def refusal(self, command, **options) -> str:
@@ -74,6 +81,16 @@ def test_new_cluster_has_the_strict_rules_and_an_upgraded_one_its_old_behaviour(
     assert [(each.keep, each.admin_only) for each in rules] == [("7d", True), ("off", False)]
 
 
+def test_archive_that_its_window_has_replaced_waits_like_any_deleted_one(engine: Engine) -> None:
+    cluster = Cluster(engine, purges_replaced=False)
+    (replaced,) = cluster.deleted()
+    assert (replaced.kind, replaced.name == cluster.archive) == ("center", False)
+    cluster.wait(7 * DAY_MS - HOUR_MS)
+    assert cluster.purge() == []
+    cluster.wait(HOUR_MS)
+    assert cluster.purge() == [replaced.name]
+
+
 def test_deleted_backups_return_as_they_were(cluster: Cluster) -> None:
     tables = ("SELECT * FROM vm_backup", "SELECT * FROM center_backup")
     before = [cluster.engine.rows(sql) for sql in tables]
@@ -106,8 +123,8 @@ def test_files_are_removed_after_the_time_and_a_failure_is_tried_again(cluster: 
     assert (cluster.deleted(), cluster.purge()) == ([], [])
 
 
-def test_administrator_who_loosens_and_deletes_everything_destroys_nothing_for_seven_days(cluster: Cluster) -> None:
-    run = cluster.engine.run
+def test_administrator_who_loosens_and_deletes_everything_destroys_nothing_for_seven_days(engine: Engine) -> None:
+    cluster, run = Cluster(engine, purges_replaced=False), engine.run
     run(SetDeletionRules(keep="1h", admin_only=False))
     run(SetDeletionRules(keep="off"))
     cluster.set(keep_last=1, keep_daily=0, keep_weekly=0, keep_within="off", keep_deleted="1d")

@@ -12,7 +12,7 @@ from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.hardware.commands import ChangeVm
-from girginosvm.features.vm.hardware.disks import AddDisk
+from girginosvm.features.vm.hardware.disks import AddDisk, ChangeDisk
 from girginosvm.features.vm.repair.cloud_init import SetUserData
 from girginosvm.features.vm.repair.rebuild import RebuildVm
 from girginosvm.features.vm.schedule.commands import AddSchedule
@@ -113,6 +113,7 @@ def create_vm_with_everything(engine: Engine) -> str:
     engine.run(RebuildVm(vm=vm, confirm=True))
     settle()
     engine.run(SetUserData(vm=vm, user_data="last"))
+    engine.run(ChangeDisk(vm=vm, number=1, backup=False))
     engine.run(AddSchedule(vm=vm, what="snapshot", cron="0 3 * * *", keep=2))
     engine.run(SetReverseName(vm=vm, name="web.example.com"))
     engine.run(SetFirewall(vm=vm, default_in="drop"))

@@ -38,6 +38,8 @@ const ADMIN_ACTIONS = [
   "recoverykey.change",
   "restore.read",
   "restore.confirm",
+  "restore.vms",
+  "secondsite.change",
   "vmbackup.scan",
   "vmbackup.copy",
   "backupdeletion.change",

@@ -984,7 +984,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
     {
         'name': 'backup report set',
         'method': 'POST',
-        'path': '/v1/backup-report',
+        'path': '/v1/backup-report/channels/{channel}',
         'kind': 'command',
         'summary': 'Send the report on backups to an alert channel each day',
         'doc': 'It is sent also if all is well, or if nothing was backed up. So a day without it means that something is wrong. Choose a time after the end of your backup windows.',
@@ -1113,7 +1113,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
     {
         'name': 'backup site set',
         'method': 'POST',
-        'path': '/v1/backup-sites',
+        'path': '/v1/backup-sites/{destination}',
         'kind': 'command',
         'summary': 'Be the second site for a destination of another cluster',
         'doc': 'The cluster then scans the destination, boots its backups in restore tests, and raises an alert when the copy of a VM is old. `vm backup restore-all --destination` brings all VMs up here. The destination has to be read-only, and the cluster needs its recovery key. What is left out stays as it is; a list replaces the former one.',
@@ -5462,7 +5462,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
         'idempotent': True,
         'destructive': True,
-        'preview_path': '/v1/batches/restore',
+        'preview_path': '/v1/batches/restore/preview',
     },
     {
         'name': 'vm backup rm',

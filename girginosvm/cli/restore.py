@@ -97,7 +97,7 @@ def restore_all(invocation: Invocation, client: Client, console: Console, send: 
 def _preview_all(invocation: Invocation, client: Client) -> dict[str, Any]:
     given = {name: value for name, value in invocation.parameters.items() if name != "start"}
     query = {name: ",".join(value) if isinstance(value, list | tuple) else value for name, value in given.items()}
-    preview: dict[str, Any] = client.get(invocation.path, query).value
+    preview: dict[str, Any] = client.get(invocation.command["preview_path"], query).value
     if invocation.is_table:
         return {"items": [{name: item.get(name) for name in _PREVIEW_COLUMNS} for item in preview["items"]]}
     return preview

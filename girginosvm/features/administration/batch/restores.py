@@ -80,7 +80,7 @@ def _wanted(db: Database, destination: str, mapping: Mapping) -> list[AbsentVm]:
     status=202,
     levels=(4,),
     destructive=True,
-    preview_path="/v1/batches/restore",
+    preview_path="/v1/batches/restore/preview",
     examples=(
         "girginosvm vm backup restore-all --dry-run",
         "girginosvm vm backup restore-all --pool fast=default --network public=lan",
@@ -220,7 +220,7 @@ class PlannedRestores(msgspec.Struct, frozen=True):
 
 
 @action(
-    "GET /v1/batches/restore",
+    "GET /v1/batches/restore/preview",
     permission="restore.read",
     summary="Show what a restore of all VMs would do",
     response=PlannedRestores,

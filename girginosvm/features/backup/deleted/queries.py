@@ -111,5 +111,7 @@ class ListDeletedBackups(ListQuery, frozen=True, kw_only=True):
 class ShowDeletionRules(Query, frozen=True, kw_only=True):
     """A new cluster keeps them for seven days. One that was upgraded from 0.3.0 deletes at once, until that is set."""
 
+    etag_rows = (("deletion_rules", "one"),)
+
     def fetch(self, reader: Reader) -> BackupDeletionRules:
         return describe(load_rules(reader), reader.log_time_ms)

@@ -41,14 +41,13 @@ def _parse_ms(pointer: str, text: str) -> int:
 
 
 @action(
-    "POST /v1/backup-sites",
+    "POST /v1/backup-sites/{destination}",
     cli="backup site set",
     permission="secondsite.change",
     summary="Be the second site for a destination of another cluster",
     audit="set the second site for destination {destination}",
     response=dict[str, str],
     levels=(4,),
-    positionals=("destination",),
     examples=(
         "girginosvm backup site set s3-prod --network public=dr-public --pool fast=default",
         "girginosvm backup site set s3-prod --max-age 8h --leave-out build01",

@@ -249,6 +249,7 @@ class ShowVmBackup(Query, frozen=True, kw_only=True):
 class ShowScanResult(Query, frozen=True, kw_only=True):
     """While a scan runs, the numbers are those so far."""
 
+    etag_rows = (("scan_result", "destination"),)
     destination: DestinationRef
 
     def fetch(self, reader: Reader) -> ScanResult:

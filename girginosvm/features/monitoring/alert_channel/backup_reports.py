@@ -28,13 +28,12 @@ def _invalid(pointer: str, detail: Message) -> Invalid:
 
 
 @action(
-    "POST /v1/backup-report",
+    "POST /v1/backup-report/channels/{channel}",
     cli="backup report set",
     permission="channel.change",
     summary="Send the report on backups to an alert channel each day",
     audit="set the backup report of channel {channel}",
     response=dict[str, str | None],
-    positionals=("channel",),
     levels=(4,),
     examples=("girginosvm backup report set ops --at 07:00", "girginosvm backup report set ops --at off"),
 )

@@ -42,7 +42,7 @@ UNCHANGED_KINDS: Final = (
     "vm.unthrottled",
 )
 SHOWN_VALUES: Final = frozenset(
-    ("name", "address", "backup", "host", "image", "mac", "mbit_s", "number", "size", "snapshot", "user")
+    ("name", "address", "backup", "host", "image", "mac", "mbit_s", "number", "numbers", "size", "snapshot", "user")
 )
 # The operators' texts of these kinds have a reason of the host, a destination or a setting that tenants do not know.
 _OWN_TEXTS: Final = {

@@ -198,7 +198,7 @@ def test_every_destructive_command_has_preview(
         "/v1/identity-providers/x",
         "/v1/users/x/totp",
         "/v1/backups/x",
-        "/v1/batches/restore",
+        "/v1/batches/restore/preview",
         "/v1/vm-backups/x",
         "/v1/vm-backups/x/restore",
         "/v1/vm-backups/x",

@@ -48,9 +48,11 @@ async def nodes(engine, tmp_path, share):
 
 
 def unfinished_files(share, vm):
+    """Create what an earlier process has left."""
     files = {share / f".{vm}-0.qcow2.part", share / f".{vm}-vda.scratch.part"}
     for file in files:
         file.touch()
+        os.utime(file, (0, 0))
     return files
 
 

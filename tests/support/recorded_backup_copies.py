@@ -1,17 +1,24 @@
-"""The part of the recorded log in which backups are copied, deleted, brought back and purged."""
+"""The part of the recorded log in which backups are copied, deleted, brought back, purged and missed."""
 
 from __future__ import annotations
 
+from girginosvm.features.backup.center_backup.commands import BackUpCenter, RemoveCenterBackup
+from girginosvm.features.backup.center_backup.reports import ReportCenterBackup
 from girginosvm.features.backup.copies.commands import CopyBackups
 from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
 from girginosvm.features.backup.deleted.commands import SetDeletionRules, UndeleteBackup
 from girginosvm.features.backup.deleted.purge import PurgeDeletedBackups
-from girginosvm.features.backup.vm_backup.commands import RemoveVmBackup, RunVmBackup
+from girginosvm.features.backup.vm_backup.commands import ProtectVmBackup, RemoveVmBackup, RunVmBackup
 from girginosvm.features.backup.vm_backup.losses import ReportLostBackups
-from girginosvm.features.backup.vm_backup.reports import ReportVmBackupDeletion
+from girginosvm.features.backup.vm_backup.reports import Failure, ReportVmBackupDeletion
+from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
+from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks, RestoreBackup
+from girginosvm.features.vm.hardware.disks import AddDisk, ChangeDisk
+from tests.support.center_archives import archive_facts
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.policy_cluster import HOUR_MS, PolicyCluster
+from tests.support.recorded_vm_changes import end_task
 
 
 def record_final_deletions(log: LogRecorder) -> None:
@@ -31,6 +38,8 @@ def record_backup_copies(log: LogRecorder) -> None:
     log.run(BeginBackupCopy(**ids, backup=backup))
     log.run(ReportBackupCopy(**ids, backup=backup, snapshot="1" * 64))
     log.run(EndBackupCopy(**ids))
+    ids["copy"] = log.run(CopyBackups(destination=cluster.destination, to=second))["operation"]
+    log.run(EndBackupCopy(**ids, failure=Failure("destination-failed", "the destination is away")))
     copy = cluster.value("SELECT id FROM vm_backup WHERE destination = ?", second)
     log.run(ReportLostBackups(destination=second, node=NODE, missing=(copy,)))
     log.run(SetDeletionRules(keep="1h"))
@@ -42,4 +51,37 @@ def record_backup_copies(log: LogRecorder) -> None:
     log.run(PurgeDeletedBackups(node=NODE))
     for each in (backup, copy):
         log.run(ReportVmBackupDeletion(backup=each, node=NODE, is_deleted=True))
+    _record_undeleted_archive(log, cluster.destination)
+    _record_missed_backup(log, cluster.destination, _record_excluded_disk(log, cluster, vm))
     cluster.delete_vm(vm)
+
+
+def _record_undeleted_archive(log: LogRecorder, destination: str) -> None:
+    name = log.run(BackUpCenter(destination=destination))["name"]
+    archive = log.id("center_backup", name)
+    log.run(ReportCenterBackup(backup=archive, state="running", archive=archive_facts(name)))
+    log.run(RemoveCenterBackup(name=name))
+    log.run(UndeleteBackup(backup=archive))
+
+
+def _record_excluded_disk(log: LogRecorder, cluster: PolicyCluster, vm: str) -> str:
+    """A restore in place keeps the disk that its backup leaves out. Returns the ID of that backup."""
+    log.run(AddDisk(vm=vm, size_gb=1))
+    end_task(log, vm, result={})
+    log.run(ChangeDisk(vm=vm, number=1, backup=False))
+    log.run(RunVmBackup(vm=vm, destination=cluster.destination))
+    backup = cluster.finish(vm)
+    log.run(RestoreBackup(backup=backup, replace=True))
+    task = cluster.value("SELECT created_index FROM vm_task WHERE vm = ?", vm)
+    log.run(ReportRestoredDisks(vm=vm, node=NODE, task=task))
+    end_task(log, vm, result={})
+    log.run(ChangeDisk(vm=vm, number=1, backup=True))
+    return backup
+
+
+def _record_missed_backup(log: LogRecorder, destination: str, backup: str) -> None:
+    """A protected backup that a scan does not find stays in the list, marked as damaged."""
+    log.run(ProtectVmBackup(backup=backup))
+    log.run(ScanDestination(destination=destination, node=NODE))
+    (row,) = log.engine.rows("SELECT created_index AS scan FROM backup_scan")
+    log.run(ReportScan(destination=destination, node=NODE, missing=(backup,), is_last=True, **row))

@@ -25,6 +25,11 @@ def record_recovery_keys(log: LogRecorder) -> None:
         log.run(StoreDestination(id=destination, name="offsite", settings=appending))
         revision, space = get_destination(log.engine.reader, destination).revision, MeasuredDestination(7, None, True)
         log.run(ReportDestination(id=destination, node=NODE, revision=revision, space=space, deletion="refused"))
+        revision = get_destination(log.engine.reader, destination).revision  # the marker has changed the settings
+        for deletion in ("locked", "allowed"):
+            log.run(ReportDestination(id=destination, node=NODE, revision=revision, deletion=deletion))
+        deleting = DestinationSettings(kind="rest", url=appending.url)
+        log.run(StoreDestination(id=destination, name="offsite", settings=deleting))
     log.run(RemoveDestination(destination=destination))
     log.run(keys.StoreRecoveryKey(id="0123456789abcdef", text="sealed", origin="joined"))
     for n, origin in enumerate(("first", "rotated", "added")):
@@ -33,6 +38,7 @@ def record_recovery_keys(log: LogRecorder) -> None:
     log.run(keys.RecordKeyConfirmation(id="0123456789abcdef"))
     log.run(keys.RemoveRecoveryKey(id="0123456789abcdef"))
     if log.engine.reader.level >= 4:
+        log.run(keys.SetKeyRotation(confirm_first=False))
         log.run(keys.SetKeyRotation(confirm_first=True))
         log.run(keys.StoreRecoveryKey(id="fedcba9876543210", text="sealed", origin="rotated"))
         log.run(keys.RecordKeyConfirmation(id="fedcba9876543210"))

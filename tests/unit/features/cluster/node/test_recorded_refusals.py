@@ -12,6 +12,7 @@ from girginosvm.core.errors import WrongNode
 from girginosvm.features.access.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.access.center.commands import ReportCenter
 from girginosvm.features.access.portal.commands import ReportPortal
+from girginosvm.features.administration.batch.restores import ContinueRestores
 from girginosvm.features.administration.cluster.commands import RecordRecovery
 from girginosvm.features.administration.cluster.comparison_commands import RecordNewDatabase, ReportDigests
 from girginosvm.features.administration.cluster.quorum_loss import ReportQuorumLoss
@@ -20,13 +21,23 @@ from girginosvm.features.administration.cluster_selftest.records import Step
 from girginosvm.features.administration.join.commands import JoinVm
 from girginosvm.features.administration.join.returning_settings import ReturnSettings
 from girginosvm.features.administration.update.reports import ReportNodeUpdate
-from girginosvm.features.backup.center_backup.reports import ReportLocalArchives
-from girginosvm.features.backup.check.reports import BeginCheckStage, ReportBackupCheck, StartWeeklyCheck
+from girginosvm.features.backup.center_backup.reports import ReportLocalArchives, ReportMissingArchives
+from girginosvm.features.backup.check.reports import (
+    BeginCheckStage,
+    ReportBackupCheck,
+    StartWeeklyCheck,
+    VerifyNewBackup,
+)
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.cluster_restore.copies import ReportCopyEnded, ReturnCopy
+from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
+from girginosvm.features.backup.deleted.purge import PurgeDeletedBackups
+from girginosvm.features.backup.destination.reports import ReportDestination
 from girginosvm.features.backup.policy import steps as policy_steps
 from girginosvm.features.backup.policy.deleted_vms import ExpireBackups
 from girginosvm.features.backup.policy.restore_tests import AttemptRestoreTest
+from girginosvm.features.backup.second_site.steps import ContinueSecondSite
+from girginosvm.features.backup.vm_backup.losses import ReportLostBackups
 from girginosvm.features.backup.vm_backup.reports import BeginVmBackup, ReportVmBackup, ReportVmBackupDeletion
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
@@ -123,6 +134,16 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "BeginCheckStage": lambda: BeginCheckStage(check="c", node=NODE, stage="reading"),
     "ReportBackupCheck": lambda: ReportBackupCheck(check="c", node=NODE),
     "ReportScan": lambda: ReportScan(destination="d", node=NODE, scan=1),
+    "VerifyNewBackup": lambda: VerifyNewBackup(node=NODE, backup="b"),
+    "BeginBackupCopy": lambda: BeginBackupCopy(copy="c", node=NODE, backup="b"),
+    "ReportBackupCopy": lambda: ReportBackupCopy(copy="c", node=NODE, backup="b"),
+    "EndBackupCopy": lambda: EndBackupCopy(copy="c", node=NODE),
+    "PurgeDeletedBackups": lambda: PurgeDeletedBackups(node=NODE),
+    "ReportLostBackups": lambda: ReportLostBackups(destination="d", node=NODE),
+    "ReportMissingArchives": lambda: ReportMissingArchives(node=NODE, backups=("b",)),
+    "ReportDestination": lambda: ReportDestination(id="d", node=NODE, revision="r"),
+    "ContinueSecondSite": lambda: ContinueSecondSite(destination="d", node=NODE),
+    "ContinueRestores": lambda: ContinueRestores(batch="b", node=NODE),
     "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),
     "OpenBackupWindow": lambda: policy_steps.OpenBackupWindow(policy="p", node=NODE),
     "CloseBackupWindow": lambda: policy_steps.CloseBackupWindow(policy="p", node=NODE, opened_ms=1, missing_vms=0),

@@ -61,5 +61,9 @@ def lock_lost() -> HostError:
     )
 
 
+def same_place() -> HostError:
+    return HostError("destination-failed", phrase("the copies need another destination than the backups"))
+
+
 def _path(kind: str, name: str) -> str:
     return kind if kind == "config" else f"{kind}/{name}"

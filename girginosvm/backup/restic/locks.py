@@ -94,6 +94,11 @@ class SharedLock:
         with self._changing:
             return [lock for name, lock in live_locks(self._documents).items() if name != self._name]
 
+    def appears_in(self, documents: Documents) -> bool:
+        """Return whether a repository has the file of this lock, and so is the one that was locked."""
+        with self._changing:
+            return self._name in documents.store.list("locks")
+
     def confirm(self) -> None:
         """Raise ``repository-locked`` unless the lock has been in force all the time."""
         with self._changing:

@@ -106,6 +106,8 @@ class Repository:
     def copy_snapshot(self, source: Repository, snapshot: str, on_progress: OnProgress | None = None) -> Summary:
         """Save a snapshot of another repository. If this one has it already, only the chunks that it lacks are sent."""
         with source._reading() as reader, locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
+            if lock.appears_in(source.documents):  # deleting such a copy would delete the original
+                raise errors.same_place()
             file = source.documents.require("snapshots", snapshot, SnapshotFile)
             index = load_index(self.documents, check_packs=True)
             blobs = BlobWriter(self.documents, index, lock)

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import filecmp
+import hashlib
+import secrets
 from pathlib import Path
 from typing import Final
 
 from girginosvm.backup.archive.archive import archive_damaged, check_checksum
+from girginosvm.backup.restic.errors import same_place
 from girginosvm.backup.restic.repository import Repository
 from girginosvm.backup.stores import Destination, open_destination
+from girginosvm.backup.stores.files import TEST_DIRECTORY
 from girginosvm.core.backup.archives import destination_directory
 from girginosvm.core.backup.copy_jobs import CopyArchive, CopyBackup
-from girginosvm.core.backup.destinations import FileMissing
+from girginosvm.core.backup.destinations import DestinationSpec, FileMissing
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.backup.vm_jobs import WrittenBackup
 from girginosvm.core.errors import Problem
@@ -40,11 +44,29 @@ def copy_archive(job: CopyArchive, progress: ReportProgress) -> None:
         first.download(path, file)
     check_checksum(file, job.name)
     with open_destination(job.target, job.bandwidth_bytes_s, _RETRY_S) as second:
-        if not _download_intact(second, path, read_back, job.name):
+        if _download_intact(second, path, read_back, job.name):
+            _require_other_place(job.source, second)
+        else:
             second.upload(path, file)
             second.download(path, read_back)
     if not filecmp.cmp(file, read_back, shallow=False):
         raise archive_damaged(job.name, phrase("what was read back differs from what was written"))
+
+
+def _require_other_place(source: DestinationSpec, target: Destination) -> None:
+    """Refuse one place under two spellings, where deleting the copy would delete the original.
+
+    The file that shows this is named like a lock, since an append-only destination lets no other be deleted.
+    """
+    data = secrets.token_bytes(32)
+    directory, name = f"{TEST_DIRECTORY}/locks", hashlib.sha256(data).hexdigest()
+    target.write(f"{directory}/{name}", data)
+    try:
+        with open_destination(source, retry_s=_RETRY_S) as first:
+            if name in first.list_files(directory):
+                raise same_place()
+    finally:
+        target.delete(f"{directory}/{name}")
 
 
 def _download_intact(destination: Destination, path: str, file: Path, name: str) -> bool:

@@ -9,7 +9,10 @@ import shutil
 import pytest
 
 from girginosvm.backup.restic import packs
+from girginosvm.core.backup.copy_jobs import CopyArchive
+from girginosvm.core.backup.destinations import MARKER_NAME, DestinationSpec
 from girginosvm.core.errors import HostError
+from girginosvm.daemon.worker.jobs import copies
 from tests.support.repositories import change_byte, directory_store, files_of, open_repository
 
 MIB = 1 << 20
@@ -100,3 +103,33 @@ def test_backup_says_whether_its_repository_has_lost_files(pair, lost):
     parent = pair.back_up(pair.data)
     shutil.rmtree(pair.paths[0] / lost, ignore_errors=True)
     assert pair.source.write_snapshot({}, {"disk": pair.data}, parent).has_met_loss == (lost != "nothing")
+
+
+def test_repository_is_not_copied_into_itself(pair):
+    snapshot = pair.back_up(pair.data)
+    same = open_repository(directory_store(pair.paths[0].parent))
+    with pytest.raises(HostError, match="need another destination"):
+        same.copy_snapshot(pair.source, snapshot)
+    assert files_of(pair.paths[0], "locks") == []
+
+
+@pytest.mark.parametrize("append_only", [False, True])
+def test_archive_is_not_copied_onto_itself(tmp_path, monkeypatch, append_only):
+    monkeypatch.setattr(copies, "check_checksum", lambda *_: None)
+    for name in ("first", "second"):
+        (tmp_path / name / "c/center").mkdir(parents=True)
+        (tmp_path / name / "c/center/archive").write_bytes(b"archive")
+        (tmp_path / name / MARKER_NAME).touch()
+    (tmp_path / "alias").symlink_to("first")
+
+    def copy_to(name):
+        source = DestinationSpec(id="a", name="a", kind="local", path=str(tmp_path / "first"))
+        target = DestinationSpec(id="b", name="b", kind="local", path=str(tmp_path / name), append_only=append_only)
+        job = CopyArchive(source=source, target=target, cluster="c", name="archive", scratch=str(tmp_path))
+        copies.copy_archive(job, lambda *_: None)
+
+    files = {path for path in tmp_path.glob("*/**/*") if path.is_file()}
+    copy_to("second")
+    with pytest.raises(HostError, match="need another destination"):
+        copy_to("alias")
+    assert {path for path in tmp_path.glob("*/**/*") if path.is_file()} == files

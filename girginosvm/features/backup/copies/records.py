@@ -8,20 +8,23 @@ from girginosvm.features.backup.center_backup.records import StoredBackup as Sto
 from girginosvm.features.backup.center_backup.records import select_backups
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 
 Scope = Literal["all", "vm", "center"]
 
 # A policy copies only what is newer than its newest copy: the older backups may have left the copies by retention.
+# A copy with a date after the time of the log is from a wrong clock, and does not count as the newest.
 # The plus signs keep SQLite from searching all backups at the second destination.
 _LACKING_BACKUP: Final = """SELECT * FROM vm_backup b WHERE {rows} AND (repository, taken_at_ms, id) > (?5, ?6, ?7)
 AND damage = '' AND deleter = '' AND ?3 IN ('', policy) AND ?4 IN ('', node)
 AND NOT EXISTS (SELECT 1 FROM vm_backup c WHERE c.vm = b.vm AND c.taken_at_ms >= b.taken_at_ms AND +c.destination = ?2
-  AND c.damage = '' AND (c.taken_at_ms = b.taken_at_ms OR ?3 <> '' AND c.policy = ?3))
+  AND c.damage = '' AND (c.taken_at_ms = b.taken_at_ms OR ?3 <> '' AND c.policy = ?3 AND c.taken_at_ms <= ?8))
 ORDER BY repository, taken_at_ms, id LIMIT 1"""
 _LACKING_ARCHIVES: Final = """destination = ?1 AND state = 'ready' AND ?3 IN ('', policy) AND ?4 IN ('', node)
 AND NOT EXISTS (SELECT 1 FROM center_backup c WHERE c.destination = ?2 AND (c.name = center_backup.name
-  OR ?3 <> '' AND c.policy = ?3 AND c.taken_at_ms > center_backup.taken_at_ms))"""
+  OR ?3 <> '' AND c.policy = ?3 AND c.taken_at_ms > center_backup.taken_at_ms
+  AND c.taken_at_ms <= CAST(?5 AS INTEGER)))"""
 
 
 class Copy(Record, frozen=True, kw_only=True):
@@ -52,21 +55,23 @@ def find_waiting(db: Database, columns: dict[str, str]) -> str:
     return db.value(sql, tuple(columns.values())) or ""
 
 
-def next_backup(db: Database, copy: Copy, after: StoredBackup | None) -> StoredBackup | None:
+def next_backup(db: Reader, copy: Copy, after: StoredBackup | None) -> StoredBackup | None:
     """Return the next intact backup that the second destination lacks. Those of a repository come oldest first."""
     if copy.scope == "center":
         return None
     position = (after.repository, after.taken_at_ms, after.id) if after else ("", 0, "")
-    values = (*_selection(db, copy), *position)
+    values = (*_selection(db, copy), *position, db.log_time_ms)
     if copy.scope == "vm":
-        sql = _LACKING_BACKUP.format(rows="vm = ?8 AND +destination = ?1")
+        sql = _LACKING_BACKUP.format(rows="vm = ?9 AND +destination = ?1")
         return db.load_one(StoredBackup, sql, (*values, copy.vm))
     return db.load_one(StoredBackup, _LACKING_BACKUP.format(rows="destination = ?1 AND repository >= ?5"), values)
 
 
-def lacking_archives(db: Database, copy: Copy) -> list[StoredArchive]:
+def lacking_archives(db: Reader, copy: Copy) -> list[StoredArchive]:
     """Return the archives of the center that the second destination lacks, the oldest first."""
-    return [] if copy.scope == "vm" else select_backups(db, _LACKING_ARCHIVES, *_selection(db, copy))[::-1]
+    if copy.scope == "vm":
+        return []
+    return select_backups(db, _LACKING_ARCHIVES, *_selection(db, copy), str(db.log_time_ms))[::-1]
 
 
 def _selection(db: Database, copy: Copy) -> tuple[str, str, str, str]:

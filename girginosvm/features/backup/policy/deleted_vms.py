@@ -14,7 +14,8 @@ from girginosvm.state.tx import Tx
 
 # A deletion that has failed is tried again in the next window.
 _EXPIRED_SQL: Final = f"""SELECT id FROM vm_backup b INDEXED BY vm_backup_of_deleted_vm
-WHERE policy = ? AND vm_deleted_at_ms > 0 AND vm_deleted_at_ms < ? AND destination IN (?, ?) AND created_index > ?
+WHERE policy = ? AND vm_deleted_at_ms > 0 AND vm_deleted_at_ms < ? AND destination IN (?, ?)
+  AND ifnull((SELECT first_index FROM backup_place p WHERE p.id = b.id), created_index) > ?
   AND NOT protected AND deleter = ''
   AND NOT EXISTS (SELECT 1 FROM backup_use u JOIN operation o ON o.id = u.operation
     WHERE u.backup = b.id AND o.state = 'running')

@@ -16,6 +16,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.center_backup import service as center_backups
+from girginosvm.features.backup.center_backup.records import StoredBackup as StoredArchive
 from girginosvm.features.backup.center_backup.records import select_backups
 from girginosvm.features.backup.check.wishes import add_wish
 from girginosvm.features.backup.copies.service import request_copy
@@ -24,9 +25,10 @@ from girginosvm.features.backup.policy import legacy, selection, windows
 from girginosvm.features.backup.policy.records import CENTER, Policy, Settings, find_policy
 from girginosvm.features.backup.policy.retention import Candidate, Dating, by_own_time, expired
 from girginosvm.features.backup.vm_backup import service as vm_backups
-from girginosvm.features.backup.vm_backup.records import backups_of
+from girginosvm.features.backup.vm_backup.places import first_index
+from girginosvm.features.backup.vm_backup.records import StoredBackup, backups_of
 from girginosvm.features.cluster.node.service import require_own_node
-from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.features.shared.restore_pause import is_paused, restored_at_ms
 from girginosvm.features.vm.schedule.cron import parse_cron
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
@@ -188,7 +190,7 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
             pass  # it has become read-only since the backup
         elif self.vm == CENTER:
             center_backups.remove_replaced(tx, attempt["subject_id"], policy.opened_ms)
-            _delete_center_backups(tx, policy, attempt["subject_id"])
+            _delete_center_backups(tx, policy, _own_archives(tx, policy), attempt["subject_id"])
         else:
             _delete_vm_backups(tx, policy, self.vm, attempt["created_at_ms"])
         tx.execute("DELETE FROM backup_attempt WHERE policy = ? AND vm = ?", (self.policy, self.vm))
@@ -208,15 +210,32 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
 
 def apply_retention_to_copies(tx: Tx, name: str, destination: str, vm: str) -> None:
     """Delete the copies that the newest one of a VM or of the center has made superfluous at the second destination."""
-    policy = find_policy(tx, name)
-    policy = policy.for_copies() if policy and policy.settings.enabled and not is_paused(tx) else None
-    if policy is None or policy.destination != destination:
+    first = find_policy(tx, name)
+    policy = first.for_copies() if first and first.settings.enabled and not is_paused(tx) else None
+    if first is None or policy is None or policy.destination != destination:
         return
-    if vm != CENTER:
-        own = [each for each in backups_of(tx, vm) if (each.policy, each.destination) == (name, destination)]
-        _delete_vm_backups(tx, policy, vm, max((each.taken_at_ms for each in own), default=0))
-    elif archives := center_backups.backups_of_policy(tx, name, destination):
-        _delete_center_backups(tx, policy, archives[0].id)
+    if vm == CENTER:
+        _delete_copied_archives(tx, policy, first.destination)
+    elif past := [each for each in _own_vm_backups(tx, policy, vm) if each.taken_at_ms <= tx.log_time_ms]:
+        _delete_vm_backups(tx, policy, vm, past[-1].taken_at_ms)
+
+
+def _delete_copied_archives(tx: Tx, policy: Policy, source: str) -> None:
+    """A copy is spared like its original. One that this window has replaced goes when its successor has arrived."""
+    originals = "policy = ? AND destination = ? AND state = 'ready' AND created_index <= ?"
+    spared = {row.name for row in select_backups(tx, originals, policy.name, source, str(policy.spared_index))}
+    inherited_ms = restored_at_ms(tx) if policy.inherited_index else 0
+    own = [
+        row
+        for row in _own_archives(tx, policy)
+        if inherited_ms < row.taken_at_ms <= tx.log_time_ms and row.name not in spared
+    ]
+    present = {row.name for row in center_backups.backups_of_policy(tx, policy.name, source)}
+    replaced = [row for row in own[1:] if row.taken_at_ms >= policy.opened_ms and row.name not in present]
+    for row in replaced:
+        center_backups.remove_center_backup(tx, row)
+    if own:
+        _delete_center_backups(tx, policy, [row for row in own if row not in replaced], own[0].id)
 
 
 @since(version=2, before=legacy.datings)
@@ -236,27 +255,35 @@ def _superfluous(tx: Tx, policy: Policy, candidates: list[Candidate], new: str) 
     return expired(candidates, settings.retention, new, _datings(tx, settings), offset_ms=offset_ms)[:MAX_DELETIONS]
 
 
-def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> None:
-    own = [
+def _own_vm_backups(tx: Tx, policy: Policy, vm: str) -> list[StoredBackup]:
+    """Return the backups that the policy may delete, the oldest first. A copy is spared like its original."""
+    return [
         backup
         for backup in backups_of(tx, vm)
         if (backup.policy, backup.destination, backup.deleter) == (policy.name, policy.destination, "")
-        and backup.created_index > policy.spared_index
+        and first_index(tx, backup) > policy.spared_index
     ]
+
+
+def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> None:
+    own = _own_vm_backups(tx, policy, vm)
     new = next((backup.id for backup in own if backup.taken_at_ms >= requested_ms), "")
     if new and policy.settings.verify:  # a backup that nobody has read yet replaces none
-        new = next((backup.id for backup in reversed(own) if backup.verified_at_ms and not backup.damage), "")
+        past = [backup for backup in own if backup.taken_at_ms <= tx.log_time_ms]  # nor does one with a future date
+        new = next((backup.id for backup in reversed(past) if backup.verified_at_ms and not backup.damage), "")
     candidates = [Candidate(backup.id, backup.taken_at_ms, bool(backup.damage), backup.protected) for backup in own]
     for backup in _superfluous(tx, policy, candidates, new):
         with contextlib.suppress(InUse):  # raised before any change
             vm_backups.remove_backup(tx, backup)
 
 
-def _delete_center_backups(tx: Tx, policy: Policy, new: str) -> None:
+def _own_archives(tx: Tx, policy: Policy) -> list[StoredArchive]:
     condition = "policy = ? AND destination = ? AND state = 'ready' AND created_index > ?"
-    own = {
-        row.id: row for row in select_backups(tx, condition, policy.name, policy.destination, str(policy.spared_index))
-    }
+    return select_backups(tx, condition, policy.name, policy.destination, str(policy.spared_index))
+
+
+def _delete_center_backups(tx: Tx, policy: Policy, archives: list[StoredArchive], new: str) -> None:
+    own = {row.id: row for row in archives}
     candidates = [Candidate(backup.id, backup.taken_at_ms) for backup in own.values()]
     for backup in _superfluous(tx, policy, candidates, new):
         center_backups.remove_center_backup(tx, own[backup])

@@ -836,7 +836,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/backup-keys/settings',
         'kind': 'command',
         'summary': 'Choose whether a rotated recovery key is used only after its confirmation',
-        'doc': 'New clusters wait for the confirmation. A cluster that had its key before 0.4.0 uses a rotated key at once, until you change that here. A key that already waits goes on waiting.',
+        'doc': 'New clusters wait for the confirmation. A cluster that had its key before 0.4.0 uses a rotated key at once, until you change that here. A key that already waits keeps waiting.',
         'positionals': [],
         'examples': [
             'girginosvm backup key set --confirm-first',
@@ -4862,7 +4862,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/update/abandon',
         'kind': 'command',
         'summary': 'End an update, and leave each node with the release that it has',
-        'doc': 'A turn that has begun goes on to its end. The feature level is no longer held, and `update apply` is possible. If only nodes are left that were unreachable, it gives up just those.',
+        'doc': 'A turn that has begun continues to its end. The feature level is no longer held, and `update apply` is possible. If only nodes are left that were unreachable, it gives up just those.',
         'positionals': [],
         'examples': [],
         'fields': [],
@@ -5930,7 +5930,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/imports/{name}/finish',
         'kind': 'command',
         'summary': 'Copy the last changes of a source that was shut down',
-        'doc': 'Afterwards the VM can be started. If the source still runs, the import goes on waiting. Credentials are needed only if they have changed, or if the node has been restarted.',
+        'doc': 'Afterwards the VM can be started. If the source still runs, the import keeps waiting. Credentials are needed only if they have changed, or if the node has been restarted.',
         'positionals': ['name'],
         'examples': [
             'girginosvm vm import finish web01',

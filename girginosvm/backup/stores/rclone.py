@@ -148,7 +148,7 @@ class RcloneFiles:
             if self._list(directory, recursive=False):
                 raise
         # rclone only logs a list that has failed, and a bucket has no directory whose removal would fail then.
-        # MinIO goes on listing a directory that has only old versions.
+        # MinIO still lists a directory that has only old versions.
         if self._spec.kind == "s3" and self.list_paths(directory):
             raise TransferError(f"{directory}: some files were not deleted")
 

@@ -81,7 +81,7 @@ async def complete_restore(
     await run(plan.entry, level)
     await run(RecordRestore(), level)
     level = await raise_level()
-    # A real recovery goes on at the old level. A rehearsal must not start without its entry.
+    # A real recovery continues at the old level. A rehearsal must not start without its entry.
     if plan.origin is not None and (
         plan.origin.rehearsal or feature_levels.newest_version(RecordOrigin.action.levels, level)
     ):

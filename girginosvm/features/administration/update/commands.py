@@ -129,7 +129,7 @@ class ResumeUpdate(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class AbandonUpdate(Command, frozen=True, kw_only=True):
-    """A turn that has begun goes on to its end. The feature level is no longer held, and `update apply` is possible.
+    """A turn that has begun continues to its end. The feature level is no longer held, and `update apply` is possible.
     If only nodes are left that were unreachable, it gives up just those."""
 
     def apply(self, tx: Tx) -> UpdateChanged:

@@ -204,14 +204,14 @@ class _Part:
             except Conflict as error:
                 if error.code != "release-busy":
                     raise
-            await self._context.releases.result(request_id)  # the service of a fake host goes on only when asked
+            await self._context.releases.result(request_id)  # the service of a fake host continues only when asked
             await asyncio.sleep(_POLL_S)
 
     async def _follow(self, request_id: str) -> ReleaseResult:
         """Return the result of a request. Meanwhile the steps of a turn are shown, and this node does not lead."""
         while (result := await self._context.releases.result(request_id)) and result.state == "running":
             if self._row.state == "turn":
-                with contextlib.suppress(Problem):  # the host goes on, and only its result may end the turn
+                with contextlib.suppress(Problem):  # the host continues, and only its result may end the turn
                     await self._hand_over()
                     await self._show(result.step)
             await asyncio.sleep(_POLL_S)

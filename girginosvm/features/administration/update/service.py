@@ -180,6 +180,6 @@ def find_stoppage(db: Database) -> Stoppage | None:
 
 
 def forget_node(tx: Tx, node: str) -> None:
-    """Take a removed node out of the update, which goes on without it."""
+    """Take a removed node out of the update, which continues without it."""
     if tx.execute("DELETE FROM update_node WHERE node = ?", (node,)):
         change_update(tx)

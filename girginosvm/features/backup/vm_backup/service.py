@@ -169,7 +169,7 @@ def hold_places(tx: Tx, backup: str, operation: str) -> None:
 
 
 def release_backups(tx: Tx, operation: str) -> None:
-    """End the holds of an operation that goes on with other work."""
+    """End the holds of an operation that continues with other work."""
     tx.execute("DELETE FROM backup_use WHERE operation = ?", (operation,))
 
 

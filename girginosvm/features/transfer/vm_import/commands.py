@@ -65,7 +65,7 @@ class NextPass(SignInFields, Command, frozen=True, kw_only=True):
     examples=("girginosvm vm import finish web01",),
 )
 class FinishImport(NextPass, frozen=True, kw_only=True):
-    """Afterwards the VM can be started. If the source still runs, the import goes on waiting. Credentials are needed
+    """Afterwards the VM can be started. If the source still runs, the import keeps waiting. Credentials are needed
     only if they have changed, or if the node has been restarted."""
 
 

@@ -18,7 +18,7 @@ AREAS = {
     "long_tasks plans walk virtual_hosts host_devices kvm",
     "ha": "ha_ ha/ high_availability failover failback standby drill trial_boot host_shutdown planned protection probe "
     "host_routines power_failure",
-    "backup": "backup kept_changes restore restic archive disaster destination",
+    "backup": "backup kept_changes restore restic archive disaster destination worst_day",
     "transfer": "import export conver remote_source",
     "administration": "update upgrade release install rpm packaging compiled air_gap selftest service module dcim "
     "inventory ansible opentofu openapi golden_log script manual document wrong_input terminal",

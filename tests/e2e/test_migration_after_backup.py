@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 async def is_incremental(host: LabHost, backup: str, previous: str | None) -> bool:
     """Export the disk of the host's VM, end the export, and return whether the changes were known."""
-    drivers = LibvirtHost(host.uri, host.root / "run", qemu_logs=host.state / "log/qemu")
+    drivers = LibvirtHost(host.uri, host.root / "run/girginosvm", qemu_logs=host.state / "log/qemu")
     (domain,) = await drivers.domains.observe()
     disk = domain.disks[0]
     spec = ExportSpec(

@@ -2,8 +2,8 @@
 
 Deletions, clones, moves and joins are made from these declarations, so that they need not know any feature::
 
-    Holding("vm_note", vm=Delete(), clone=Copy(), join=Copy(), backup=Save(SavedNote, store_note))
-    Holding("export", vm=Keep(), pool=Block(phrase("exports are in it"), named_by="name"), backup=LEFT_OUT)
+    Holding("note", vm=Delete(), clone=Copy(), join=Copy(), backup=Save(SavedNote, store), customer_change=Delete())
+    Holding("export", vm=Keep(), pool=Block(phrase("exports are in it")), backup=LEFT_OUT, customer_change=Keep())
 
 A rule applies to the rows whose column ``vm``, ``node``, ``pool``, ``image``, ``network``, ``destination`` or
 ``customer`` has the ID of the object, or whose column ``project`` has its name. ``where`` replaces that by another SQL
@@ -154,6 +154,10 @@ class Holding(msgspec.Struct, frozen=True):
     # What a VM that is restored in the place of a lost one gets. Each table with a rule ``vm`` needs it. ``LEFT_OUT``
     # is for what no user has set, such as observed state. ``BY_COMMAND``: ``VmSpec`` or the files of a backup have it.
     backup: Save | Lose | NoCopy | None = None
+    # What happens when the VM leaves its customer, alone or with its project. Each table with a rule ``vm`` needs it.
+    # The next customer must not read what the former one has written, nor get what was granted to the former one.
+    # ``Keep`` is for observed state, for what belongs to the disks, and for what no tenant sees.
+    customer_change: Delete | Call | Keep | None = None
     # Columns that are encrypted with the cluster key. A join encrypts them again, with that of the other cluster.
     sealed: tuple[str, ...] = ()
 

@@ -10,6 +10,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _MAX_NAMES: Final = 5
 
@@ -63,6 +64,14 @@ def follow_vm(tx: Tx, vm: str) -> None:
     for holding in tx.holdings:
         if holding.move is not None and applies(tx, holding.table, holding.move.level):
             apply_rule(tx, holding.table, holding.move, "vm", vm)
+
+
+@since(level=4)
+def leave_customer(tx: Tx, vm: str) -> None:
+    """Take from a VM what has belonged to the customer that it leaves."""
+    for holding in tx.holdings:
+        if (rule := holding.customer_change) is not None and applies(tx, holding.table, rule.level):
+            apply_rule(tx, holding.table, rule, "vm", vm)
 
 
 def interrupt_work(tx: Tx, vm: str) -> None:

@@ -84,7 +84,8 @@ def test_each_table_is_declared_once_by_the_feature_that_creates_it() -> None:
 def test_rules_fit_their_table(holding: Holding, tables: apsw.Connection) -> None:
     """A wrong name would otherwise show only when a user deletes something."""
     rules = [(kind, rule) for kind in KINDS for rule in holding.rules(kind)]
-    for kind, rule in (*rules, ("vm", getattr(holding.join, "wait", holding.join)), ("vm", holding.move)):
+    of_vm = (getattr(holding.join, "wait", holding.join), holding.move, holding.customer_change)
+    for kind, rule in (*rules, *(("vm", rule) for rule in of_vm)):
         if isinstance(rule, Block | Delete):
             selected = rule.named_by if isinstance(rule, Block) else "*"
             sql = f"SELECT {selected} FROM {holding.table} WHERE {rule.where or f'{kind} = ?1'}"
@@ -121,6 +122,16 @@ def without_backup_rule(holdings: Iterable[Holding]) -> list[str]:
 def test_every_table_of_a_vm_declares_what_a_backup_does_with_it() -> None:
     assert without_backup_rule(REGISTRY.holdings) == [], "add backup=Save(...), or LEFT_OUT if no user has set the rows"
     assert without_backup_rule([Holding("note", vm=Keep())]) == ["note"]
+
+
+def without_customer_rule(holdings: Iterable[Holding]) -> list[str]:
+    return [holding.table for holding in holdings if holding.rules("vm") and holding.customer_change is None]
+
+
+def test_every_table_of_a_vm_declares_what_a_change_of_customer_does_with_it() -> None:
+    advice = "add customer_change=Delete() for what a customer has written or was granted, or else Keep()"
+    assert without_customer_rule(REGISTRY.holdings) == [], advice
+    assert without_customer_rule([Holding("note", vm=Keep())]) == ["note"]
 
 
 def test_saved_columns_exist_and_have_no_secret_and_no_id_of_this_cluster(tables: apsw.Connection) -> None:

@@ -58,6 +58,7 @@ MANIFEST: Final = Feature(
             join=Copy(),
             move=Follow(),
             backup=Lose(phrase("it had notes")),
+            customer_change=Delete(),
             sealed=("secret",),
         ),
     ),

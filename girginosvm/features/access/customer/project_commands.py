@@ -88,6 +88,8 @@ class ChangeProject(Command, frozen=True, kw_only=True):
         text = event_text("project.handed-over.none", name=row.name)
         if self.customer:
             text = event_text("project.handed-over", name=row.name, customer=get_customer(tx, self.customer).name)
+        for vm in tx.column("SELECT id FROM vm WHERE project = ? ORDER BY id", (row.name,)) if row.customer else ():
+            removals.leave_customer(tx, vm)
         sql = "UPDATE project SET customer = ?, customer_since_index = ? WHERE id = ?"
         tx.execute(sql, (self.customer or None, tx.index, row.id))
         tx.event("project.handed-over", "project", row.id, text)

@@ -25,7 +25,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("batch_result", vm=Keep(), node=Keep(), backup=LEFT_OUT),
+        Holding("batch_result", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
         Holding("batch_restore", restore=Delete()),
     ),
     reconcilers=_reconcilers,

@@ -26,7 +26,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("waiting_copy", vm=Keep(), node=Delete(), backup=LEFT_OUT),
+        Holding("waiting_copy", vm=Keep(), node=Delete(), backup=LEFT_OUT, customer_change=Keep()),
         Holding("restore_note", restore=Delete()),
     ),
     # The comparison with the backup names users and API tokens.

@@ -26,6 +26,7 @@ MANIFEST: Final = Feature(
             vm=Keep(),  # its backups outlive it
             node=Keep(),  # goes with its operation
             backup=LEFT_OUT,
+            customer_change=Keep(),
             destination=Block(
                 phrase("these operations copy backups from it or to it"),
                 hint=WAIT_HINT,
@@ -41,6 +42,7 @@ MANIFEST: Final = Feature(
             join=LEFT_OUT,
             restore=Delete(),
             backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
     ),
     reconcilers=_reconcilers,

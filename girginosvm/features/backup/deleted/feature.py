@@ -41,6 +41,7 @@ MANIFEST: Final = Feature(
             ),
             restore=Call(service.inherit),
             backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
         Holding(
             "backup_key_hold",

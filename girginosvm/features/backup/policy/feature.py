@@ -64,7 +64,14 @@ MANIFEST: Final = Feature(
             restore=Call(windows.reset_after_restore),
         ),
         Holding(
-            "backup_attempt", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT
+            "backup_attempt",
+            vm=Delete(),
+            node=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            move=Keep(),
+            backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
     ),
     reconcilers=_reconcilers,

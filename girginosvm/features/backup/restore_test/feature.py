@@ -25,7 +25,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("restore_test", node=Keep()),
-        Holding("restore_test_status", vm=Keep(), destination=Delete(), backup=LEFT_OUT),
+        Holding("restore_test_status", vm=Keep(), destination=Delete(), backup=LEFT_OUT, customer_change=Keep()),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,

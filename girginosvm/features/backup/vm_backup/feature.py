@@ -57,6 +57,7 @@ HOLDINGS: Final = (
         ),
         host_return=service.follow_host,
         backup=LEFT_OUT,
+        customer_change=Keep(),
     ),
     Holding(
         "backup_run",
@@ -69,6 +70,7 @@ HOLDINGS: Final = (
         move=Call(runs.cancel_for_move),
         give_way=runs.give_way,
         backup=LEFT_OUT,
+        customer_change=Call(runs.cancel_for_customer_change),
     ),
     Holding(
         "backup_scan",

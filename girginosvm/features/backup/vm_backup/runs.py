@@ -71,6 +71,11 @@ def cancel_for_move(tx: Tx, vm: str) -> None:
     cancel_run(tx, vm, phrase("the VM or its disks were moved"))
 
 
+def cancel_for_customer_change(tx: Tx, vm: str) -> None:
+    """Cancel the backup of a VM that leaves its customer, since it would have the data of two."""
+    cancel_run(tx, vm, phrase("the VM has left its customer"))
+
+
 def give_way(tx: Tx, vm: str, request: str) -> None:
     """Cancel a backup that reads the disks of a VM, if a request of this kind ends or starts the guest, or moves it.
 

@@ -41,13 +41,27 @@ MANIFEST: Final = Feature(
             join=Copy(),
             move=Keep(),
             backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
         Holding(
-            "restore_user_data", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, sealed=("user_data",), backup=LEFT_OUT
+            "restore_user_data",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            sealed=("user_data",),
+            backup=LEFT_OUT,
+            customer_change=Delete(),
         ),
         # If the former standby node is gone, another one is chosen.
         Holding(
-            "restore_replication", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT
+            "restore_replication",
+            vm=Delete(),
+            node=Keep(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            move=Keep(),
+            backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
     ),
     handlers=_handlers,

@@ -43,6 +43,7 @@ MANIFEST: Final = Feature(
             join=LEFT_OUT,
             move=Delete(where="subject = 'vm ' || ?1"),
             backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
         Holding("node_load", node=Delete(level=3)),
         Holding("node_cordon", node=Delete()),

@@ -22,7 +22,8 @@ MANIFEST: Final = Feature(
             join=LEFT_OUT,
             move=Keep(),
             restore=Keep(),
-            backup=LEFT_OUT,  # the restore itself deletes those that run
+            backup=LEFT_OUT,
+            customer_change=Keep(),  # the restore itself deletes those that run
         ),
     ),
     schema_names={ErrorInfo: "ProblemShown"},

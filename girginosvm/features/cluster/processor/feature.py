@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, Copy, Delete, Holding
+from girginosvm.core.holdings import BY_COMMAND, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.cluster.processor import commands, queries, schema
 
@@ -32,6 +32,7 @@ MANIFEST: Final = Feature(
             clone=Copy(reset={"observed": ""}),
             join=Copy(reset={"observed": ""}),
             backup=BY_COMMAND,
+            customer_change=Keep(),
         ),
     ),
     reconcilers=_reconcilers,

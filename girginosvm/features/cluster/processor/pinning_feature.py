@@ -19,7 +19,14 @@ MANIFEST: Final = Feature(
     schema=pinning_schema.CHANGES,
     holdings=(
         Holding(
-            "vm_pinning", vm=Delete(), node=Delete(), clone=BY_COMMAND, join=BY_COMMAND, move=Keep(), backup=BY_COMMAND
+            "vm_pinning",
+            vm=Delete(),
+            node=Delete(),
+            clone=BY_COMMAND,
+            join=BY_COMMAND,
+            move=Keep(),
+            backup=BY_COMMAND,
+            customer_change=Keep(),
         ),
     ),
     reconcilers=_reconcilers,

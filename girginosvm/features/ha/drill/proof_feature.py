@@ -14,8 +14,17 @@ MANIFEST: Final = Feature(
     schema=proof_schema.CHANGES,
     holdings=(
         # The node of the VM ends a drill that has lost its other node.
-        Holding("drill_run", vm=Delete(), node=Keep(), move=Keep(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),
-        Holding("drill_result", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),
+        Holding(
+            "drill_run",
+            vm=Delete(),
+            node=Keep(),
+            move=Keep(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
+        Holding("drill_result", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT, customer_change=Keep()),
     ),
     event_messages={
         "vm.drill-asked": "a drill of VM {name} was requested",

@@ -55,8 +55,9 @@ MANIFEST: Final = Feature(
             vm=Keep(),
             join=Copy(store=store_brought_settings, level=3),
             backup=Save(SavedFailover, name_saved_settings, where="paused OR priority > 0"),
+            customer_change=Keep(),
         ),  # goes with the replicated disks
-        Holding("ha_decision", vm=Keep(), node=Keep(), backup=LEFT_OUT),
+        Holding("ha_decision", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
     ),
     schema_names={Policy: "HaPolicy"},
     admin_permissions=("ha.arm",),

@@ -24,8 +24,9 @@ MANIFEST: Final = Feature(
             "failback_vm",
             vm=Keep(),
             backup=Lose(phrase("it had failback; after ha prepare, set that again: girginosvm ha set VM --failback")),
+            customer_change=Keep(),
         ),
-        Holding("former_node", vm=Keep(), node=Keep(), backup=LEFT_OUT),
+        Holding("former_node", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
     ),
     reconcilers=_reconcilers,
     event_messages={

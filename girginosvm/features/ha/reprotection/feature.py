@@ -17,7 +17,9 @@ MANIFEST: Final = Feature(
     name="reprotection",
     actions=(commands.ReplaceLostCopy, commands.GiveUpNewCopy),
     schema=schema.CHANGES,
-    holdings=(Holding("reprotection_hold", vm=Keep(), backup=LEFT_OUT),),  # deleted with the replicated disks
+    holdings=(
+        Holding("reprotection_hold", vm=Keep(), backup=LEFT_OUT, customer_change=Keep()),
+    ),  # deleted with the replicated disks
     reconcilers=_reconcilers,
     event_messages={
         "vm.copy-lost": "the standby node of VM {name} has been away for too long; its copies are now on {nodes}",

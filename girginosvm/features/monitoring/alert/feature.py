@@ -43,7 +43,7 @@ MANIFEST: Final = Feature(
         Holding("alert_log", restore=Call(reports.forget_last_report)),
         Holding("alert_silence", node=Delete()),
         Holding("doctor_finding", node=Delete()),
-        Holding("vm_crash", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),
+        Holding("vm_crash", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT, customer_change=Keep()),
     ),
     reconcilers=_reconcilers,
     event_messages={

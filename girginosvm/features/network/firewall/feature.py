@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Copy, Delete, Holding, Keep, Save
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Call, Copy, Delete, Holding, Keep, Save
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.firewall import api_access, commands, enforcement, groups, queries, schema, service
@@ -48,13 +48,29 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     admin_permissions=("firewall.enforce", "firewall.expose"),
     holdings=(
-        Holding("firewall", vm=Delete(), clone=Copy(store=service.store_copy), join=BY_COMMAND, backup=BY_COMMAND),
         Holding(
-            "firewall_found", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT
+            "firewall",
+            vm=Delete(),
+            clone=Copy(store=service.store_copy),
+            join=BY_COMMAND,
+            backup=BY_COMMAND,
+            customer_change=Call(service.reset_for_next_customer),
         ),
-        Holding("connection_reset", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),
         Holding(
-            "security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=BY_COMMAND
+            "firewall_found",
+            vm=Delete(),
+            node=Keep(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            move=Keep(),
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
+        Holding(
+            "connection_reset", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT, customer_change=Keep()
+        ),
+        Holding(
+            "security_group_use", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=BY_COMMAND, customer_change=Keep()
         ),  # made from the firewall
         Holding("enforced_group", customer=Delete()),
         # An administrator allows it for one VM in one cluster.
@@ -68,6 +84,7 @@ MANIFEST: Final = Feature(
                 api_access.store_saved,
                 for_admins=phrase("it lacks its access to the API, which only an administrator can restore"),
             ),
+            customer_change=Delete(),
         ),
     ),
     handlers=_handlers,

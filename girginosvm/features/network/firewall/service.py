@@ -16,7 +16,7 @@ from girginosvm.features.network.firewall.records import (
     find_firewall,
     find_vm_firewall,
 )
-from girginosvm.features.network.firewall.rules import OPEN, PRESETS, FirewallPolicy, named_groups
+from girginosvm.features.network.firewall.rules import MAX_RULES, OPEN, PRESETS, FirewallPolicy, named_groups
 from girginosvm.features.network.network.records import get_network, interfaces_of
 from girginosvm.features.shared.vm_view import VmView
 from girginosvm.state.reader import Reader
@@ -72,6 +72,24 @@ def apply_preset_to_new_vm(tx: Tx, vm: str, preset: str, network: str) -> None:
     policy = PRESETS[get_network(tx, network).firewall if preset == "auto" else preset]
     if policy != OPEN:
         store(tx, vm, policy)
+
+
+def reset_for_next_customer(tx: Tx, vm: str) -> None:
+    """Replace the rules of a VM by those of its network's preset. What names a security group is the provider's.
+
+    A firewall that has dropped unknown connections still does: the former customer's system may still be running.
+    """
+    firewall = find_firewall(tx, vm)
+    if firewall is None:
+        return
+    present, nics = firewall.confirmed_policy, interfaces_of(tx, vm)
+    preset = PRESETS[min(nics, key=lambda nic: nic.n).network.firewall] if nics else OPEN
+    policy = FirewallPolicy(
+        rules=(*(rule for rule in present.rules if named_groups([rule])), *preset.rules)[:MAX_RULES],
+        groups=present.groups,
+        default_in="drop" if "drop" in (preset.default_in, present.default_in) else present.default_in,
+    )
+    store(tx, vm, policy)
 
 
 def require_chosen_policy(tx: Tx, vm: VmView, network_id: str) -> None:

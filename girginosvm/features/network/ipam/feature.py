@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import LEFT_OUT, Delete, Holding
+from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.features.network.ipam import announcements, history, reservations, sync
 
@@ -34,7 +34,9 @@ MANIFEST: Final = Feature(
         announcements.ReportAnnouncement,
     ),
     schema=(SchemaChange(1, announcements.TABLE, level=2),),
-    holdings=(Holding("announcement", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),),
+    holdings=(
+        Holding("announcement", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT, customer_change=Keep()),
+    ),
     handlers=_handlers,
     reconcilers=_reconcilers,
     starts_without_quorum=True,

@@ -35,6 +35,7 @@ MANIFEST: Final = Feature(
                 store_saved,
                 for_admins=phrase("it lacks its port forwards, which only an administrator can restore"),
             ),
+            customer_change=Delete(),
         ),
     ),
     # A forward opens a port on every host.

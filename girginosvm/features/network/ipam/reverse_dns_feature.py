@@ -29,6 +29,7 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=Copy(),
             backup=Save(SavedName, store_saved, where=IS_CURRENT),
+            customer_change=Delete(),
         ),
     ),
     handlers=_handlers,

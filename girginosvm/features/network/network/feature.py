@@ -60,6 +60,7 @@ MANIFEST: Final = Feature(
             join=BY_COMMAND,
             restore=Keep(),
             backup=BY_COMMAND,
+            customer_change=Keep(),
         ),
         Holding(
             "lease6",
@@ -69,8 +70,9 @@ MANIFEST: Final = Feature(
             join=BY_COMMAND,
             restore=Keep(),
             backup=BY_COMMAND,
+            customer_change=Keep(),
         ),
-        Holding("lease_history", vm=Keep(), project=Keep(), backup=LEFT_OUT),
+        Holding("lease_history", vm=Keep(), project=Keep(), backup=LEFT_OUT, customer_change=Keep()),
     ),
     schema_names={responses.LeaseInfo: "Leased"},
     # A network changes how every host reaches others.

@@ -20,7 +20,9 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("replication_address", node=Delete(), restore=Keep()),
-        Holding("replica_address", vm=Keep(), node=Keep(), backup=LEFT_OUT),  # deleted with its copy
+        Holding(
+            "replica_address", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()
+        ),  # deleted with its copy
     ),
     reconcilers=_reconcilers,
     event_messages={

@@ -45,7 +45,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("vm_deletion", vm=Keep(), project=Delete(), restore=Delete(), backup=LEFT_OUT),
+        Holding("vm_deletion", vm=Keep(), project=Delete(), restore=Delete(), backup=LEFT_OUT, customer_change=Keep()),
         Holding("pool_found", node=Delete(), pool=Delete()),
         Holding("pool_acceptance", node=Delete(), pool=Call(acceptance.cancel_acceptance, level=3)),
         Holding("pool_load", node=Delete(), pool=Delete(level=3)),

@@ -35,7 +35,17 @@ MANIFEST: Final = Feature(
         filter_error=errors.for_tenant,
     ),
     schema=schema.CHANGES,
-    holdings=(Holding("vm_owner", vm=Keep(), customer=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),),
+    holdings=(
+        Holding(
+            "vm_owner",
+            vm=Keep(),
+            customer=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
+    ),
     before_command=allowed_commands.check,
     after_command=AfterCommand("vm_owner", ownership.date_new_owners),
     handlers=_handlers,

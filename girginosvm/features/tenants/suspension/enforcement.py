@@ -102,6 +102,11 @@ def _deadline_ms(suspended_at_ms: int) -> int:
     return suspended_at_ms + SHUTDOWN_S * 1000
 
 
+def forget_reason(tx: Tx, vm: str) -> None:
+    """Keep a VM suspended that leaves its customer, but without the reason, which is about that customer."""
+    tx.execute("UPDATE vm_suspension SET reason = '' WHERE vm = ?", (vm,))
+
+
 def store_brought_row(tx: Tx, row: Row) -> None:
     """Keep a VM suspended whose node joins. If its customer is not suspended here, the suspension becomes its own."""
     is_own = row["is_own"] or not has_suspended_customer(tx, row["vm"])

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from girginosvm.core.holdings import LEFT_OUT, Copy, Delete, Holding, Save
+from girginosvm.core.holdings import LEFT_OUT, Call, Copy, Delete, Holding, Save
 from girginosvm.core.registry import AfterCommand, Feature
 from girginosvm.features.tenants.suspension import commands, enforcement, schema
 
@@ -17,6 +17,7 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=Copy(store=enforcement.store_brought_row),
             backup=Save(enforcement.SavedSuspension, enforcement.store_saved, where="is_own"),
+            customer_change=Call(enforcement.forget_reason),
         ),
     ),
     after_command=AfterCommand("suspension_check", enforcement.check_changed_vms),

@@ -49,7 +49,9 @@ MANIFEST: Final = Feature(
     holdings=(
         Holding("tenant_user", customer=Call(service.delete_users_of)),
         Holding("tenant_session", restore=Delete()),
-        Holding("tenant_link", vm=Keep(), restore=Delete(), backup=LEFT_OUT),  # a link to a deleted VM still signs in
+        Holding(
+            "tenant_link", vm=Keep(), restore=Delete(), backup=LEFT_OUT, customer_change=Keep()
+        ),  # a link to a deleted VM still signs in
         Holding("tenant_second_factor", restore=Keep(), sealed=("secret",)),
     ),
     handlers=_handlers,

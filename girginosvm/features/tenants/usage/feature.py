@@ -29,7 +29,7 @@ MANIFEST: Final = Feature(
     after_command=AfterCommand("usage_change", intervals.record_changes),
     holdings=(
         Holding("usage_interval", customer=Keep(), project=Keep()),
-        Holding("traffic", vm=Keep(), customer=Keep(), project=Keep(), backup=LEFT_OUT),
+        Holding("traffic", vm=Keep(), customer=Keep(), project=Keep(), backup=LEFT_OUT, customer_change=Keep()),
     ),
     reconcilers=_reconcilers,
     event_messages={

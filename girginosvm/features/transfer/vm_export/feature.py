@@ -36,7 +36,16 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("vm_export", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT),
+        Holding(
+            "vm_export",
+            vm=Delete(),
+            node=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            move=Keep(),
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
     ),
     handlers=_handlers,
     reconcilers=_reconcilers,

@@ -37,6 +37,7 @@ MANIFEST: Final = Feature(
             join=LEFT_OUT,
             move=Keep(),
             backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
     ),
     reconcilers=_reconcilers,

@@ -24,8 +24,16 @@ MANIFEST: Final = Feature(
             join=LEFT_OUT,
             restore=Keep(),
             backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
-        Holding("lost_settings", vm=Keep(), node=Call(lost_settings.keep_for_node), restore=Keep(), backup=LEFT_OUT),
+        Holding(
+            "lost_settings",
+            vm=Keep(),
+            node=Call(lost_settings.keep_for_node),
+            restore=Keep(),
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
     ),
     event_messages={"vm.return-remark": "VM {name} has returned; {remark}"},
 )

@@ -29,7 +29,7 @@ from girginosvm.features.vm.hardware.group_change import change_group
 from girginosvm.features.vm.hardware.growth import predict_growth
 from girginosvm.features.vm.hardware.plan_change import limits_of_provider, rebook, without_deleted_plan
 from girginosvm.features.vm.hardware.plan_service import Plan, get_plan
-from girginosvm.features.vm.hardware.project_change import check_project_change
+from girginosvm.features.vm.hardware.project_change import check_project_change, leave_former_customer
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
 from girginosvm.features.vm.vm.desired_state import VmSize
@@ -278,6 +278,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         if self.external_id and self.external_id != row.external_id:
             require_free_external_id(tx, self.external_id)
         project = row.project if self.project is None else check_project_change(tx, row, self.project, self.name)
+        leave_former_customer(tx, row, project)
         if self.name not in (None, row.name):
             check_name_free(tx, project, self.name or "")
             replicas.rename(tx, self.vm, self.name)

@@ -1,15 +1,21 @@
-"""Checks whether a VM can move to another project."""
+"""Checks whether a VM can move to another project, and takes from it what stays with its customer."""
 
 from __future__ import annotations
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import resolve_project
-from girginosvm.features.access.customer.service import DEFAULT_PROJECT, ensure_project, get_project
+from girginosvm.features.access.customer.service import (
+    DEFAULT_PROJECT,
+    customer_of_project,
+    ensure_project,
+    get_project,
+)
 from girginosvm.features.storage.image.ownership import require_usable_in
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.rows import check_name_free
+from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
 
@@ -43,3 +49,10 @@ def check_project_change(tx: Tx, vm: Vm, text: str, new_name: str | None) -> str
             hint=f"girginosvm vm nic set {vm.name} --number {network['n']} --network NAME",
         )
     return project
+
+
+def leave_former_customer(tx: Tx, vm: Vm, project: str) -> None:
+    """Apply the rules for a change of customer, if the move to this project takes a VM from its customer."""
+    former = customer_of_project(tx, vm.project)
+    if former is not None and former != customer_of_project(tx, project):
+        removals.leave_customer(tx, vm.id)

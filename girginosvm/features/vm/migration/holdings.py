@@ -66,6 +66,7 @@ HOLDINGS: Final = (
             where="node = ?1",
         ),
         backup=LEFT_OUT,
+        customer_change=Keep(),
     ),
     Holding(
         "vm_migration",
@@ -85,6 +86,7 @@ HOLDINGS: Final = (
         move=Keep(),
         power_off=Call(cancel_for_power_off, level=3),
         backup=LEFT_OUT,
+        customer_change=Keep(),
     ),
     # These rows go with that of their migration.
     Holding(
@@ -94,9 +96,16 @@ HOLDINGS: Final = (
         pool=Keep(),
         join=Copy(where="vm IN (SELECT vm FROM vm_migration WHERE source = target)"),
         backup=LEFT_OUT,
+        customer_change=Keep(),
     ),
     Holding(
-        "vm_migration_file", vm=Keep(), node=Keep(), pool=_MOVING_IN, image=Keep(), backup=LEFT_OUT
+        "vm_migration_file",
+        vm=Keep(),
+        node=Keep(),
+        pool=_MOVING_IN,
+        image=Keep(),
+        backup=LEFT_OUT,
+        customer_change=Keep(),
     ),  # the original holds the image
-    Holding("vm_handover", vm=Keep(), backup=LEFT_OUT),
+    Holding("vm_handover", vm=Keep(), backup=LEFT_OUT, customer_change=Keep()),
 )

@@ -26,7 +26,15 @@ MANIFEST: Final = Feature(
     ),
     schema=cloud_init.CHANGES,
     holdings=(
-        Holding("user_data_draft", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",), backup=LEFT_OUT),
+        Holding(
+            "user_data_draft",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(),
+            sealed=("user_data",),
+            backup=LEFT_OUT,
+            customer_change=Delete(),
+        ),
     ),
     handlers=_handlers,
     admin_permissions=("uefi.reset",),

@@ -12,6 +12,14 @@ MANIFEST: Final = Feature(
     schema=(SchemaChange(1, _TABLE, level=3),),
     # A clone has the present password on its disk, which cloud-init would replace by the first one.
     holdings=(
-        Holding("root_password", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("password_hash",), backup=LEFT_OUT),
+        Holding(
+            "root_password",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(),
+            sealed=("password_hash",),
+            backup=LEFT_OUT,
+            customer_change=Delete(),
+        ),
     ),
 )

@@ -25,7 +25,9 @@ MANIFEST: Final = Feature(
         commands.RunSchedule,
     ),
     schema=schema.CHANGES,
-    holdings=(Holding("schedule", vm=Delete(), clone=LEFT_OUT, join=BY_COMMAND, backup=BY_COMMAND),),
+    holdings=(
+        Holding("schedule", vm=Delete(), clone=LEFT_OUT, join=BY_COMMAND, backup=BY_COMMAND, customer_change=Delete()),
+    ),
     reconcilers=_reconcilers,
     event_messages={
         "schedule.added": "VM {name} got the schedule {what} at {cron}",

@@ -114,7 +114,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     """Creates a snapshot of all disks of a VM, and of its memory if ``memory_path`` is set.
 
     ``available_bytes`` is how much the first disk's pool can reserve for it. ``keep`` is how many snapshots its
-    schedule keeps.
+    schedule keeps. ``is_hidden``: the VM has left the customer for whom it was requested.
     """
 
     kind = "vm.snapshot"
@@ -128,6 +128,7 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     available_bytes: int
     schedule: str = ""
     keep: int = 0
+    is_hidden: bool | msgspec.UnsetType = msgspec.UNSET
 
     def list_leftovers(self, tx: Tx, vm: Vm) -> None:
         service.list_leftover(tx, vm, self.id, "" if volumes.instant_copies(tx, vm.id, self.id) else self.memory_path)
@@ -180,6 +181,8 @@ class CreateSnapshotTask(tasks.Task, frozen=True, kw_only=True):
             at_ms=tx.log_time_ms,
         )
         service.insert_snapshot(tx, vm.id, vm.node, snapshot)
+        if self.is_hidden:
+            service.hide_from_tenants(tx, self.id)
         instances.remember_instance(tx, vm.id, self.id)
         shares = [
             parts.SnapshotPart(vm=vm.id, snapshot=self.id, n=disk.n, pool=disk.pool, booked_bytes=int(size))

@@ -5,7 +5,7 @@ from typing import Any, Final
 from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Call, Copy, Delete, Holding, Keep, Lose
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.vm.snapshot import clone, commands, queries, schema, standby, volumes
+from girginosvm.features.vm.snapshot import clone, commands, customer_change, queries, schema, standby, volumes
 
 
 def _handlers() -> dict[Any, Any]:
@@ -45,6 +45,7 @@ MANIFEST: Final = Feature(
             join=LEFT_OUT,
             move=Keep(),
             backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
         # Snapshots are in the pool and on the node of their VM's disks.
         Holding(
@@ -56,9 +57,20 @@ MANIFEST: Final = Feature(
             join=BY_COMMAND,
             move=Keep(),
             backup=Lose(phrase("it had snapshots, which no backup contains")),
+            customer_change=Call(customer_change.hide_snapshots),
         ),
-        Holding("snapshot_later_disk", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT),
-        Holding("snapshot_part", vm=Delete(), pool=Keep(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT),
+        Holding(
+            "snapshot_later_disk", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT, customer_change=Keep()
+        ),
+        Holding(
+            "snapshot_part",
+            vm=Delete(),
+            pool=Keep(),
+            clone=LEFT_OUT,
+            join=Copy(),
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
         Holding(
             "snapshot_volume",
             vm=Call(volumes.release_with_vm),
@@ -66,11 +78,27 @@ MANIFEST: Final = Feature(
             join=Copy(),
             restore=Delete(),
             backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
-        Holding("snapshot_system", vm=Delete(), clone=LEFT_OUT, join=Copy(), sealed=("user_data",), backup=LEFT_OUT),
-        Holding("snapshot_instance", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT),
         Holding(
-            "snapshot_standby", vm=Delete(), node=Delete(), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT
+            "snapshot_system",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(),
+            sealed=("user_data",),
+            backup=LEFT_OUT,
+            customer_change=Call(customer_change.forget_logins),
+        ),
+        Holding("snapshot_instance", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT, customer_change=Keep()),
+        Holding(
+            "snapshot_standby",
+            vm=Delete(),
+            node=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            move=Keep(),
+            backup=LEFT_OUT,
+            customer_change=Keep(),
         ),
     ),
     handlers=_handlers,

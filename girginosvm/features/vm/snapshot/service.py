@@ -78,7 +78,7 @@ def delete_snapshot(tx: Tx, vm: str, snapshot: str, *, purge: bool = True) -> No
 
 
 def hide_from_tenants(tx: Tx, snapshot: str) -> None:
-    """Let a snapshot that has come with a node count as older than every owner of its VM."""
+    """Let a snapshot, such as one that has come with a node, count as older than every owner of its VM."""
     tx.execute("UPDATE snapshot SET created_index = 0 WHERE id = ?", (snapshot,))
 
 

@@ -10,7 +10,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.lost_images import give_up_creations
 from girginosvm.features.vm.vm.records import StoredTask
-from girginosvm.features.vm.vm.rows import set_delete_protection
+from girginosvm.features.vm.vm.rows import set_delete_protection, update_vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
@@ -32,6 +32,16 @@ def _restart_task(tx: Tx, row: Row) -> None:
     except (KeyError, msgspec.MsgspecError) as error:
         raise Invalid("body-invalid", phrase("a row does not fit the table {table}", table="vm_task")) from error
     tasks.start_task(tx, get_vm(tx, row["vm"]), task)
+
+
+def _forget_login(tx: Tx, vm: str) -> None:
+    """A rebuild or a clone would otherwise let the former customer in, and show its secrets to the next one."""
+    update_vm(tx, vm, ssh_keys="[]", user_data="")
+
+
+def _forget_keys_of_rebuild(tx: Tx, vm: str) -> None:
+    sql = "UPDATE vm_task SET task = json_remove(task, '$.ssh_keys') WHERE vm = ? AND kind IN (?, ?)"
+    tx.execute(sql, (vm, "vm.rebuild", "vm.replicated-rebuild"))
 
 
 HOLDINGS: Final = (
@@ -59,6 +69,7 @@ HOLDINGS: Final = (
         join=Block(
             phrase("these VMs are being deleted"), hint=WAIT_HINT, named_by="name", where="node = ?1 AND doomed <> ''"
         ),
+        customer_change=Call(_forget_login),
     ),
     Holding(
         "vm_disk",
@@ -80,6 +91,7 @@ HOLDINGS: Final = (
         clone=BY_COMMAND,
         join=BY_COMMAND,
         backup=BY_COMMAND,
+        customer_change=Keep(),
     ),
     Holding(
         "vm_nic",
@@ -91,19 +103,37 @@ HOLDINGS: Final = (
         clone=BY_COMMAND,
         join=BY_COMMAND,
         backup=BY_COMMAND,
+        customer_change=Keep(),
     ),
     # Without its last report, a VM that joins would count as new, and get an empty disk in place of a missing one.
-    Holding("vm_found", vm=Delete(), clone=LEFT_OUT, join=Copy(reset={"reboots": 0}), backup=LEFT_OUT),
-    Holding("vm_restart", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT),
-    Holding("vm_surplus", vm=Delete(), node=Keep(), clone=LEFT_OUT, join=Copy(), move=Follow(), backup=LEFT_OUT),
+    Holding(
+        "vm_found",
+        vm=Delete(),
+        clone=LEFT_OUT,
+        join=Copy(reset={"reboots": 0}),
+        backup=LEFT_OUT,
+        customer_change=Keep(),
+    ),
+    Holding("vm_restart", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT, customer_change=Keep()),
+    Holding(
+        "vm_surplus",
+        vm=Delete(),
+        node=Keep(),
+        clone=LEFT_OUT,
+        join=Copy(),
+        move=Follow(),
+        backup=LEFT_OUT,
+        customer_change=Keep(),
+    ),
     Holding(
         "vm_delete_protection",
         vm=Delete(),
         clone=LEFT_OUT,
         join=Copy(),
         backup=Save(msgspec.Struct, lambda tx, vm, _: set_delete_protection(tx, vm, is_on=True)),
+        customer_change=Keep(),
     ),
-    Holding("vm_excluded_disk", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=BY_COMMAND),
+    Holding("vm_excluded_disk", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=BY_COMMAND, customer_change=Keep()),
     Holding("vm_foreign", node=Delete()),
     Holding(
         "placement",
@@ -113,6 +143,7 @@ HOLDINGS: Final = (
         join=BY_COMMAND,
         move=Call(_move_placement),
         backup=LEFT_OUT,
+        customer_change=Keep(),
     ),
     Holding(
         "vm_option",
@@ -125,6 +156,7 @@ HOLDINGS: Final = (
         clone=BY_COMMAND,
         join=BY_COMMAND,
         backup=BY_COMMAND,
+        customer_change=Keep(),
     ),
     Holding(
         "vm_task",
@@ -135,6 +167,16 @@ HOLDINGS: Final = (
         clone=LEFT_OUT,
         join=Copy(store=_restart_task, wait=Block(phrase("these VMs are being changed"), hint=WAIT_HINT)),
         backup=LEFT_OUT,
+        customer_change=Call(_forget_keys_of_rebuild),
     ),
-    Holding("vm_home", vm=Delete(), node=Delete(level=3), clone=LEFT_OUT, join=LEFT_OUT, move=Keep(), backup=LEFT_OUT),
+    Holding(
+        "vm_home",
+        vm=Delete(),
+        node=Delete(level=3),
+        clone=LEFT_OUT,
+        join=LEFT_OUT,
+        move=Keep(),
+        backup=LEFT_OUT,
+        customer_change=Keep(),
+    ),
 )

@@ -1099,8 +1099,12 @@ export default {
   "girginosvm vm backup show lists its disks": "disklerini girginosvm vm backup show listeler",
   "disk {number} is left out of backups, and stays as it is": "{number} numaralı disk yedeklerden hariç tutuluyor; olduğu gibi kalır",
   "disk {number} was left out of the backup, so the VM lacks it": "{number} numaralı disk yedekten hariç tutulmuştu; sanal makinede bulunmaz",
-  "VM {name} is replicated, so a restore cannot keep its disk {number}": "{name} sanal makinesi replike edildiği için geri yükleme {number} numaralı diskini koruyamaz",
-  "run girginosvm ha unprepare {name} before the restore, or restore a copy": "geri yüklemeden önce girginosvm ha unprepare {name} komutunu çalıştırın ya da bir kopya olarak geri yükleyin",
+  "the VM is replicated, so it stays off while its other disks are copied": "sanal makine replike edildiği için diğer diskleri kopyalanırken kapalı kalır",
+  "disk {number} shrinks to its former size, {size}": "{number} numaralı disk eski boyutuna ({size}) küçülür",
+  "the backup belongs to project {project}, but its VM has changed its customer since": "yedek {project} projesine ait, ancak sanal makinenin müşterisi o zamandan beri değişti",
+  "the project has changed its customer, so the VM lacks the settings of the former one": "projenin müşterisi değiştiği için sanal makine önceki müşterinin ayarlarını almaz",
+  "VM {name} has the external ID {id} now, so this VM gets none": "{id} harici kimliği artık {name} sanal makinesinde olduğu için bu sanal makineye verilmez",
+  "snapshot {snapshot} is from before the VM came to its customer": "{snapshot} anlık görüntüsü, sanal makine bu müşteriye geçmeden önce alınmış",
   "get a smaller disk, or one in another pool,": "daha küçük ya da başka havuzdaki bir diski alamaz",
   "--disk needs --replace; a new VM gets all disks of the backup": "--disk için --replace gerekir; yeni bir sanal makine yedekteki tüm diskleri alır",
   "the VM is powered off, and the restored disks lack all that it has written since the backup": "sanal makinenin gücü kesilir; yedekten sonra yazdıkları geri yüklenen disklerde bulunmaz",
@@ -1441,6 +1445,7 @@ export default {
   "replaced by a newer request: {kind}": "yerini daha yeni bir istek aldı: {kind}",
   "its node was removed from the cluster": "işlemin düğümü kümeden çıkarıldı",
   "the VM was deleted": "sanal makine silindi",
+  "the VM has left its customer": "sanal makine müşterisinden alındı",
   // features/other_nodes
   "node {name} did not answer within {timeout_s} s": "{name} düğümü {timeout_s} sn içinde yanıt vermedi",
   // features/cluster/processor

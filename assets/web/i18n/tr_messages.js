@@ -742,6 +742,8 @@ export default {
   "says.event.vm.unknown": "{name} sanal makinesinin durumu artık bilinmiyor ({reason})",
   "says.event.vm.unknown.bare": "{name} sanal makinesinin durumu artık bilinmiyor",
   "says.event.vm.problem": "{name} sanal makinesinde sorun var: {why}",
+  "says.event.vm.external-id-dropped": "{name} sanal makinesinin {id} harici kimliği başka bir sanal makinede olduğu için kaldırıldı",
+  "says.event.vm.lost": "{name} sanal makinesi sunucusuyla birlikte kaybedildi; yalnızca bir yedekten geri getirilebilir",
   "says.event.vm.destroyed": "{name} sanal makinesi silindi",
   "says.event.vm.stray.unknown": "{node} düğümünde kümeye ait olmayan {domain} sanal makinesi bulundu ({power})",
   "says.event.vm.stray.elsewhere": "{node} düğümündeki libvirt sanal makinesi ({domain}, {power}), {other} düğümüne ait {name} sanal makinesinin ikinci kopyası",

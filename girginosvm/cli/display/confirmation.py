@@ -222,6 +222,9 @@ def _check_refusal(command: str, preview: Any, values: dict[str, Any]) -> None:
     if reason := str(preview.get("refused") or ""):
         match = _REFUSAL.fullmatch(reason)
         raise CliError("Conflict", match["code"], match["detail"]) if match else CliError("Conflict", "", reason)
+    if command == "vm snapshot revert" and preview.get("other_customer") and not values.get("other_customer"):
+        detail = f"snapshot {preview['name']} is from before the VM came to its customer"
+        raise CliError("Unsafe", "disk-of-other-customer", detail, hint="--other-customer")
     if command == "image rm" and (clones := preview.get("vms", 0) + preview.get("retained_disks", 0)):
         detail = f"cannot delete image {preview['name']}: linked clones need it (VMs and retained disks: {clones})"
         hint = "girginosvm vm list and girginosvm storage disk list show them"

@@ -9,7 +9,7 @@ from girginosvm.core.backup.jobs import Job
 
 
 class TargetDisk(msgspec.Struct, frozen=True, kw_only=True):
-    """A volume that reads as zeros, and the name of the disk in the backup that it gets."""
+    """A volume that reads as zeros, and name and size of the disk in the backup that it gets. It may be larger."""
 
     name: str
     path: str

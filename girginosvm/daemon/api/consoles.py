@@ -89,7 +89,8 @@ class Consoles:
             return await self._context.peers.open_console(node, vm, kind)
         if kind == "vnc":
             return await self._context.host.consoles.open(vm, kind)
-        history = await asyncio.to_thread(self._read_history, vm)
+        is_handed_over = await self._context.read(lambda reader: has_come_to_customer(reader, vm))
+        history = b"" if is_handed_over else await asyncio.to_thread(self._read_history, vm)
         async with self._opening.setdefault(vm, asyncio.Lock()):
             self._serial_ports = {other: port for other, port in self._serial_ports.items() if port.is_open}
             if vm not in self._serial_ports:
@@ -119,6 +120,12 @@ def _user_of(caller: Caller) -> str:
 def without_terminal_queries(output: bytes) -> bytes:
     """A terminal would answer old requests for its status or position, and the guest would take that as input."""
     return _TERMINAL_QUERY.sub(b"", output)
+
+
+def has_come_to_customer(reader: Reader, vm: str) -> bool:
+    """Return whether a VM is older than its customer's ownership. Its serial log then has the output of others."""
+    sql = "SELECT 1 FROM vm JOIN vm_owner w ON w.vm = vm.id WHERE vm.id = ? AND since_index > vm.created_index"
+    return reader.one(sql, (vm,)) is not None
 
 
 def require_guest(reader: Reader, vm: str) -> None:

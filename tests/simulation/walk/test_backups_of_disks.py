@@ -116,15 +116,15 @@ async def test_removed_disk_comes_back_alone(run):
 
 
 @with_destination
-async def test_replicated_vm_keeps_a_disk_only_without_its_copies(run):
+async def test_replicated_vm_keeps_a_disk_and_is_replicated_again(run):
     await leave_second_disk_out(run)
     await step(run, "PrepareVm", vm="web", target="h2")
     saved = await back_up(run)
     assert list(saved.disks) == ["disk0.raw"]
-    assert await run.do("RestoreBackup", backup=saved.backup, replace=True) == "disk-unsupported"
-    await step(run, "UnprepareVm", vm="web")
-    await restore(run, saved, replace=True)
-    assert backed_up(run) == [True, False]
+    assert "the VM is replicated, so it stays off while its other disks are copied" in remarks(run, saved, replace=True)
+    await restore(run, saved, replace=True, purge=True)
+    assert (backed_up(run), retained(run)) == ([True, False], [])
+    assert all(path.startswith("/dev/drbd") for path in paths(run))
 
 
 @with_destination

@@ -42,8 +42,8 @@ export const backUp = (vm) =>
 function restoreRemarks(backup) {
   const element = h("span", { class: "remarks", role: "status" });
   let lastQuery = null;
-  async function load({ name, node, pool, replace, networks = [], disks = [] }) {
-    const fields = Object.entries({ name, node, pool, replace, networks: networks.join(), disks: disks.join() });
+  async function load({ name, node, pool, replace, other_customer, networks = [], disks = [] }) {
+    const fields = Object.entries({ name, node, pool, replace, other_customer, networks: networks.join(), disks: disks.join() });
     const query = String(new URLSearchParams(fields.filter(([, value]) => value)));
     if (query === lastQuery) return;
     lastQuery = query;
@@ -76,8 +76,11 @@ async function networkChoices(backup) {
     const others = Object.entries(values).filter(([name]) => !(name in fields));
     return { ...Object.fromEntries(others), ...(pairs.length > 0 && { networks: pairs }) };
   }
-  return { fields, toPairs };
+  return { fields, toPairs, isOfOtherCustomer: preview.other_customer };
 }
+
+/** The field that allows a backup of another customer, if one is needed. */
+const consent = (isNeeded) => (isNeeded ? ["other_customer"] : []);
 
 async function restoreAsNew(backup) {
   const remarks = restoreRemarks(backup);
@@ -89,7 +92,7 @@ async function restoreAsNew(backup) {
     extraFields: networks.fields,
     adjust: networks.toPairs,
     formOptions: {
-      only: ["name", "node", "pool", ...Object.keys(networks.fields), "start", "live"],
+      only: ["name", "node", "pool", ...Object.keys(networks.fields), "start", "live", ...consent(networks.isOfOtherCustomer && !backup.vm_exists)],
       preset: { name: backup.vm_exists ? `${backup.vm_name.slice(0, 54)}-restored` : backup.vm_name },
       onChange: (values) => remarks.load(networks.toPairs(values)),
       overrides: {
@@ -104,6 +107,7 @@ async function restoreAsNew(backup) {
 async function restoreInPlace(backup) {
   const details = await get(`/v1/vm-backups/${encodeURIComponent(backup.id)}`).catch(showFailure);
   if (!details?.disks) return;
+  const preview = await get(`${path(backup, "restore")}?replace=true`).catch(() => ({}));
   const remarks = restoreRemarks(backup);
   const choices = details.disks.map(({ number: n, size_bytes: size }) => [`${n}`, `${t("disk.n", { n })} · ${bytes(size)}`]);
   const disk = named("restore-disk", { type: "string", default: "all", choices: [["all", t("backup-replace.all")], ...choices] });
@@ -116,7 +120,7 @@ async function restoreInPlace(backup) {
     extraFields: { disk },
     adjust: toDisks,
     formOptions: {
-      only: ["disk", "pool", "start"],
+      only: ["disk", "pool", "start", ...consent(preview.other_customer)],
       onChange: (values) => remarks.load({ ...toDisks(values), replace: true }),
       overrides: {
         pool: { "x-form": { hint: "restore-pool", empty: "backup-replace.same-pool" } },

@@ -120,12 +120,12 @@ async function openSettings(vm) {
 export const changeSettings = (vm) => openSettings(vm).catch(showFailure);
 
 /** `snapshot`: the name of the one to copy; without it, the present state. */
-export function cloneVm(vm, snapshot = "") {
+export function cloneVm(vm, snapshot = "", isOfOtherCustomer = false) {
   vmDialog(vm, "CloneVm", snapshot ? "clone-snapshot" : "clone", {
     words: { snapshot },
     fixed: snapshot ? { snapshot } : {},
     formOptions: {
-      without: ["snapshot"],
+      without: isOfOtherCustomer ? ["snapshot"] : ["snapshot", "other_customer"],
       overrides: {
         name: described("name", "clone-name"),
         node: { "x-form": { empty: "clone.as-source", hint: "clone-node" } },

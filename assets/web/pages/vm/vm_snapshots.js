@@ -20,7 +20,7 @@ const about = (snapshot) => ({
 });
 
 function revert(vm, snapshot) {
-  const without = snapshot.consistency === "memory" ? [] : ["memory"];
+  const without = [snapshot.consistency !== "memory" && "memory", !snapshot.other_customer && "other_customer"].filter(Boolean);
   const formOptions = { without, overrides: { memory: described("use-memory", "use-memory") } };
   vmDialog(vm, "RevertSnapshot", "snapshot-revert", { ...about(snapshot), formOptions, name: vm.name });
 }
@@ -49,7 +49,7 @@ function snapshotLine(currentVm, snapshot) {
       "div",
       { class: "btns" },
       button("snapshot-revert", "vm.snapshot", (vm) => revert(vm, snapshot)),
-      button("clone", "vm.create", (vm) => cloneVm(vm, snapshot.name)),
+      button("clone", "vm.create", (vm) => cloneVm(vm, snapshot.name, snapshot.other_customer)),
       button("delete", "vm.snapshot", (vm) => vmDialog(vm, "DeleteSnapshot", "snapshot-delete", about(snapshot))),
     ),
   );

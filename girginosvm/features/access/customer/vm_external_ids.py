@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from girginosvm.core.errors import Conflict
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -36,3 +37,20 @@ def require_free_external_id(tx: Tx, external_id: str) -> None:
     if others := list(_vms_with(tx, external_id).values()):
         detail = phrase("VM {name} already has the external ID {id}", name=others[0], id=external_id)
         raise Conflict("external-id-taken", detail)
+
+
+@since(level=4, before=lambda *_: None)
+def taken_remark(db: Database, external_id: str) -> Message | None:
+    """Return why a VM that returns or joins does not keep its external ID, or None if no other VM has that."""
+    others = list(_vms_with(db, external_id).values())
+    if not others:
+        return None
+    return phrase("VM {name} has the external ID {id} now, so this VM gets none", name=others[0], id=external_id)
+
+
+def external_id_on_arrival(tx: Tx, vm: str, name: str, external_id: str) -> str:
+    """Return the external ID for a VM that cannot be refused. It loses one that is taken, and an event says so."""
+    remark = taken_remark(tx, external_id)
+    if remark:
+        tx.event("vm.external-id-dropped", "vm", vm, event_text("vm.external-id-dropped", name=name, id=external_id))
+    return "" if remark else external_id

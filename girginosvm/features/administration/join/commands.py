@@ -15,6 +15,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import find_project
 from girginosvm.features.access.customer.service import project_for_stranger
+from girginosvm.features.access.customer.vm_external_ids import external_id_on_arrival
 from girginosvm.features.backup.cluster_restore import arrival
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import PlacementMessage
@@ -168,7 +169,7 @@ class JoinVm(Command, frozen=True, kw_only=True):
             user_data=self.user_data,
             tags=self.tags,
             notes=self.notes,
-            external_id=self.external_id,
+            external_id=external_id_on_arrival(tx, self.id, self.name, self.external_id),
             created_at_ms=self.created_at_ms,
             anti_affinity=self.anti_affinity,
             anti_affinity_soft=int(self.anti_affinity_soft),

@@ -12,12 +12,16 @@ from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # For the row ``b``: the ID that all places of its backup have in common.
 ORIGINAL_SQL: Final = "ifnull((SELECT original FROM backup_place p WHERE p.id = b.id), b.id)"
 # For the row ``b``: whether it is a further place of a backup whose first one is listed.
 IS_FURTHER_SQL: Final = (
     "EXISTS (SELECT 1 FROM backup_place p CROSS JOIN vm_backup f ON f.id = p.original WHERE p.id = b.id)"
+)
+_ON_REQUEST: Final = (
+    f"SELECT count(*) FROM vm_backup b WHERE vm = ?1 AND policy = '' AND NOT protected AND NOT {IS_FURTHER_SQL}"
 )
 
 
@@ -45,9 +49,15 @@ def other_places(db: Database, backup: StoredBackup) -> list[StoredBackup]:
     return [place for place in places if place.id != backup.id and not place.deleter]
 
 
+def _count_of_all_owners(db: Database, vm: str) -> int:
+    return db.value(_ON_REQUEST, (vm,)) or 0
+
+
+@since(level=4, before=_count_of_all_owners)
 def count_on_request(db: Database, vm: str) -> int:
-    """Return how many unprotected backups of a VM no policy has made, each counted once."""
-    sql = f"SELECT count(*) FROM vm_backup b WHERE vm = ? AND policy = '' AND NOT protected AND NOT {IS_FURTHER_SQL}"
+    """Return how many unprotected backups of a VM no policy has made, without those of its former customers."""
+    sql = f"""{_ON_REQUEST} AND (SELECT customer FROM project WHERE name = b.project)
+      IS (SELECT customer FROM vm JOIN project p ON p.name = vm.project WHERE vm.id = ?1)"""
     return db.value(sql, (vm,)) or 0
 
 

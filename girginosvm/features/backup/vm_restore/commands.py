@@ -42,6 +42,8 @@ TargetPool = Annotated[
 ]
 NetworkPair = Annotated[str, field("", max_length=127)]
 DiskNumber = Annotated[int, field("", ge=0, le=255)]
+Purge = Annotated[bool, field("With --replace: delete the old disks, with all data on them.")]
+OTHER_CUSTOMER: Final = "Allow a backup that belongs to another customer than its VM."
 Start = Annotated[bool, field("Start the VM when it is restored.")]
 Live = Annotated[bool, field("Start the new VM at once; it reads from the backup until its disks are complete.")]
 
@@ -69,7 +71,10 @@ def to_request(
 
 
 def with_disks(request: RestoreRequest, disks: tuple[int, ...]) -> RestoreRequest:
-    """Return a request for only these disks, if there are any. Raises Invalid unless it is one in place."""
+    """Return a request for only these disks, if any. Raises Invalid if they or ``purge`` lack ``replace``."""
+    if request.purge and not request.replace:
+        detail = phrase("--purge has no effect without --replace")
+        raise Invalid("body-invalid", detail, errors=(field_error("/purge", detail),))
     if disks and not request.replace:
         detail = phrase("--disk needs --replace; a new VM gets all disks of the backup")
         raise Invalid("body-invalid", detail, errors=(field_error("/disks", detail),))
@@ -104,7 +109,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
     backup: BackupRef
     name: NewName = ""
     replace: InPlace = False
-    purge: Annotated[bool, field("With --replace: delete the old disks, with all data on them.")] = False
+    purge: Purge = False
     node: TargetNode = ""
     pool: TargetPool = ""
     networks: Annotated[
@@ -127,6 +132,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
             since=2,
         ),
     ] = ()
+    other_customer: Annotated[bool, field(OTHER_CUSTOMER, since=2)] = False
 
     def validate(self) -> None:
         self._request()
@@ -135,9 +141,6 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         return start_restore(tx, self._request())
 
     def _request(self) -> RestoreRequest:
-        if self.purge and not self.replace:
-            detail = phrase("--purge has no effect without --replace")
-            raise Invalid("body-invalid", detail, errors=(field_error("/purge", detail),))
         request = to_request(
             self.backup,
             name=self.name,
@@ -148,7 +151,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
             start=self.start,
             live=self.live,
         )
-        return with_disks(replace(request, purge=self.purge), self.disks)
+        return with_disks(replace(request, purge=self.purge, other_customer=self.other_customer), self.disks)
 
 
 @action(

@@ -24,6 +24,7 @@ from girginosvm.features.backup.vm_restore.live_pull import LivePull
 from girginosvm.features.backup.vm_restore.new_vm import LiveTask, NewVmTask
 from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.storage.pool.service import get_pool
+from girginosvm.features.vm.snapshot.handlers import wait_for_disks
 from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host import plan as plans
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler
@@ -88,9 +89,25 @@ async def _restore_in_place(work: TaskContext, task: InPlaceTask) -> None:
     work.commit()
     await work.reload()
     await work.steps.run(work.vm, plans.PowerOff("it is restored from a backup"))
+    if task.copies_kept:
+        await _copy_kept_disks(work, task)
     if changes_firmware:
         await firmware.keep_old_files(work)
         await firmware.install_files(work, replace(restored, generation=work.vm.generation), files or {})
+
+
+async def _copy_kept_disks(work: TaskContext, task: InPlaceTask) -> None:
+    """Copy the replicated disks that stay. Each attempt does it again, since the guest may have run after a crash."""
+    await wait_for_disks(work)
+    await work.show(message("step.copying-disks"))
+    volumes = work.node.host.volumes
+    for disk in await _new_disks(work, task):
+        if disk.number in (task.kept or ()):
+            source = work.vm.disk(disk.number)
+            await volumes.remove(disk.path)
+            await work.steps.run(work.vm, plans.EnsureVolume(disk))
+            target = DiskSpec(disk.path, disk.format, "")
+            await volumes.copy(DiskSpec(source.path, source.format, ""), target, disk.size_bytes)
 
 
 async def _has_disks(work: TaskContext) -> bool:
@@ -109,7 +126,10 @@ async def _write_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]
 
 async def _create_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes]:
     """Returns the other files of the backup. The disks of a live restore get only their zeros, which takes seconds."""
-    volumes, disks = work.node.host.volumes, await _new_disks(work, task)
+    backup = await work.node.read(lambda reader: get_backup(reader, task.backup))
+    saved_bytes = {disk.number: disk.size_bytes for disk in backup.spec.disks}  # a new disk may be larger
+    kept = (task.kept or ()) if isinstance(task, InPlaceTask) else ()
+    volumes, disks = work.node.host.volumes, [disk for disk in await _new_disks(work, task) if disk.number not in kept]
     async with contextlib.AsyncExitStack() as writing:
         if not task.has_incomplete_disks:
             await _wait_for_turn(work, writing)
@@ -118,8 +138,8 @@ async def _create_disks(work: TaskContext, task: RestoreTask) -> dict[str, bytes
             await volumes.remove(disk.path)  # a crash may have left its tables inconsistent
             await work.steps.run(work.vm, plans.EnsureVolume(disk))
             opened = await writing.enter_async_context(volumes.fill(DiskSpec(disk.path, disk.format, "")))
-            name = disk_file(disk.number)
-            targets.append(TargetDisk(name=name, path=opened.path, format=opened.format, size_bytes=disk.size_bytes))
+            name, size_bytes = disk_file(disk.number), saved_bytes[disk.number]
+            targets.append(TargetDisk(name=name, path=opened.path, format=opened.format, size_bytes=size_bytes))
         return await _read_backup(work, task, tuple(targets))
 
 

@@ -11,7 +11,7 @@ from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, V
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_backup.service import needed_node
 from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
-from girginosvm.features.backup.vm_restore.ownership import may_return_login
+from girginosvm.features.backup.vm_restore.ownership import may_return_login, require_same_customer
 from girginosvm.features.backup.vm_restore.request import (
     RestoreRequest,
     bytes_by_pool,
@@ -20,7 +20,13 @@ from girginosvm.features.backup.vm_restore.request import (
     new_disks,
     with_network_reset,
 )
-from girginosvm.features.backup.vm_restore.some_disks import choose_disks, replace_some_disks, require_replaceable
+from girginosvm.features.backup.vm_restore.some_disks import (
+    as_sold,
+    choose_disks,
+    copies_of_kept,
+    replace_some_disks,
+    require_replaceable,
+)
 from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.replication.firmware.tpm_service import forget_tpm
@@ -33,7 +39,7 @@ from girginosvm.features.vm.snapshot import service as snapshots
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_space
 from girginosvm.features.vm.vm.options import VmOptions, get_options, options_of, store_options
-from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, find_vm
+from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, excluded_disks, find_vm
 from girginosvm.features.vm.vm.requirements import missing_firmware, require_uefi
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -46,6 +52,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
     The other fields are the settings that belong to the data on the disks, as the backup has them. They
     come back with the first disk. ``kept`` has the numbers of the disks that stay as they are, if there are any.
+    With ``copies_kept`` these are replicated, and are copied to new disks while the VM is off.
     """
 
     kind = "vm.restore-in-place"
@@ -57,6 +64,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
     nics: tuple[SavedNic, ...]
     purge: bool = False
     kept: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
+    copies_kept: bool | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def restores_system(self) -> bool:
@@ -73,12 +81,15 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         disks = self._take_new_disks(tx, vm)
-        if self.kept:
+        if self.kept and not self.copies_kept:
             replace_some_disks(tx, vm, disks, self.kept, purge=self.purge)
         else:
+            excluded = excluded_disks(tx, vm.id) if self.kept else ()
             _release_old_disks(tx, vm, purge=self.purge)
             for disk in disks:
                 rows.insert_disk(tx, disk)
+                if disk.n in excluded:
+                    rows.set_backup(tx, vm.id, disk.n, is_on=False)
         if self.restores_system:
             self._restore_system(tx, vm)
         else:
@@ -86,7 +97,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
         code = "vm.restored.purged" if self.purge else "vm.restored.in-place"
         text = event_text(code, name=vm.name, backup=self.backup)
         if self.kept:
-            numbers = ", ".join(str(disk.n) for disk in disks)
+            numbers = ", ".join(str(disk.n) for disk in disks if disk.n not in self.kept)
             text = event_text("vm.restored.disks", name=vm.name, backup=self.backup, numbers=numbers)
         tx.event("vm.restored", "vm", vm.id, text)
         return True
@@ -160,10 +171,14 @@ def _release_old_disks(tx: Tx, vm: Vm, *, purge: bool) -> None:
 
 
 class InPlacePlan(msgspec.Struct, frozen=True, kw_only=True):
-    """The VM, the pool of each of its new disks, and the numbers of the disks that stay as they are."""
+    """The VM, the pool of each of its new disks, and the numbers of the disks that stay as they are.
+
+    ``copies`` has the new disks for those that stay, if they have to be copied.
+    """
 
     vm: Vm
     pools: dict[SavedDisk, Pool]
+    copies: dict[SavedDisk, Pool]
     kept: tuple[int, ...]
     remarks: tuple[Message, ...]
 
@@ -183,6 +198,7 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
             phrase("there is no VM {vm}", vm=backup.vm_name),
             hint=phrase("leave out --replace to create it again"),
         )
+    warnings = require_same_customer(db, backup, is_allowed=request.other_customer)
     if (owner := needed_node(db, backup)) not in ("", vm.node):
         raise Conflict(
             "backup-unusable",
@@ -194,14 +210,17 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
             hint=phrase("migrate the VM to that node, or restore a copy with --name"),
         )
     restored, kept, notes = choose_disks(db, vm, spec, request.disks)
+    if request.for_tenant:
+        restored, kept = as_sold(db, vm, restored)
     if 0 not in kept:
         _require_firmware(db, vm, spec)
     present = {disk.n: disk.pool for disk in disks_of(db, vm.id)}
     chosen = {disk.number: request.pool or present.get(disk.number, "") for disk in restored}
     pools = choose_pools(db, restored, chosen)
-    if kept:
-        require_replaceable(db, vm, pools, kept)
-    needs = bytes_by_pool(pools)
+    copies = choose_pools(db, copies_of_kept(db, vm, kept), present)
+    if kept and not copies:
+        require_replaceable(db, vm, pools)
+    needs = bytes_by_pool(pools | copies)
     for pool in needs:
         require_space(db, vm.node, pool, bytes_on_file_system(db, vm.node, pool, needs))
     remarks = [
@@ -209,11 +228,13 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
         for number in present
         if number not in chosen and number not in kept and not request.purge
     ]
-    if snapshots.snapshots_of(db, vm.id) and not (request.purge or kept):
+    if snapshots.snapshots_of(db, vm.id) and not request.purge and (copies or not kept):
         remarks.append(phrase("the VM loses its snapshots; they stay in the retained disks"))
     if replicas.uses_replicas(db, vm.id):
         remarks.append(phrase("the new disks are replicated after the restore; until then the VM is not protected"))
-    return InPlacePlan(vm=vm, pools=pools, kept=kept, remarks=(*notes, *remarks))
+    if copies:
+        remarks.append(phrase("the VM is replicated, so it stays off while its other disks are copied"))
+    return InPlacePlan(vm=vm, pools=pools, copies=copies, kept=kept, remarks=(*warnings, *notes, *remarks))
 
 
 def _require_firmware(db: Reader | Tx, vm: Vm, spec: VmSpec) -> None:
@@ -228,7 +249,7 @@ def book_new_disks(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tup
     if find_vm(tx, backup.vm):
         tasks.get_own_vm(tx, backup.vm)
     plan, spec = plan_in_place(tx, backup, request), backup.spec
-    for disk in new_disks(tx, plan.vm.id, plan.pools):
+    for disk in new_disks(tx, plan.vm.id, plan.pools | plan.copies):
         columns = {name: getattr(disk, name) for name in ("vm", "n", "pool", "path", "format", "size_bytes")}
         tx.insert("restore_disk", node=plan.vm.node, **columns)
     task = InPlaceTask(
@@ -241,5 +262,6 @@ def book_new_disks(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tup
         nics=spec.nics,
         purge=request.purge,
         kept=plan.kept or msgspec.UNSET,
+        copies_kept=bool(plan.copies) or msgspec.UNSET,
     )
     return plan.vm, task, list(plan.remarks)

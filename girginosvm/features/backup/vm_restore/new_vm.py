@@ -15,7 +15,11 @@ from girginosvm.features.backup.vm_backup.manifest import SavedNic, VmSpec
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
 from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan, placement_inputs, plan_new_vm
-from girginosvm.features.backup.vm_restore.ownership import may_inherit_login, without_security_groups
+from girginosvm.features.backup.vm_restore.ownership import (
+    has_changed_hands,
+    may_inherit_login,
+    without_security_groups,
+)
 from girginosvm.features.backup.vm_restore.request import (
     RestoreRequest,
     has_same_interfaces,
@@ -42,6 +46,7 @@ from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.options import options_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Nic, Vm, disks_of
 from girginosvm.features.vm.vm.service import get_vm, save_placement
+from girginosvm.state import removals
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -125,6 +130,8 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
         lost_settings.record_remarks(tx, vm, remarks)
         if spec.nics and is_rehearsal(tx):
             remarks.append(phrase("it has the addresses of its original: start it only in a network that is cut off"))
+    if has_changed_hands(tx, backup):
+        removals.leave_customer(tx, vm)
     return get_vm(tx, vm), task, remarks
 
 

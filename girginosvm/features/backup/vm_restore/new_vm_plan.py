@@ -11,10 +11,16 @@ from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.vm_external_ids import taken_remark
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import needed_node
 from girginosvm.features.backup.vm_restore.live_requirements import require_possible
+from girginosvm.features.backup.vm_restore.ownership import (
+    has_changed_hands,
+    is_of_other_customer,
+    require_same_customer,
+)
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, bytes_by_pool, choose_pools
 from girginosvm.features.backup.vm_restore.some_disks import lacking_disks
 from girginosvm.features.cluster.membership.service import membership_of
@@ -30,6 +36,7 @@ from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.vm.expected_vm.records import find_expected
 from girginosvm.features.vm.expected_vm.service import require_name_not_reserved
+from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.vm.records import find_vm
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import group_members_by_node
@@ -65,7 +72,10 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     """Raises the reason if the name, a pool or a network does not fit. Other settings give way, with a remark."""
     spec = backup.spec
     require_uefi(spec.firmware, spec.options)
-    returns = _returns(db, spec, request)
+    # Under another name, the backup of a VM that is gone gives its owner a copy, which harms no other customer.
+    is_copy = find_vm(db, spec.id) or request.is_isolated or request.for_tenant or request.name not in ("", spec.name)
+    remarks = [] if is_copy else require_same_customer(db, backup, is_allowed=request.other_customer)
+    returns = not is_of_other_customer(db, backup) and _returns(db, spec, request)
     spec = replace(spec, name=request.name or spec.name, project=backup.project)
     _require_free_name(db, spec, returns=returns)
     if not returns:
@@ -73,8 +83,11 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     if request.is_isolated:
         options = replace(spec.options, plan="", watchdog=False)
         spec = replace(spec, nics=(), firewall=None, tags=(), has_dedicated_cores=False, options=options)
-    remarks = []
-    for adapt in (_adapt_plan, _adapt_firewall, _adapt_machine_type, _adapt_cpu_model):
+    if request.for_tenant:
+        spec = _with_present_plan(db, spec)
+    if has_changed_hands(db, backup):
+        remarks.append(phrase("the project has changed its customer, so the VM lacks the settings of the former one"))
+    for adapt in (_adapt_external_id, _adapt_plan, _adapt_firewall, _adapt_machine_type, _adapt_cpu_model):
         if adapted := adapt(db, spec):
             spec = adapted[0]
             remarks.append(adapted[1])
@@ -140,8 +153,11 @@ def _required_node(db: Reader | Tx, backup: StoredBackup, chosen: str) -> str:
 
 
 def _returns(db: Reader | Tx, spec: VmSpec, request: RestoreRequest) -> bool:
-    """Return whether the VM gets its ID back. While the original may still come back, another name gives a copy."""
-    if request.is_isolated or find_vm(db, spec.id):
+    """Return whether the VM gets its ID back. While the original may still come back, another name gives a copy.
+
+    A tenant does not bring back what a billing system has sold and ended.
+    """
+    if request.is_isolated or find_vm(db, spec.id) or (request.for_tenant and spec.external_id):
         return False
     is_renamed = request.name not in ("", spec.name)
     if node := db.value(_NODE_WITH_REMAINS, (spec.id,)):
@@ -195,6 +211,22 @@ def _choose_networks(db: Reader | Tx, spec: VmSpec, replacements: dict[str, str]
             )
         found[nic] = network
     return found
+
+
+def _with_present_plan(db: Reader | Tx, spec: VmSpec) -> VmSpec:
+    """Return the settings with the size that a new VM of the same plan would get now."""
+    if not db.one("SELECT 1 FROM plan WHERE name = ?", (spec.options.plan,)):
+        return spec
+    plan = get_plan(db, spec.options.plan)
+    if (plan.vcpu, plan.memory_mb * MIB) == (spec.vcpu, spec.memory_bytes):
+        return spec
+    options = replace(spec.options, limits=plan.limits)
+    return replace(spec, vcpu=plan.vcpu, memory_bytes=plan.memory_mb * MIB, options=options)
+
+
+def _adapt_external_id(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message] | None:
+    remark = taken_remark(db, spec.external_id)
+    return (replace(spec, external_id=""), remark) if remark else None
 
 
 def _adapt_plan(db: Reader | Tx, spec: VmSpec) -> tuple[VmSpec, Message] | None:

@@ -9,14 +9,17 @@ import msgspec
 from girginosvm.core.action import Query, action
 from girginosvm.core.errors import Problem
 from girginosvm.core.fields import field
+from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import BackupRef, get_readable_backup
 from girginosvm.features.backup.vm_restore.commands import (
+    OTHER_CUSTOMER,
     InPlace,
     Live,
     NewName,
+    Purge,
     Start,
     TargetNode,
     TargetPool,
@@ -25,11 +28,13 @@ from girginosvm.features.backup.vm_restore.commands import (
 )
 from girginosvm.features.backup.vm_restore.in_place import plan_in_place
 from girginosvm.features.backup.vm_restore.new_vm_plan import placement_inputs, plan_new_vm
+from girginosvm.features.backup.vm_restore.ownership import is_of_other_customer
 from girginosvm.features.backup.vm_restore.request import Remark, RestoreRequest, as_remarks
 from girginosvm.features.backup.vm_restore.service import damage_remarks, line_remarks
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.vm.vm.records import disks_of
 from girginosvm.state.reader import Reader
 
 
@@ -43,7 +48,8 @@ class RestoredDisk(msgspec.Struct, frozen=True):
 
 class RestorePreview(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """``result``: a copy with a new ID, the deleted VM with its ID, or new disks for the VM. ``refused`` has the reason
-    and the error code if the restore is not possible now. ``original_networks``: those that the VM had."""
+    and the error code if the restore is not possible now. ``original_networks``: those that the VM had.
+    ``other_customer``: the backup belongs to another customer than the VM, so the restore needs that option."""
 
     name: str
     taken_at: str
@@ -54,6 +60,7 @@ class RestorePreview(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
     original_networks: list[str] = []
     remarks: list[Remark] = []
     refused: str = ""
+    other_customer: bool = False
 
 
 @action(
@@ -69,6 +76,7 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
     backup: BackupRef
     name: NewName = ""
     replace: InPlace = False
+    purge: Purge = False
     node: TargetNode = ""
     pool: TargetPool = ""
     networks: Annotated[str, field("Pairs OLD=NEW of networks, separated by commas.", max_length=8192)] = ""
@@ -78,6 +86,7 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
         str,
         field("Numbers of the only disks to restore, separated by commas.", pattern=r"^(\d{1,3}(,\d{1,3}){0,63})?$"),
     ] = ""
+    other_customer: Annotated[bool, field(OTHER_CUSTOMER)] = False
 
     def fetch(self, reader: Reader) -> RestorePreview:
         request = to_request(
@@ -90,12 +99,14 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
             start=self.start,
             live=self.live,
         )
+        request = msgspec.structs.replace(request, purge=self.purge, other_customer=self.other_customer)
         request = with_disks(request, tuple(int(number) for number in self.disks.split(",") if number))
         backup = get_readable_backup(reader, self.backup)
         preview = RestorePreview(
             name=self.name or backup.vm_name,
             taken_at=rfc3339(backup.taken_at_ms),
             original_networks=list(dict.fromkeys(nic.network for nic in backup.spec.nics if nic.network)),
+            other_customer=is_of_other_customer(reader, backup),
         )
         try:
             return (_in_place if self.replace else _new_vm)(reader, backup, request, preview)
@@ -109,13 +120,21 @@ def _in_place(reader: Reader, backup: StoredBackup, request: RestoreRequest, pre
     lost = phrase("the VM is powered off, and continues without all that it has written since the backup")
     if plan.kept:
         lost = phrase("the VM is powered off, and the restored disks lack all that it has written since the backup")
+    sizes = {disk.n: disk.size_bytes for disk in disks_of(reader, plan.vm.id)}
+    smaller = [
+        phrase(
+            "disk {number} shrinks to its former size, {size}", number=disk.number, size=format_size(disk.size_bytes)
+        )
+        for disk in plan.pools
+        if disk.size_bytes < sizes.get(disk.number, 0)
+    ]
     return msgspec.structs.replace(
         preview,
         name=plan.vm.name,
         result="replaced",
         node=nodes.node_name(reader, plan.vm.node),
         disks=_disks(plan.pools),
-        remarks=as_remarks((*damage_remarks(backup), *line_remarks(reader, backup), lost, *plan.remarks)),
+        remarks=as_remarks((*damage_remarks(backup), *line_remarks(reader, backup), lost, *smaller, *plan.remarks)),
     )
 
 

@@ -25,7 +25,8 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     and ``pools`` that of a pool.
 
     A VM that ``is_isolated`` is always a copy, and has no interface and no dedicated cores. It suits a test.
-    ``disks`` has the numbers of the only disks that a restore in place replaces.
+    ``disks`` has the numbers of the only disks that a restore in place replaces. ``other_customer`` allows a backup
+    that the VM's present or last customer does not own. ``for_tenant``: the restore must not change what was sold.
     """
 
     backup: str
@@ -40,6 +41,8 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     start: bool = False
     live: bool = False
     is_isolated: bool = False
+    other_customer: bool = False
+    for_tenant: bool = False
 
 
 class Remark(msgspec.Struct, frozen=True):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
@@ -22,6 +24,7 @@ from girginosvm.state.versions import since
 def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     """Let a node restore a backup, which cannot be deleted meanwhile. A new VM is deleted again if that fails."""
     backup = get_readable_backup(tx, request.backup)
+    request = _for_actor(tx, request)
     vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
     started = tasks.start_task(tx, vm, task)
     if lost_settings.is_lost(tx, vm.id) and not request.replace and tx.actor.kind != TENANT_KIND:
@@ -30,6 +33,11 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     return RestoreStarted(
         vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *line_remarks(tx, backup), *remarks])
     )
+
+
+@since(level=4, before=lambda tx, request: request)
+def _for_actor(tx: Tx, request: RestoreRequest) -> RestoreRequest:
+    return replace(request, for_tenant=tx.actor.kind == TENANT_KIND)
 
 
 def damage_remarks(backup: StoredBackup) -> list[Message]:

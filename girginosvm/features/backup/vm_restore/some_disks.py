@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from girginosvm.core.errors import Conflict, NotFound
+from msgspec.structs import replace
+
+from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, VmSpec
@@ -38,20 +40,30 @@ def choose_disks(
     return [disk for disk in spec.disks if disk.number not in kept], kept, [*remarks, *lacking_disks(spec, kept)]
 
 
+def as_sold(db: Reader | Tx, vm: Vm, restored: Sequence[SavedDisk]) -> tuple[list[SavedDisk], tuple[int, ...]]:
+    """Return the disks that a tenant's restore writes, and the numbers of those that stay.
+
+    The VM keeps the disks that it has now, and none gets smaller. One that the provider has removed does not return.
+    """
+    sizes = {disk.n: disk.size_bytes for disk in disks_of(db, vm.id)}
+    disks = [replace(d, size_bytes=max(d.size_bytes, sizes[d.number])) for d in restored if d.number in sizes]
+    return disks, tuple(number for number in sizes if all(disk.number != number for disk in disks))
+
+
+def copies_of_kept(db: Reader | Tx, vm: Vm, kept: Sequence[int]) -> list[SavedDisk]:
+    """Return the disks that stay, if they have to be copied: those of a replicated VM leave DRBD only together."""
+    disks = disks_of(db, vm.id) if replicas.uses_replicas(db, vm.id) else []
+    return [SavedDisk(number=disk.n, size_bytes=disk.size_bytes, pool="") for disk in disks if disk.n in kept]
+
+
 def lacking_disks(spec: VmSpec, kept: Sequence[int] = ()) -> list[Message]:
     """Return a remark for each disk that a backup has left out, and that the restored VM does not have."""
     numbers = (disk.number for disk in spec.excluded_disks if disk.number not in kept)
     return [phrase("disk {number} was left out of the backup, so the VM lacks it", number=n) for n in numbers]
 
 
-def require_replaceable(db: Reader | Tx, vm: Vm, pools: Mapping[SavedDisk, Pool], kept: Sequence[int]) -> None:
+def require_replaceable(db: Reader | Tx, vm: Vm, pools: Mapping[SavedDisk, Pool]) -> None:
     """Raise Conflict unless a VM can get these disks beside those that stay."""
-    if replicas.replica_nodes(db, vm.id):  # its disks leave DRBD only together
-        raise Conflict(
-            "disk-unsupported",
-            phrase("VM {name} is replicated, so a restore cannot keep its disk {number}", name=vm.name, number=kept[0]),
-            hint=phrase("run girginosvm ha unprepare {name} before the restore, or restore a copy", name=vm.name),
-        )
     present = {disk.n: disk for disk in disks_of(db, vm.id)}
     for saved, pool in pools.items():
         old = present.get(saved.number)

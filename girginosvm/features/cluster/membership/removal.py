@@ -41,12 +41,20 @@ class RemoveMember(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> RemovalResult:
         name = check_removable(tx, tx.holdings, self.member, lost=self.lost)
         vms = nodes.vm_names_on(tx, self.member)
+        _record_lost_vms(tx, self.member)
         nodes.delete_node(tx, self.member)
         if service.membership_of(tx, self.member) == "member":
             service.remove_member(tx, self.member, name, tx.reason)
         text = event_text("membership.removed.lost" if vms else "membership.removed", name=name, names=", ".join(vms))
         tx.event("membership.removed", "membership", self.member, encode_message(text, tx.level, max_length=2000))
         return RemovalResult(self.member, name, vms, _unreachable_members(tx))
+
+
+@since(level=4)
+def _record_lost_vms(tx: Tx, node: str) -> None:
+    """Write an event for each VM that goes with a node, since its tenants do not see the one of the removal."""
+    for vm, name in tx.mapping("SELECT id, name FROM vm WHERE node = ? AND doomed = '' ORDER BY id", (node,)).items():
+        tx.event("vm.lost", "vm", vm, event_text("vm.lost", name=name))
 
 
 @since(version=2, before=legacy.name_no_members)

@@ -25,6 +25,7 @@ UNCHANGED_KINDS: Final = (
     "vm.firewall-set",
     "vm.interface-added",
     "vm.interface-removed",
+    "vm.lost",
     "vm.password-set",
     "vm.reboot-asked",
     "vm.rebuilt",
@@ -53,9 +54,11 @@ _OWN_TEXTS: Final = {
     "vm.changed": phrase("the settings of VM {name} were changed", name=""),
     **{f"vm.{state}": event_text(f"vm.{state}.bare") for state in ("running", "paused", "stopped", "crashed")},
 }
+# The event of the move to a customer has the name that the VM had before.
 OF_OWNED_VMS: Final = f"""SELECT e.*, e.log_index * 1000000 + e.n AS position FROM vm_owner w
   CROSS JOIN event e INDEXED BY event_subject ON e.noun = 'vm' AND e.subject_id = w.vm AND e.log_index >= w.since_index
-  WHERE e.kind IN ({", ".join(map(repr, (*UNCHANGED_KINDS, *_OWN_TEXTS)))})"""
+  WHERE e.kind IN ({", ".join(map(repr, (*UNCHANGED_KINDS, *_OWN_TEXTS)))})
+  AND (e.log_index > w.since_index OR e.kind NOT IN ('vm.changed', 'vm.backup-failed'))"""
 
 
 class EventRow(Record, frozen=True, kw_only=True):

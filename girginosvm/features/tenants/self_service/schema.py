@@ -5,8 +5,8 @@ from typing import Final
 from girginosvm.core.registry import SchemaChange
 
 # A row outlives its VM, so that tenants can read how the deletion has ended. It goes when the event of that is pruned.
-# A VM that leaves a customer loses its SSH keys and user-data: a rebuild, a clone or a restored copy would otherwise
-# let that customer in, and show its secrets to the next one.
+# At feature level 3, only these triggers take the SSH keys and user-data from a VM that leaves a customer. From level 4
+# on, each table declares what happens then (``Holding.customer_change``).
 CHANGES: Final = (
     SchemaChange(
         1,
@@ -53,5 +53,20 @@ CREATE TRIGGER owner_left_secrets AFTER DELETE ON vm_owner BEGIN
 END;
 """,
         level=3,
+    ),
+    # Backups that were made between two customers may have the data of the first, so they do not follow to the second.
+    SchemaChange(
+        3,
+        """
+CREATE TRIGGER owner_of_lost_vm_pruned AFTER DELETE ON event WHEN old.kind = 'vm.lost' BEGIN
+  DELETE FROM vm_owner WHERE vm = old.subject_id AND NOT EXISTS (SELECT 1 FROM vm WHERE id = old.subject_id);
+END;
+CREATE TRIGGER backup_between_owners BEFORE UPDATE OF project ON vm_backup
+WHEN (SELECT customer FROM project WHERE name = old.project) IS NULL AND EXISTS (
+  SELECT 1 FROM project p CROSS JOIN usage_interval u WHERE p.name = new.project AND u.object = old.vm
+    AND u.customer <> '' AND u.customer <> p.customer)
+BEGIN SELECT RAISE(IGNORE); END;
+""",
+        level=4,
     ),
 )

@@ -53,13 +53,18 @@ _FIRST_DISK: Final = "(SELECT ifnull(sum(size_bytes), 0) FROM vm_disk WHERE vm =
 _KEEPS_FIRST_DISK: Final = """(t.kind = 'vm.rebuild' AND EXISTS (SELECT 1 FROM snapshot p WHERE p.vm = vm.id
   AND p.created_index >= ifnull(t.task ->> 'owned_since', 0)
   AND p.id NOT IN (SELECT snapshot FROM snapshot_volume WHERE vm = vm.id AND n = 0)))"""
+# A restore that leaves some disks alone also keeps the snapshots, and with them the old disks that have some inside.
+_REPLACED_DISKS: Final = f"""iif(t.task ->> 'kept' IS NULL OR t.task ->> 'copies_kept', {_DISKS},
+  (SELECT ifnull(sum(size_bytes), 0) FROM vm_disk d WHERE vm = vm.id
+    AND n NOT IN (SELECT value FROM json_each(t.task, '$.kept')) AND NOT EXISTS (SELECT 1 FROM snapshot p
+      WHERE p.vm = d.vm AND p.id NOT IN (SELECT snapshot FROM snapshot_volume v WHERE v.vm = d.vm AND v.n = d.n))))"""
 # New disks of a rebuild, of a replicated VM and of a restore in place. With ``purge`` they replace the old ones.
 _COMING_DISKS: Final = f"""max(0, iif(t.kind IS 'vm.rebuild', t.task ->> 'size_bytes', 0)
   + (SELECT ifnull(sum(booked_bytes), 0) FROM disk_change WHERE vm = vm.id AND node = vm.node
     AND step IN ('create', 'creating', 'created', 'attach', 'attached', 'extend', 'extended'))
   + (SELECT ifnull(sum(size_bytes), 0) FROM restore_disk WHERE vm = vm.id)
   - iif(t.task ->> 'purge' AND NOT {_KEEPS_FIRST_DISK},
-    iif(t.kind = 'vm.restore-in-place', {_DISKS}, {_FIRST_DISK}), 0))"""
+    iif(t.kind = 'vm.restore-in-place', {_REPLACED_DISKS}, {_FIRST_DISK}), 0))"""
 # The snapshot of a schedule that has all it keeps replaces the oldest one.
 _COMING_SNAPSHOT: Final = """(t.kind IS 'vm.snapshot' AND (t.task ->> 'keep' = 0
   OR t.task ->> 'keep' > (SELECT count(*) FROM snapshot WHERE vm = vm.id AND schedule = t.task ->> 'schedule')))"""

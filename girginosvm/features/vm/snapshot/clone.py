@@ -100,7 +100,7 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
     audit="clone VM {vm} as {name}",
     response=OperationStarted,
     status=202,
-    levels=(2, 3),
+    levels=(2, 3, 4),
     positionals=("name",),
     examples=(
         "girginosvm vm clone web01 web02",
@@ -123,6 +123,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
     pool: Annotated[
         str, field("Storage pool for all disks; empty: each keeps its pool.", resource="pool", max_length=63, since=2)
     ] = ""
+    other_customer: Annotated[bool, field("Allow a snapshot from before the VM came to its customer.", since=3)] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
         source = tasks.get_own_vm(tx, self.vm)
@@ -138,6 +139,8 @@ class CloneVm(Command, frozen=True, kw_only=True):
             raise Conflict("vm-running", detail, hint=f"girginosvm vm stop {source.name}")
         snapshot = service.get_snapshot(tx, self.vm, self.snapshot).id if self.snapshot else ""
         if snapshot:
+            if not self.other_customer:
+                service.require_same_customer(tx, service.get_snapshot(tx, self.vm, snapshot))
             volumes.require_on_node(tx, source, service.get_snapshot(tx, self.vm, snapshot))
             source = systems.as_in_snapshot(tx, source, snapshot)
             require_uefi(source.firmware, get_options(tx, self.vm))

@@ -303,7 +303,7 @@ class RevertSnapshotTask(tasks.Task, frozen=True, kw_only=True):
     audit="revert VM {vm} to snapshot {snapshot}",
     response=OperationStarted,
     status=202,
-    levels=(2,),
+    levels=(2, 4),
     destructive=True,
     examples=("girginosvm vm snapshot revert web01 --name pre-upgrade",),
 )
@@ -314,9 +314,12 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
     vm: VmRef
     snapshot: SnapshotRef
     memory: Annotated[bool, field("Use the saved memory, if the snapshot has it.")] = True
+    other_customer: Annotated[bool, field("Allow a snapshot from before the VM came to its customer.", since=2)] = False
 
     def apply(self, tx: Tx) -> OperationStarted:
         row, snapshot = tasks.get_own_vm(tx, self.vm), service.get_snapshot(tx, self.vm, self.snapshot)
+        if not self.other_customer:
+            service.require_same_customer(tx, snapshot)
         volumes.require_on_node(tx, row, snapshot, with_memory=self.memory)
         if (firmware := systems.as_in_snapshot(tx, row, snapshot.id).firmware) != row.firmware:
             require_capacity(tx, row, memory_bytes=0, firmware=firmware)

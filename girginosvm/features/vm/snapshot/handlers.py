@@ -161,9 +161,10 @@ async def remove_new_snapshot(work: TaskContext, task: CreateSnapshotTask) -> No
     await work.node.host.snapshots.delete(_spec(work, task.id, task.memory_path))
 
 
-async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
+async def wait_for_disks(work: TaskContext) -> None:
+    """Wait until this node may use the disks of the VM. Raises HostError ``wait-timeout``."""
     access = disk_access(work.node, work.vm.id, work.vm.disks)
-    if not await access.may_write():  # the host has booted, perhaps in the middle of this revert
+    if not await access.may_write():  # the host has booted, perhaps in the middle of this task
         await work.show(message("step.replica"))
         try:
             await asyncio.wait_for(wait_until(access.may_write), plans.WAIT_LIMIT_MS / 1000)
@@ -171,6 +172,10 @@ async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
             minutes, why = plans.WAIT_LIMIT_MS // 60_000, message("step.replica")
             detail = phrase("no progress for {minutes} minutes: {why}", minutes=minutes, why=why)
             raise HostError("wait-timeout", detail) from error
+
+
+async def _revert(work: TaskContext, task: RevertSnapshotTask) -> None:
+    await wait_for_disks(work)
     spec = replace(await _spec_to_read(work, task.id, task.memory_path), domain=work.steps.domain_spec(work.vm))
     if spec.volumes:
         await work.show(message("step.copying-disks"))

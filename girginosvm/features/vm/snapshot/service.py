@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.errors import Conflict, NotFound, SafetyCheckFailed
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
@@ -86,6 +86,20 @@ def hidden_snapshots(db: Reader | Tx, vm: str) -> tuple[str, ...]:
     """Return the IDs of the snapshots from before a VM came to its customer."""
     since_index = db.value("SELECT since_index FROM vm_owner WHERE vm = ?", (vm,)) or 1
     return tuple(row.id for row in snapshots_of(db, vm) if row.created_index < since_index)
+
+
+def is_before_customer(db: Reader | Tx, snapshot: StoredSnapshot) -> bool:
+    """Return whether a snapshot is from before its VM came to its customer."""
+    since_index = db.value("SELECT since_index FROM vm_owner WHERE vm = ?", (snapshot.vm,))
+    return since_index is not None and snapshot.created_index < since_index
+
+
+@since(level=4)
+def require_same_customer(tx: Tx, snapshot: StoredSnapshot) -> None:
+    """Raise ``disk-of-other-customer`` if a snapshot may have the data of a former customer."""
+    if is_before_customer(tx, snapshot):
+        detail = phrase("snapshot {snapshot} is from before the VM came to its customer", snapshot=snapshot.name)
+        raise SafetyCheckFailed("disk-of-other-customer", detail, hint="--other-customer")
 
 
 def append_id_to_name(tx: Tx, vm: str, name: str) -> None:

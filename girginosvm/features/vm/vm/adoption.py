@@ -12,6 +12,7 @@ from girginosvm.core.fields import Name, field
 from girginosvm.core.host.host_types import DiskSpec, ObservedNic
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.vm_external_ids import external_id_on_arrival
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement_types import candidate_result
@@ -54,7 +55,8 @@ def _interface_numbers(tx: Tx, vm: str, nics: tuple[ObservedNic, ...]) -> list[i
 
 def _restore_settings(tx: Tx, known: ExpectedVm, row: UnmanagedVm) -> None:
     """Give a VM what the backup of the center had, and its libvirt domain has not."""
-    update_vm(tx, known.vm, tags=known.tags, notes=known.notes, external_id=known.external_id)
+    external_id = external_id_on_arrival(tx, known.vm, known.name, known.external_id)
+    update_vm(tx, known.vm, tags=known.tags, notes=known.notes, external_id=external_id)
     if tx.one("SELECT 1 FROM vm_nic WHERE vm = ? AND network <> '' LIMIT 1", (known.vm,)):
         policy = msgspec.json.decode(known.firewall, type=FirewallPolicy) if known.firewall else OPEN
         with contextlib.suppress(NotFound):  # one of its groups was deleted, so it keeps the preset of its network

@@ -89,6 +89,8 @@ MANIFEST: Final = Feature(
         "vm.request-expired": "the request to {what} VM {name} expired and was cancelled",
         "vm.problem": "VM {name} has a problem: {why}",
         "vm.task-failed": "{what} of VM {name} failed: {why}",
+        "vm.external-id-dropped": "VM {name} has lost its external ID {id}, which another VM has",
+        "vm.lost": "VM {name} was lost with its host; only a backup can bring it back",
         "vm.destroyed": "VM {name} was deleted",
         "vm.stray.unknown": "VM {domain} ({power}) was found on {node}, but is not part of the cluster",
         "vm.stray.elsewhere": "the libvirt VM {domain} on {node} ({power}) is a second copy of VM {name} on {other}",

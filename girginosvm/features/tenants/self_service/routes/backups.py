@@ -92,8 +92,9 @@ class BackUpOwnVm(TenantCommand, frozen=True, kw_only=True):
 
 @vm_change("POST /v1/backups/{backup}/restore", "Restore a backup", destructive=True)
 class RestoreOwnBackup(TenantCommand, frozen=True, kw_only=True):
-    """It replaces the disks of its VM, whose present data and snapshots are lost. With a name it becomes a new VM
-    instead, which needs self-service."""
+    """It replaces the data on the disks of its VM, which keep their size. A disk that the backup lacks stays as it is.
+    Snapshots are lost, unless such a disk stays in place. With a name it becomes a new VM instead, which needs
+    self-service and an offered plan."""
 
     backup: _Backup
     name: Annotated[NewName, field("Name of a new VM; empty: restore into the VM of the backup.")] = ""

@@ -209,15 +209,11 @@ async def test_billing_system_cannot_choose_a_mac_address(hosting: Hosting) -> N
         hosting.engine.run(command, actor=Actor("token", "t", "shop", Role.BILLING))
 
 
-@pytest.mark.xfail(reason="a restore in place does not ask whose data the backup has", raises=AssertionError)
 async def test_backup_of_the_former_customer_does_not_replace_the_disks_of_the_new_one(new_hosting: Hosting) -> None:
     new_hosting.run(ChangeVm(vm=new_hosting.foreign["vm-id"], project="acme"), actor=BILLING)
     assert new_hosting.refusal(RestoreBackup(backup=new_hosting.foreign["backup"], replace=True, purge=True))
 
 
-@pytest.mark.xfail(
-    reason="a VM takes its reverse DNS name and its firewall to the next customer", raises=AssertionError
-)
 @pytest.mark.parametrize(
     ("part", "body"),
     [

@@ -90,7 +90,6 @@ async def test_snapshots_of_one_small_vm_leave_room_for_the_next_order(hosting: 
     assert hosting.refusal(hosting.creation("next", "beta", plan="vps"), actor=BILLING) == ""
 
 
-@pytest.mark.xfail(reason="a restore does not check that the external ID is free", raises=AssertionError)
 async def test_restore_makes_no_second_vm_with_one_external_id(hosting: Hosting) -> None:
     ended = order(hosting, "shop", external_id="service-42")
     backup = hosting.back_up(ended)
@@ -111,7 +110,6 @@ async def test_restore_as_a_new_vm_keeps_to_the_offered_plans(hosting: Hosting) 
         assert (await hosting.get("/v1/vms/copy"))["plan"] in ("acme-plan", "large")
 
 
-@pytest.mark.xfail(reason="a tenant's restore in place does not compare the disk with the plan", raises=AssertionError)
 async def test_restore_gives_a_small_plan_no_large_disk(hosting: Hosting) -> None:
     vm = hosting.add_vm("shop", plan="acme-plan")
     small = hosting.back_up(vm)
@@ -124,7 +122,6 @@ async def test_restore_gives_a_small_plan_no_large_disk(hosting: Hosting) -> Non
     assert shown["disk_gb"] <= shown["plan_disk_gb"]
 
 
-@pytest.mark.xfail(reason="a tenant's restore in place brings back the disks of the backup", raises=AssertionError)
 async def test_restore_keeps_the_disks_that_were_bought_later(hosting: Hosting) -> None:
     vm = order(hosting, "shop")
     backup = hosting.back_up(vm)

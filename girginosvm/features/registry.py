@@ -97,6 +97,7 @@ FEATURES: Final = (
     "administration.cluster.comparison_feature",
     "administration.cluster_selftest.feature",
     "backup.second_site.feature",
+    "vm.order.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

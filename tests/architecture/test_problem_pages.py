@@ -60,6 +60,7 @@ COMPUTED_CODES: dict[tuple[str, str], list[str]] = {
         "node-cordoned",
         "node-unheard",
         "firmware-missing",
+        "outside-location",
         "network-unavailable",
         "group-apart",
     ],

@@ -34,6 +34,7 @@ from tests.support.recorded_imports import record_imports
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_offers import record_offers
+from tests.support.recorded_orders import record_orders
 from tests.support.recorded_placement import record_migrations, record_nodes
 from tests.support.recorded_plans import record_plans
 from tests.support.recorded_portal import record_portal
@@ -79,6 +80,7 @@ def record_log(engine: Engine) -> None:
         record_scripts,
         record_offers,
         record_usage,
+        record_orders,
         record_storage_health,
         record_alerts,
         record_final_deletions,

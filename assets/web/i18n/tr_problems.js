@@ -141,6 +141,7 @@ export default {
   "title.too-many": "Çok fazla istek",
   "title.uefi-reset-refused": "UEFI değişkenleri değiştirilmedi",
   "title.uefi-variables-unusable": "Sanal makinenin UEFI değişkenleri kullanılamıyor",
+  "title.outside-location": "Sanal makinenin konumunda başka düğüm yok",
   "title.firmware-missing": "Sanal makinenin firmware'i hiçbir düğümde yok",
   "title.foreign-missing": "Yönetilmeyen sanal makine bulunamadı",
   "title.foreign-twice": "Yönetilmeyen sanal makine birden çok düğümde görünüyor",

@@ -21,7 +21,7 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("name", "state", "seen_at", "hostname", "addresses", "replication_address", "domain", "vms", "vcpus"),
         *("cpus", "cpu_model", "cpu_level", "memory_mb", "memory_used_mb", "memory_reserve_mb", "memory_failover_mb"),
         *("memory_overcommit_mb", "overcommit_percent", "acceleration", "acceleration_reason", "firmwares", "os"),
-        *("kernel", "libvirt", "qemu", "release", "id", "cordons"),
+        *("kernel", "libvirt", "qemu", "release", "id", "tags", "cordons"),
     ),
     "storage pool show": (
         *("name", "kind", "path", "problem", "capacity_bytes", "free_bytes", "booked_bytes", "reserved_bytes"),

@@ -12,6 +12,11 @@ from typing import Final
 
 _VM: Final[dict[str, str | dict[str, str]]] = {
     "vm address add": "{vm} has the further address {address}.[ The guest {guest}]",
+    "vm order set": {
+        "repeat": "{vm} has fewer addresses. Repeat the command to enlarge its disk.",
+        "": "The order of {vm} was set.",
+    },
+    "vm order rm": "{vm} has nothing beyond its plan any more. Its disk keeps its size.",
     "vm address rm": "{vm} no longer has the address {address}.[ The guest {guest}]",
     "vm adopt": "{vm} is now managed by girginosvm[ and {status}].",
     "vm clone": "{name} was cloned from {vm}[ and {status}].",
@@ -67,6 +72,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "plan add": "The plan {name} was created. vCPUs: {vcpu}, memory: {memory_mb}[, disk: {disk_gb}].",
     "plan rm": "The plan {plan} was deleted.",
     "plan set": "The plan {plan} was changed. vCPUs: {vcpu}, memory: {memory_mb}[, disk: {disk_gb}].",
+    "plan contents set": "The contents of the plan {plan} were set.",
     "plan traffic rm": "The plan {plan} has unlimited traffic.",
     "plan traffic set": "The plan {plan} includes {volume_bytes} of traffic a month.",
     "schedule add": "The {action} of {vm} is scheduled[, first at {next_at}].",
@@ -152,6 +158,7 @@ _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
     "membership token revoke": "The join token {token} was revoked.",
     "membership undrain": "{node} may vote and lead again.",
     "node cordon": "{node} gets no new VMs.",
+    "node tags": {"tags": "{node} has the tags {tags}.", "": "{node} has no tags."},
     "node domain": {"domain": "{node} is in the failure domain {domain}.", "": "{node} is in no failure domain."},
     "node install": {
         "node": "The host {address} is installed, and has joined as {node}.",
@@ -293,6 +300,7 @@ _ACCESS: Final[dict[str, str | dict[str, str]]] = {
     "project create": "The project {name} was created[ for {customer}].",
     "project rm": "The project {project} was deleted.",
     "project set": "The project {name} was changed.",
+    "quota default set": "The limits for new customers were changed.",
     "quota set": "The limits[ of {customer}][ of {project}] were changed.",
 }
 _LOCAL_FILES: Final[dict[str, str | dict[str, str]]] = {

@@ -29,10 +29,10 @@ _MAY_BE_EMPTY: Final = frozenset(
 # An empty value lets the cluster choose the place of something new, or keeps the present one.
 _MAY_BE_CHOSEN: Final = frozenset(
     {("vm create", "node"), ("ha prepare", "target"), ("vm disk add", "pool"), ("vm migrate", "to-pool")}
-    | {("vm create", "mac"), ("vm nic add", "mac")}
+    | {("vm create", "mac"), ("vm nic add", "mac"), ("vm create", "location")}
 )
 # Required options whose empty value removes the setting.
-REMOVED_IF_EMPTY: Final = frozenset({("node domain", "domain")})
+REMOVED_IF_EMPTY: Final = frozenset({("node domain", "domain"), ("node tags", "tag")})
 
 
 class _Parser(argparse.ArgumentParser):

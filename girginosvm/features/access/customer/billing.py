@@ -19,6 +19,7 @@ _ACTIONS: Final = frozenset(
     {
         *("ListVms", "ShowVm", "CreateVm", "ChangeVm", "GrowDisk", "SetGuestPassword", "DestroyVm"),
         *("StartVm", "StopVm", "RebootVm", "SuspendVm", "UnsuspendVm", "ShowOperation"),
+        *("ShowOrder", "SetOrder", "RemoveOrder"),
     }
 )
 

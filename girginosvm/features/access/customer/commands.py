@@ -14,6 +14,7 @@ from girginosvm.features.access.customer.queries import describe_customer
 from girginosvm.features.access.customer.records import projects_of
 from girginosvm.features.access.customer.responses import CustomerInfo
 from girginosvm.features.access.customer.service import get_customer, insert_project
+from girginosvm.features.access.quota.defaults import give_default_quota
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
@@ -85,6 +86,7 @@ class CreateCustomer(Command, frozen=True, kw_only=True):
             created_at_ms=tx.log_time_ms,
         )
         insert_project(tx, project, customer=customer)
+        give_default_quota(tx, customer)
         text = event_text("customer.created", name=self.name, project=project)
         tx.event("customer.created", "customer", customer, text)
         return describe_customer(tx, get_customer(tx, customer))

@@ -92,7 +92,7 @@ class DisablePortal(Command, frozen=True, kw_only=True):
     summary="Change the name, logo, colour and support contact of the tenant portal",
     audit="change the tenant portal",
     response=PortalChanged,
-    levels=(3,),
+    levels=(3, 4),
     examples=(
         "girginosvm portal set --name 'Example Cloud' --colour '#0f766e' --support help@example.net",
         "girginosvm portal set --logo logo.png",
@@ -114,16 +114,25 @@ class ChangePortal(Command, frozen=True, kw_only=True):
         tuple[str, ...] | None,
         field("Addresses or networks of reverse proxies whose X-Forwarded-For names the client.", separated=True),
     ] = None
+    strict_contracts: Annotated[
+        bool | None, field("Tenants get only what was sold or offered to them. On in a new cluster.", since=2)
+    ] = None
 
     def validate(self) -> None:
         """Check all values."""
-        if not self._changes():
+        if not self._changes() and self.strict_contracts is None:
             raise _invalid("name", phrase("nothing to change: give a name, colour, support contact, logo or proxies"))
 
     def apply(self, tx: Tx) -> PortalChanged:
         changes = self._changes()
         _update(tx, changes)
-        tx.event("portal.changed", "portal", "", event_text("portal.changed", fields=", ".join(changes)))
+        names = list(changes)
+        if self.strict_contracts is not None:
+            tx.execute("DELETE FROM strict_contracts WHERE one = ?", (1,))
+            if self.strict_contracts:
+                tx.insert("strict_contracts", one=1)
+            names.append("strict_contracts")
+        tx.event("portal.changed", "portal", "", event_text("portal.changed", fields=", ".join(names)))
         return describe_change(tx)
 
     def _changes(self) -> dict[str, str]:

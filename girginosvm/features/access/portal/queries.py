@@ -23,7 +23,7 @@ class _ListedCenter(service.PortalReport, frozen=True, kw_only=True):
 class ShowPortal(Query, frozen=True, kw_only=True):
     """Its URL, name, colour and certificate, and what each center has last reported about its process."""
 
-    etag_rows = (("portal", "one"), ("portal_certificate", "one"))
+    etag_rows = (("portal", "one"), ("portal_certificate", "one"), ("strict_contracts", "one"))
 
     def fetch(self, reader: Reader) -> PortalStatus:
         settings, certificate = service.get_settings(reader), service.get_certificate(reader)
@@ -35,6 +35,7 @@ class ShowPortal(Query, frozen=True, kw_only=True):
             support=settings.support,
             has_logo=bool(settings.logo),
             trusted_proxies=settings.trusted_proxies.split(),
+            strict_contracts=service.has_strict_contracts(reader),
             certificate="file" if certificate else "self-signed",
             certificate_names=certificate.names.split() if certificate else [],
             issuer=certificate.issuer if certificate else "",

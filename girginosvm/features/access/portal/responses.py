@@ -56,6 +56,7 @@ class PortalStatus(msgspec.Struct, frozen=True, kw_only=True):
     support: str
     has_logo: bool
     trusted_proxies: list[str]
+    strict_contracts: bool = False
     certificate: str
     certificate_names: list[str]
     issuer: str

@@ -22,4 +22,13 @@ CREATE TABLE portal_found (
 """,
         level=3,
     ),
+    # A row means that contracts are strict. A cluster that has users when it gets the table was upgraded.
+    SchemaChange(
+        2,
+        """
+CREATE TABLE strict_contracts (one INTEGER PRIMARY KEY CHECK (one = 1)) STRICT;
+INSERT INTO strict_contracts SELECT 1 WHERE NOT EXISTS (SELECT 1 FROM user);
+""",
+        level=4,
+    ),
 )

@@ -69,6 +69,11 @@ def get_settings(reader: Reader | Tx) -> PortalSettings:
     return reader.load_one(PortalSettings, "SELECT * FROM portal") or PortalSettings()
 
 
+def has_strict_contracts(reader: Reader | Tx) -> bool:
+    """Return whether tenants get only what was sold to them. An upgraded cluster begins without that."""
+    return reader.one("SELECT 1 FROM strict_contracts") is not None
+
+
 def get_certificate(reader: Reader | Tx) -> PortalCertificate | None:
     """Return the operator's certificate; None if each center uses a self-signed one."""
     return reader.load_one(PortalCertificate, "SELECT * FROM portal_certificate")

@@ -10,12 +10,16 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.fields import CustomerRef
 from girginosvm.features.access.customer.service import get_customer
-from girginosvm.features.access.quota.queries import OptionalCustomer, OptionalProject, Quota, find_owner
+from girginosvm.features.access.quota.queries import OptionalCustomer, OptionalProject, Quota, default_quota, find_owner
 from girginosvm.features.access.quota.records import RESOURCES, Resource, format_amount
 from girginosvm.features.access.quota.service import quota_of
 from girginosvm.state.tx import Tx
 
 _Removable = Literal["vms", "vcpu", "memory", "disk", "addresses", "snapshots", "backups", "vpcs", "all"]
+
+
+def _describe(resource: Resource, limit: int | None) -> str:
+    return f"{resource} {'∞' if limit is None else format_amount(resource, limit)}"
 
 
 class _QuotaChange(Command, frozen=True, kw_only=True):
@@ -55,17 +59,20 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
                 detail = phrase("{resource} cannot both get a limit and be unlimited", resource=resource)
                 raise Invalid("body-invalid", detail, errors=(field_error("/unlimited", detail),))
 
+    def _changed_limits(self) -> dict[Resource, int | None]:
+        removed = [resource for resource in RESOURCES if resource in self.unlimited or "all" in self.unlimited]
+        return {**dict.fromkeys(removed), **self._new_limits()}
+
     def _store(self, tx: Tx, customer: str, project: str) -> Quota:
         owner, changes = find_owner(tx, customer, project), []
-        removed = [resource for resource in RESOURCES if resource in self.unlimited or "all" in self.unlimited]
-        limits = {**dict.fromkeys(removed), **self._new_limits()}
+        limits = self._changed_limits()
         for line in quota_of(tx, owner):
             if (limit := limits.get(line.resource, line.limit)) != line.limit:
                 tx.execute(
                     "INSERT INTO quota VALUES (?, ?, ?, 0, ?) ON CONFLICT DO UPDATE SET maximum = excluded.maximum",
                     (*owner, line.resource, limit),
                 )
-                changes.append(f"{line.resource} {'∞' if limit is None else format_amount(line.resource, limit)}")
+                changes.append(_describe(line.resource, limit))
         if changes:
             kind, name = ("project", owner.project) if project else ("customer", get_customer(tx, customer).name)
             text = event_text(f"quota.changed.{kind}", name=name, limits=", ".join(changes))
@@ -120,3 +127,27 @@ class SetCustomerQuota(_QuotaChange, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> Quota:
         return self._store(tx, self.customer, "")
+
+
+@action(
+    "PATCH /v1/portal/default-quota",
+    cli="quota default set",
+    permission="portal.change",
+    summary="Set or remove limits of the quota that new customers get",
+    audit="change the default quota",
+    response=Quota,
+    levels=(4,),
+    examples=("girginosvm quota default set --vms 10 --memory 64GiB", "girginosvm quota default set --unlimited all"),
+)
+class SetDefaultQuota(_QuotaChange, frozen=True, kw_only=True):
+    """Other limits stay as they are. Existing customers keep their quota."""
+
+    def apply(self, tx: Tx) -> Quota:
+        limits = self._changed_limits()
+        for resource, limit in limits.items():
+            tx.execute("DELETE FROM default_quota WHERE resource = ?", (resource,))
+            if limit is not None:
+                tx.insert("default_quota", resource=resource, maximum=limit)
+        text = event_text("quota.changed.default", limits=", ".join(map(_describe, limits, limits.values())))
+        tx.event("quota.changed", "portal", "", text)
+        return default_quota(tx)

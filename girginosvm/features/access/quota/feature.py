@@ -12,6 +12,8 @@ MANIFEST: Final = Feature(
         queries.ShowQuota,
         queries.ShowCustomerQuota,
         queries.ListQuotas,
+        queries.ShowDefaultQuota,
+        commands.SetDefaultQuota,
         commands.SetQuota,
         commands.SetCustomerQuota,
     ),
@@ -19,6 +21,7 @@ MANIFEST: Final = Feature(
     holdings=(Holding("quota", customer=Delete(), project=Delete()),),
     event_messages={
         "quota.changed.customer": "the quota of customer {name} was changed: {limits}",
+        "quota.changed.default": "the quota for new customers was changed: {limits}",
         "quota.changed.project": "the quota of project {name} was changed: {limits}",
     },
 )

@@ -10,8 +10,9 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.fields import CustomerRef
 from girginosvm.features.access.customer.service import get_customer, get_project
-from girginosvm.features.access.quota.records import Owner, Resource, unit_of
-from girginosvm.features.access.quota.service import QuotaLine, quota_of
+from girginosvm.features.access.quota.defaults import default_limits
+from girginosvm.features.access.quota.records import RESOURCES, Owner, Resource, unit_of
+from girginosvm.features.access.quota.service import QuotaLine, quota_of, to_line
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -125,3 +126,23 @@ class ListQuotas(ListQuery, frozen=True, kw_only=True):
             for row in rows
         ]
         return QuotaLimits(items, cursor, reader.applied_index)
+
+
+def default_quota(db: Database) -> Quota:
+    """Return the limits of a new customer, who uses nothing yet."""
+    limits = default_limits(db)
+    return Quota([to_line(resource, 0, limits.get(resource)) for resource in RESOURCES])
+
+
+@action(
+    "GET /v1/portal/default-quota",
+    cli="quota default show",
+    permission="quota.read",
+    summary="Show the quota that new customers get",
+    response=Quota,
+)
+class ShowDefaultQuota(Query, frozen=True, kw_only=True):
+    """A new cluster has one. A cluster that was upgraded from 0.3.0 has none, until you set it."""
+
+    def fetch(self, reader: Reader) -> Quota:
+        return default_quota(reader)

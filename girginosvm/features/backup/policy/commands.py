@@ -24,6 +24,7 @@ from girginosvm.features.backup.policy.retention import Retention
 from girginosvm.features.backup.policy.time_zone import parse_zone
 from girginosvm.features.backup.vm_backup import runs
 from girginosvm.features.shared.restore_pause import is_paused, restored_at_index
+from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.schedule.cron import parse_cron, to_stored_form
 from girginosvm.features.vm.vm.new_hardware import Tag
 from girginosvm.features.vm.vm.service import get_vm
@@ -108,6 +109,10 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
     vms: Annotated[
         Annotated[tuple[_Vm, ...], msgspec.Meta(max_length=500)] | None,
         field("Back up these VMs.", flag="vm", resource="vm"),
+    ] = None
+    plans: Annotated[
+        Annotated[tuple[Name, ...], msgspec.Meta(max_length=1000)] | None,
+        field('Also back up the VMs of these plans; "": of none.', flag="plan", separated=True, since=2),
     ] = None
     center: Annotated[bool | None, field("Back up the center.")] = None
     cron: Annotated[str, field("When the window opens, as in crontab; UTC. At first: 0 1 * * *", max_length=100)] = ""
@@ -239,14 +244,16 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
                     hint=f"girginosvm vm convert {vm.name}",
                 )
         center = selection.center if self.center is None else self.center
+        plans = selection.plans if self.plans is None else _stored_plans(tx, self.plans, selection)
         if (self.all_vms, self.projects, self.tags, self.vms) != (None,) * 4:
             projects, tags, vms = (tuple(sorted(set(names or ()))) for names in (self.projects, self.tags, self.vms))
             if self.all_vms and (projects or tags or vms):
                 raise _invalid("/all_vms", phrase("--all cannot be combined with --project, --tag or --vm"))
             selection = Selection(all=bool(self.all_vms), projects=projects, tags=tags, vms=vms)
-        selection = msgspec.structs.replace(selection, center=center)
+        selection = msgspec.structs.replace(selection, center=center, plans=plans)
         if selection == Selection():
-            raise _invalid("/all_vms", phrase("choose what to back up: --all, --project, --tag, --vm or --center"))
+            detail = phrase("choose what to back up: --all, --project, --tag, --vm, --plan or --center")
+            raise _invalid("/all_vms", detail)
         return selection
 
     def _retention(self, before: Retention, *, is_new: bool) -> Retention:
@@ -259,6 +266,11 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         counts |= {name: counts[name] or UNSET for name in _LATER_COUNTS}
         within_ms = (_keep_within_ms(self.keep_within) or UNSET) if self.keep_within else before.within_ms
         return Retention(**counts, within_ms=within_ms)
+
+
+def _stored_plans(tx: Tx, names: tuple[str, ...], before: Selection) -> tuple[str, ...] | msgspec.UnsetType:
+    """A deleted plan may stay in the selection, since its VMs keep its name."""
+    return tuple(sorted({name if name in (before.plans or ()) else get_plan(tx, name).name for name in names})) or UNSET
 
 
 def _stored_zone(text: str) -> str:

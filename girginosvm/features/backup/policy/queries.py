@@ -63,6 +63,7 @@ class BackupPolicyDetails(BackupPolicy, frozen=True, kw_only=True):
 
     selected_vms: int
     remaining_vms: int
+    plans: tuple[str, ...] = ()
     keep_utc_days: bool
     keep_hourly: int
     keep_yearly: int
@@ -127,6 +128,7 @@ def _with_counts(reader: Reader, policy: Policy) -> BackupPolicyDetails:
         **msgspec.structs.asdict(describe(reader, policy)),
         selected_vms=selection.count_vms(reader, selection.selected(policy.settings.selection)),
         remaining_vms=selection.count_vms(reader, selection.remaining(policy)) if policy.ends_ms else 0,
+        plans=policy.settings.selection.plans or (),
         keep_utc_days=policy.settings.keep_utc_days is not False,
         keep_hourly=retention.hourly or 0,
         keep_yearly=retention.yearly or 0,

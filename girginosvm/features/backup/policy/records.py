@@ -26,6 +26,7 @@ class Selection(msgspec.Struct, frozen=True, kw_only=True):
     tags: tuple[str, ...] = ()
     vms: tuple[str, ...] = ()
     center: bool = False
+    plans: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET  # not stored if there are none
 
 
 class CopySettings(msgspec.Struct, frozen=True):

@@ -50,6 +50,7 @@ def selected(selection: Selection) -> Condition:
         f"vm.project {in_list}": selection.projects,
         f"vm.id {in_list}": selection.vms,
         f"EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value {in_list})": selection.tags,
+        f"(SELECT options ->> 'plan' FROM vm_option o WHERE o.vm = vm.id) {in_list}": selection.plans,
     }
     used = {sql: msgspec.json.encode(values).decode() for sql, values in matches.items() if values}
     return usable.also(f"({' OR '.join(used) or 'false'})", *used.values())

@@ -40,6 +40,8 @@ from girginosvm.features.network.network.records import Network
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected_vms
+from girginosvm.features.vm.order import locations
+from girginosvm.features.vm.order.addresses import assign_missing
 from girginosvm.features.vm.schedule.service import insert_schedule
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.desired_state import tap_name
@@ -122,6 +124,9 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
         regain_secondary(tx, lease.mac, nic.secondary if plan.returns else ())
     pinnings.book(tx, vm, placement.node, plan.demand)
     _store_settings(tx, vm, plan)
+    locations.settle(tx, vm, placement.node, plan.locations)
+    if not plan.returns:  # a VM that returns is not refused for want of free addresses
+        assign_missing(tx, vm, spec.options.plan)
     task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
     remarks = list(plan.remarks)
     if plan.returns:

@@ -37,6 +37,8 @@ from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.vm.expected_vm.records import find_expected
 from girginosvm.features.vm.expected_vm.service import require_name_not_reserved
 from girginosvm.features.vm.hardware.plan_service import get_plan
+from girginosvm.features.vm.order.locations import within
+from girginosvm.features.vm.order.restores import locations_for
 from girginosvm.features.vm.vm.records import find_vm
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import group_members_by_node
@@ -56,6 +58,7 @@ class NewVmPlan(msgspec.Struct, frozen=True, kw_only=True):
     pools: dict[SavedDisk, Pool]
     networks: dict[SavedNic, Network]
     remarks: tuple[Message, ...]
+    locations: tuple[str, ...] = ()
 
     @property
     def processor(self) -> ProcessorSettings:
@@ -100,12 +103,14 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     )
     if request.live:
         require_possible(backup, pools.values())
+    locations, about_location = locations_for(db, spec.id, spec.options.plan, spec.settings)
     return NewVmPlan(
+        locations=() if request.is_isolated else locations,
         spec=spec,
         returns=returns,
         pools=pools,
         networks=_choose_networks(db, spec, request.networks),
-        remarks=(*remarks, *lacking_disks(spec)),
+        remarks=(*remarks, *about_location, *lacking_disks(spec)),
     )
 
 
@@ -125,6 +130,7 @@ def placement_inputs(
         required=not spec.anti_affinity_soft,
         excluded=networks.nodes_to_avoid(db, [network.id for network in plan.networks.values()], named=node),
     )
+    request = within(db, request, plan.locations)
     request = with_processor(db, with_requirements(db, request, spec.options, plan.demand), plan.processor)
     members = group_members_by_node(db, spec.project, spec.anti_affinity, with_copies=True)
     return *with_space(db, request, needs), members

@@ -24,6 +24,7 @@ from girginosvm.features.cluster.node.service import (
     require_own_node,
     uncordon,
 )
+from girginosvm.features.cluster.node.tags import NodeTag, store_tags, tags_of
 from girginosvm.features.shared.needed_copies import require_no_needed_copy
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -320,3 +321,39 @@ class SetFailureDomain(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = get_node(tx, self.node)
         return {"node": self.node, "domain": choose_domain(tx, self.node, row.name, self.domain)}
+
+
+class NodeTags(msgspec.Struct, frozen=True):
+    """A node and its tags."""
+
+    node: str
+    tags: tuple[str, ...]
+
+
+@action(
+    "POST /v1/nodes/{node}/tags",
+    cli="node tags",
+    permission="node.locate",
+    summary="Set the tags of a node, which plans can name as locations",
+    audit="set the tags of node {node}",
+    response=NodeTags,
+    levels=(4,),
+    examples=("girginosvm node tags h2 --tag istanbul,nvme",),
+)
+class SetNodeTags(Command, frozen=True, kw_only=True):
+    """They replace the present ones. No VM is moved. Tenants see only the tags that are locations of their plans or
+    VMs."""
+
+    node: Node
+    tags: Annotated[
+        tuple[NodeTag, ...],
+        field('Tags of the node; "": none.', max_length=32, flag="tag", separated=True, unique=True),
+    ]
+
+    def apply(self, tx: Tx) -> NodeTags:
+        row = get_node(tx, self.node)
+        store_tags(tx, row.id, self.tags)
+        tags = tags_of(tx, row.id)
+        text = event_text("node.tagged" if tags else "node.tagged.none", name=row.name, tags=", ".join(tags))
+        tx.event("node.tagged", "node", row.id, text)
+        return NodeTags(row.id, tags)

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.cluster.node import commands, queries, schema
+from girginosvm.features.cluster.node import commands, queries, schema, tags
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -28,6 +28,7 @@ MANIFEST: Final = Feature(
         commands.BeginMaintenance,
         commands.EndMaintenance,
         commands.SetFailureDomain,
+        commands.SetNodeTags,
         commands.ReportReachability,
     ),
     schema=schema.CHANGES,
@@ -48,6 +49,7 @@ MANIFEST: Final = Feature(
         Holding("node_load", node=Delete(level=3)),
         Holding("node_cordon", node=Delete()),
         Holding("node_domain", node=Delete(), restore=Keep()),
+        Holding("node_tag", node=Delete(), restore=Keep(), host_return=tags.follow_host),
         Holding("node_away", node=Delete()),
         Holding("node_without_kvm", node=Delete()),
         Holding("node_capability", node=Delete()),
@@ -67,6 +69,8 @@ MANIFEST: Final = Feature(
         "node.maintenance-ended": "maintenance of node {name} ended",
         "node.located": "the failure domain of node {name} was set to {domain}",
         "node.located.none": "the failure domain of node {name} was removed",
+        "node.tagged": "the tags of node {name} were set to {tags}",
+        "node.tagged.none": "the tags of node {name} were removed",
         "node.release": (
             "node {name} changed from release {before} to {release}, which supports feature level {level}"
         ),

@@ -23,6 +23,8 @@ _GROUP_TEXTS: Final = {
 }
 MESSAGES: Final = {
     "elsewhere": "is not the requested node",
+    "location": "is not in location {location}",
+    "more-outside-location": "other nodes outside the location: {count}",
     "closed": "{why}",
     "cordoned": "is cordoned",
     "cordoned-why": "is cordoned: {why}",

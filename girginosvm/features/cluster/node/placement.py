@@ -33,6 +33,7 @@ MAX_REASONS: Final = 12
 # Why a node cannot take a VM, in the order of the checks.
 FILTERS: Final = (
     "elsewhere",
+    "outside-location",
     "node-cordoned",
     "node-unheard",
     "firmware-missing",
@@ -148,10 +149,8 @@ def _explain_result(result: CandidateResult) -> Message | str:
 
 def _failed_filter(request: PlacementRequest, node: Candidate) -> tuple[str, PlacementMessage | None]:
     """Code and message of the first filter that the node fails; "" and None when it passes all of them."""
-    if request.node and node.id != request.node:
-        return "elsewhere", PlacementMessage("elsewhere")
-    if node.id == request.leaves:
-        return "elsewhere", PlacementMessage("left")
+    if refusal := _failed_choice(request, node):
+        return refusal
     if node.unschedulable is not None:
         return "node-cordoned", node.unschedulable
     if node.unreachable_ms >= 0:
@@ -161,6 +160,17 @@ def _failed_filter(request: PlacementRequest, node: Candidate) -> tuple[str, Pla
     if node.firmwares and request.firmware not in node.firmwares:
         return "firmware-missing", PlacementMessage("firmware", {"firmware": request.firmware.upper()})
     return request.excluded.get(node.id) or _failed_capacity_filter(request, node)
+
+
+def _failed_choice(request: PlacementRequest, node: Candidate) -> tuple[str, PlacementMessage] | None:
+    """Code and message if the request itself leaves the node out."""
+    if request.node and node.id != request.node:
+        return "elsewhere", PlacementMessage("elsewhere")
+    if node.id == request.leaves:
+        return "elsewhere", PlacementMessage("left")
+    if request.locations and node.id not in request.located:
+        return "outside-location", PlacementMessage("location", {"location": ", ".join(request.locations)})
+    return None
 
 
 def _failed_capacity_filter(request: PlacementRequest, node: Candidate) -> tuple[str, PlacementMessage | None]:

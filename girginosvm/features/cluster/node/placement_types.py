@@ -30,7 +30,8 @@ class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     node with others of ``group``. ``leaves`` is the id of the node that it moves away from, or empty.
     ``excluded`` has the nodes that lack something else, each with a code of ``FILTERS`` and the reason. The
     nodes ``in_huge_pages`` have its memory in huge pages. ``reserved`` has the memory for failovers that the VM may
-    not use, by node; None stands for the whole reserve of each."""
+    not use, by node; None stands for the whole reserve of each. With ``locations``, only the nodes ``located`` are
+    allowed, which have one of these tags."""
 
     memory_bytes: int
     disk_bytes: int
@@ -43,6 +44,8 @@ class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     excluded: dict[str, tuple[str, PlacementMessage]] = {}
     in_huge_pages: frozenset[str] = frozenset()
     reserved: dict[str, int] | None = None
+    locations: tuple[str, ...] = ()
+    located: frozenset[str] = frozenset()
 
 
 class CandidateResult(msgspec.Struct, frozen=True):

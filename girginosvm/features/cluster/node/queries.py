@@ -28,6 +28,7 @@ SELECT node.*, ifnull(load.vms, 0) AS vms, ifnull(load.memory_bytes, 0) AS used_
   {overcommit_sql("node")} AS overcommit_bytes,
   ifnull((SELECT percent FROM node_overcommit WHERE node = node.id), 100) AS overcommit_percent,
   ifnull((SELECT address FROM replication_address WHERE node = node.id), '') AS replication_address,
+  (SELECT json_group_array(tag) FROM node_tag WHERE node = node.id) AS tags,
   ifnull(node_domain.domain, '') AS domain, ifnull(said.release, '') AS release, ifnull(said.level, 0) AS level, CASE
     WHEN {UNRESPONSIVE_SQL} OR node.id IN (SELECT value FROM json_each(?)) THEN 'silent'
     ELSE ifnull((SELECT CASE holder WHEN 'person' THEN 'cordoned' WHEN 'maintenance' THEN holder ELSE 'draining' END
@@ -60,6 +61,7 @@ class _ListedNode(records.Node, frozen=True, kw_only=True):
 
     state: str
     domain: str
+    tags: str
     replication_address: str
     vms: int
     vcpus: int
@@ -91,6 +93,7 @@ def to_response(row: _ListedNode, cordons: list[Cordon], processor: HostProcesso
         state=row.state,
         cordons=cordons,
         domain=row.domain,
+        tags=tuple(sorted(msgspec.json.decode(row.tags))),
         hostname=row.hostname,
         cpus=row.cpus,
         cpu_model=row.cpu_model,
@@ -151,7 +154,7 @@ class ListNodes(ListQuery, frozen=True, kw_only=True):
 class ShowNode(Query, frozen=True, kw_only=True):
     """Hardware, software, load and state of a node."""
 
-    etag_rows = (("node_cordon", "node"), ("node_domain", "node"), ("node_away", "node"))
+    etag_rows = (("node_cordon", "node"), ("node_domain", "node"), ("node_tag", "node"), ("node_away", "node"))
     node: Annotated[NameOrId, field("Node.", resource="node")]
 
     def fetch(self, reader: Reader) -> Node:

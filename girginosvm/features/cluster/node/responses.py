@@ -31,6 +31,7 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
     state: str
     cordons: list[Cordon]
     domain: str
+    tags: tuple[str, ...] = ()
     hostname: str
     cpus: int
     cpu_model: str

@@ -102,4 +102,10 @@ CREATE TABLE node_place (name TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, WI
     ),
     # Nodes that have lost KVM, and do not emulate. They get no VMs.
     SchemaChange(11, "CREATE TABLE node_without_kvm (node TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;\n", level=4),
+    SchemaChange(
+        12,
+        "CREATE TABLE node_tag (node TEXT NOT NULL, tag TEXT NOT NULL, PRIMARY KEY (node, tag)) "
+        "STRICT, WITHOUT ROWID;\n",
+        level=4,
+    ),
 )

@@ -16,6 +16,8 @@ _GROUP_TEXTS: Final = {
 }
 STORED_MESSAGES: Final = {
     "elsewhere": "is not the node that was asked for",
+    "location": "is not in location {location}",
+    "more-outside-location": "other nodes outside the location: {count}",
     "closed": "{why}",
     "cordoned": "is cordoned",
     "cordoned-why": "is cordoned: {why}",

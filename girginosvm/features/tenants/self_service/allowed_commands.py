@@ -20,7 +20,6 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import Customer
 from girginosvm.features.access.customer.service import get_customer
 from girginosvm.features.backup.vm_backup.commands import RemoveVmBackup, RunVmBackup
-from girginosvm.features.backup.vm_backup.places import count_on_request
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.network.firewall.commands import SetFirewall
@@ -28,7 +27,7 @@ from girginosvm.features.network.firewall.rules import invalid, named_groups
 from girginosvm.features.network.firewall.service import get_firewall
 from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
 from girginosvm.features.network.network.vpc import CreateVpc, RemoveVpc
-from girginosvm.features.tenants.self_service import limits, ownership
+from girginosvm.features.tenants.self_service import limits, ownership, sold
 from girginosvm.features.tenants.self_service.errors import provider_only
 from girginosvm.features.tenants.self_service.offer_service import OfferKind, is_offered
 from girginosvm.features.tenants.tenant.credentials import read_only_error
@@ -39,6 +38,7 @@ from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.disks import GrowDisk
 from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.vm.hardware.plan_service import get_plan
+from girginosvm.features.vm.order.service import extras_of
 from girginosvm.features.vm.repair.access import AddSshKeys, SetGuestPassword
 from girginosvm.features.vm.repair.rebuild import RebuildVm
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
@@ -136,6 +136,7 @@ def _check_creation(tx: Tx, customer: Customer, command: CreateVm) -> None:
     _require_self_service(tx, customer, command)
     _require_project(tx, customer, command.project)
     _require_offer(tx, customer, "plan", command.plan)
+    sold.require_location_of_plan(tx, command)
     _require_offer(tx, customer, "image", command.image)
     if all(network.id != command.network for network in ownership.usable_networks(tx, customer.id)):
         raise _missing("network", command.network)
@@ -159,6 +160,7 @@ def _check_snapshot(tx: Tx, customer: Customer, command: RevertSnapshot | Delete
 
 
 def _prepare_new_snapshot(tx: Tx, customer: Customer, command: CreateSnapshot) -> None:
+    sold.require_room_for_snapshot(tx, command.vm)
     ownership.free_snapshot_name(tx, command.vm, command.name)
 
 
@@ -168,9 +170,11 @@ def _check_change(tx: Tx, customer: Customer, command: ChangeVm) -> None:
     if command.plan is not None:
         _require_self_service(tx, customer, command)
         _require_offer(tx, customer, "plan", command.plan)
+        sold.require_fitting_plan(tx, command.vm, command.plan)
         # Otherwise a customer could enlarge the disk with a large plan, and then pay for a small one.
         plan_bytes = get_plan(tx, command.plan).disk_gb * GIB
-        if any(0 < plan_bytes < disk.size_bytes for disk in disks_of(tx, command.vm)[:1]):
+        extra_bytes = extras_of(tx, command.vm).disk_gb * GIB
+        if any(0 < plan_bytes < disk.size_bytes - extra_bytes for disk in disks_of(tx, command.vm)[:1]):
             detail = phrase("the disk of the VM is larger than that of this plan, and cannot be made smaller")
             raise Invalid("body-invalid", detail, errors=(field_error("/plan", detail),))
 
@@ -192,9 +196,7 @@ def _check_firewall(tx: Tx, customer: Customer, command: SetFirewall) -> None:
 def _check_backup(tx: Tx, customer: Customer, command: RunVmBackup) -> None:
     if not is_offered(tx, "destination", command.destination, customer.id):
         raise Forbidden("provider-only", phrase("your provider offers no backups on request"))
-    if count_on_request(tx, command.vm) >= limits.MAX_BACKUPS_OF_VM:
-        detail = phrase("a VM can have {limit} backups on request; delete one first", limit=limits.MAX_BACKUPS_OF_VM)
-        raise ResourceExhausted("quota-exceeded", detail)
+    sold.require_room_for_backup(tx, command.vm)
 
 
 def _check_backup_removal(tx: Tx, customer: Customer, command: RemoveVmBackup) -> None:
@@ -235,7 +237,7 @@ RULES: Final[dict[type[Command], _Rule]] = {
     SetGuestPassword: _Rule("vm password user"),
     AddSshKeys: _Rule("vm keys user"),
     ChangeVm: _Rule("vm plan iso boot", _check_change),
-    CreateVm: _Rule("name project plan image network pool ssh_keys user_data", _check_creation),
+    CreateVm: _Rule("name project plan image network pool location ssh_keys user_data", _check_creation),
     GrowDisk: _Rule("vm size_gb", _check_growth),
     DestroyVm: _Rule("vm purge force", _require_self_service),
     CreateSnapshot: _Rule("vm name note", _prepare_new_snapshot),

@@ -64,6 +64,7 @@ _SENTENCES: Final[dict[str, Message | str]] = {
 _OTHER_CODES: Final = {
     "memory-short": _NO_CAPACITY.code,
     "numa-node-full": _NO_CAPACITY.code,
+    "outside-location": _NO_CAPACITY.code,
     "pool-full": _NO_CAPACITY.code,
     "iso-missing": "image-missing",
     "image-private": "image-missing",

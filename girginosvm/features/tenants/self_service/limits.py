@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.access.quota.service import customer_quota
+from girginosvm.features.vm.order.service import included
 from girginosvm.state.records import Database
 
-MAX_BACKUPS_OF_VM: Final = 10  # without those of a backup policy, and protected ones
 _DEFAULT_VPC_LIMIT: Final = 20
 
 
@@ -18,6 +18,5 @@ def vpc_limit(db: Database, customer: str) -> int:
 
 
 def plan_disk_gb(db: Database, vm: str) -> int:
-    """Return the size of the first disk that the plan of a VM includes; 0 if it has no plan, or that names no size."""
-    sql = "SELECT disk_gb FROM vm_option JOIN plan ON plan.name = json_extract(options, '$.plan') WHERE vm = ?"
-    return db.value(sql, (vm,)) or 0
+    """Return the size of the first disk that a VM includes with its plan and its order; 0 if neither names one."""
+    return included(db, vm).disk_gb

@@ -120,13 +120,38 @@ class Interface(msgspec.Struct, frozen=True, kw_only=True):
     secondary_addresses: tuple[str, ...]
 
 
+class Contents(msgspec.Struct, frozen=True, kw_only=True):
+    """What a VM includes: IPv4 addresses, GiB of its first disk (0: no size is stated), bytes of traffic for each month
+    (null: no limit), snapshots, backups on request, and whether the provider backs it up by a schedule."""
+
+    addresses: int
+    disk_gb: int
+    traffic_bytes: int | None
+    snapshots: int
+    backups: int
+    scheduled_backups: bool
+
+
+class Extras(msgspec.Struct, frozen=True, kw_only=True):
+    """What was ordered for a VM beyond its plan."""
+
+    addresses: int
+    disk_gb: int
+    traffic_gb: int
+    backups: int
+
+
 class VmDetail(Vm, frozen=True, kw_only=True):
-    """A VM with its disks and interfaces. ``plan_disk_gb``: the size to which its first disk may be enlarged."""
+    """A VM with its disks and interfaces. ``plan_disk_gb``: the size to which its first disk may be enlarged.
+    ``location``: empty if it has none, or runs elsewhere. ``included`` has its plan and its ``extras`` together."""
 
     disks: list[Disk]
     interfaces: list[Interface]
     plan_disk_gb: int
     supports_snapshots: bool
+    location: str
+    included: Contents
+    extras: Extras
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
@@ -140,7 +165,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Snapshots(msgspec.Struct, frozen=True):
-    """The snapshots of a VM, the oldest first, and how many it may have."""
+    """The snapshots of a VM, the oldest first, and how many it may have beside those of a schedule."""
 
     items: list[Snapshot]
     limit: int
@@ -215,13 +240,16 @@ class ReverseNames(msgspec.Struct, frozen=True):
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
-    """A size of VMs. ``dedicated``: it has cores of its own. ``disk_gb``: 0 if the image decides."""
+    """A size of VMs. ``dedicated``: it has cores of its own. ``disk_gb``: 0 if the image decides.
+    ``locations``: those to choose from; empty: there is no choice."""
 
     name: str
     vcpu: int
     memory_mb: int
     disk_gb: int
     dedicated: bool
+    locations: tuple[str, ...]
+    included: Contents
 
 
 class Image(msgspec.Struct, frozen=True):
@@ -253,11 +281,12 @@ class Offers(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class QuotaItem(msgspec.Struct, frozen=True):
-    """The use of one resource, and its limit; null: none."""
+    """The use of one resource, and its limit; null: none. ``for_each_vm``: the plan of each VM limits it, too."""
 
     resource: str
     used: int
     limit: int | None
+    for_each_vm: bool = False
 
 
 class Quota(msgspec.Struct, frozen=True):

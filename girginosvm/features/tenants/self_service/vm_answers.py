@@ -10,10 +10,11 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.cluster.node.service import stale_nodes
 from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.features.tenants.self_service import limits
 from girginosvm.features.tenants.self_service.operations import running_operations
 from girginosvm.features.tenants.self_service.ownership import shown_name
-from girginosvm.features.tenants.self_service.responses import Disk, Interface, Vm, VmDetail, VmState
+from girginosvm.features.tenants.self_service.responses import Contents, Disk, Extras, Interface, Vm, VmDetail, VmState
+from girginosvm.features.vm.order.locations import present_location
+from girginosvm.features.vm.order.service import extras_of, included
 from girginosvm.features.vm.snapshot.commands import supports_snapshots
 from girginosvm.features.vm.vm.records import disks_of
 from girginosvm.features.vm.vm.service import get_vm
@@ -68,7 +69,7 @@ def describe_vms(reader: Reader, customer: str, vms: list[str]) -> list[Vm]:
 
 def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
     """Return a VM with its disks and interfaces. Raises NotFound."""
-    disks = disks_of(reader, get_vm(reader, vm).id)
+    row, disks, sold = get_vm(reader, vm), disks_of(reader, vm), included(reader, vm)
     interfaces = [
         Interface(
             number=nic.n,
@@ -88,7 +89,10 @@ def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
         **_load_fields(reader, customer, [vm])[0],
         disks=[Disk(disk.n, disk.size_bytes // GIB) for disk in disks],
         interfaces=interfaces,
-        plan_disk_gb=limits.plan_disk_gb(reader, vm),
+        plan_disk_gb=sold.disk_gb,
+        location=present_location(reader, vm, row.node),
+        included=msgspec.convert(sold, Contents, from_attributes=True),
+        extras=msgspec.convert(extras_of(reader, vm), Extras, from_attributes=True),
         supports_snapshots=supports_snapshots(reader, vm),
     )
 

@@ -30,6 +30,7 @@ from girginosvm.features.vm.hardware.growth import predict_growth
 from girginosvm.features.vm.hardware.plan_change import limits_of_provider, rebook, without_deleted_plan
 from girginosvm.features.vm.hardware.plan_service import Plan, get_plan
 from girginosvm.features.vm.hardware.project_change import check_project_change, leave_former_customer
+from girginosvm.features.vm.order.addresses import assign_missing
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
 from girginosvm.features.vm.vm.desired_state import VmSize
@@ -195,6 +196,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         is_resized = any(getattr(row, name) != value for name, value in size.items())
         has_new_hardware = self._set_processor(tx, row) or platform_of(options) != platform_of(before)
         is_redefined = self._change_while_off(tx, row, plan, before, options, size["memory_bytes"])
+        if plan:
+            assign_missing(tx, self.vm, plan.name)
         names_size = self.vcpu or self.memory_mb or plan
         growth = predict_growth(tx, row, VmSize(size["vcpu"], size["memory_bytes"])) if names_size else None
         needed_restart = growth.needs_restart if growth else needed_restart

@@ -12,6 +12,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.hardware.plan_service import DEDICATED_PREFIX, Plan, get_plan
+from girginosvm.features.vm.order.service import PlanContents, store_contents
 from girginosvm.state.tx import Tx
 
 MAX_PLANS: Final = 1000
@@ -136,6 +137,7 @@ class RemovePlan(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         get_plan(tx, self.plan)
         tx.execute("DELETE FROM plan WHERE name = ?", (self.plan,))
+        store_contents(tx, self.plan, PlanContents())
         tx.event("plan.removed", "plan", self.plan, event_text("plan.removed", name=self.plan))
         return {"plan": self.plan}
 

@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.action import ListQuery, action
 from girginosvm.features.vm.hardware.plan_service import Plan, to_plan
+from girginosvm.features.vm.order.service import contents_of, policies_of
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 
@@ -14,10 +15,23 @@ COLUMNS: Final = {
 }
 
 
+class ListedPlan(Plan, frozen=True, kw_only=True):
+    """A named size, and what else its VMs include. ``dedicated``: they have cores of their own. ``disk_gb``: 0 if the
+    image decides. The limits are those of `vm set`; 0: none. ``snapshots`` and ``backups``: how many of them tenants
+    can make of each VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all
+    nodes. ``backup_policies``: the enabled ones that select the plan."""
+
+    snapshots: int | None
+    backups: int | None
+    addresses: int
+    locations: tuple[str, ...]
+    backup_policies: tuple[str, ...]
+
+
 class Plans(msgspec.Struct, frozen=True):
     """A page of plans."""
 
-    items: list[Plan]
+    items: list[ListedPlan]
     next: str
     applied_index: int
 
@@ -28,10 +42,15 @@ def find_id(reader: Reader, text: str) -> str | None:
     return name if reader.one("SELECT 1 FROM plan WHERE name = ?", (name,)) else None
 
 
+def _describe(reader: Reader, plan: Plan) -> ListedPlan:
+    fields = msgspec.structs.asdict(plan) | msgspec.structs.asdict(contents_of(reader, plan.name))
+    return ListedPlan(**fields, backup_policies=policies_of(reader, plan.name))
+
+
 @action("GET /v1/plans", cli="plan list", permission="plan.read", summary="List plans", response=Plans)
 class ListPlans(ListQuery, frozen=True, kw_only=True):
     """A plan is a named size for `vm create --plan`. VMs of plans named vds-* have dedicated cores."""
 
     def fetch(self, reader: Reader) -> Plans:
         rows, cursor = fetch_page(reader, "SELECT name AS id, * FROM plan", COLUMNS, self)
-        return Plans([to_plan(row) for row in rows], cursor, reader.applied_index)
+        return Plans([_describe(reader, to_plan(row)) for row in rows], cursor, reader.applied_index)

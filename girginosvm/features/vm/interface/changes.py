@@ -88,7 +88,18 @@ class AddressRemoval(msgspec.Struct, frozen=True, tag="removal"):
         tx.event("vm.address-removed", "vm", vm.id, event_text("vm.address-removed", name=vm.name, address=text))
 
 
-Change = NewSettings | AddressRemoval
+class AddressesRemoval(msgspec.Struct, frozen=True, tag="removals"):
+    """The release of several secondary addresses, which an order no longer includes."""
+
+    addresses: tuple[str, ...]
+
+    def write(self, tx: Tx, vm: Vm, nic: Interface) -> None:
+        """Release the addresses, or raise the reason against that."""
+        for address in self.addresses:
+            AddressRemoval(address).write(tx, vm, nic)
+
+
+Change = NewSettings | AddressRemoval | AddressesRemoval
 
 
 def add_address(tx: Tx, vm: Vm, nic: Interface, address: str, *, is_ipv6: bool) -> str:

@@ -65,7 +65,9 @@ class ChangeInterface(Command, frozen=True, kw_only=True):
         if change == changes.NewSettings():
             raise Invalid("body-invalid", phrase("name a new network, address or MAC address"))
         vm = tasks.get_own_vm(tx, self.vm)
-        return _request(tx, vm, changes.get_interface(tx, vm, self.number), change, resets_network=self.reset_network)
+        return request_change(
+            tx, vm, changes.get_interface(tx, vm, self.number), change, resets_network=self.reset_network
+        )
 
 
 @action(
@@ -131,7 +133,9 @@ class RemoveVmAddress(Command, frozen=True, kw_only=True):
         if len(holders) > 1:  # VPCs may have the same addresses
             detail = phrase("several interfaces have this address; choose one with --number")
             raise Invalid("body-invalid", detail, errors=(field_error("/number", detail),))
-        return _request(tx, vm, holders[0], changes.AddressRemoval(self.address), resets_network=self.reset_network)
+        return request_change(
+            tx, vm, holders[0], changes.AddressRemoval(self.address), resets_network=self.reset_network
+        )
 
 
 @action(
@@ -169,7 +173,9 @@ def _write(tx: Tx, vm: Vm, nic: Interface, change: changes.Change) -> None:
     tx.check_changes(ChangeInterface(vm=vm.id))  # quotas would let the report of a node pass
 
 
-def _request(tx: Tx, vm: Vm, nic: Interface, change: changes.Change, *, resets_network: bool) -> InterfaceChangeStarted:
+def request_change(
+    tx: Tx, vm: Vm, nic: Interface, change: changes.Change, *, resets_network: bool
+) -> InterfaceChangeStarted:
     """Try a change and undo it, so that it is refused before the guest is touched. Then start its task."""
     with contextlib.suppress(_TrialEnded), tx.savepoint():
         _write(tx, vm, nic, change)

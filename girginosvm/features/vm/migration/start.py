@@ -36,6 +36,7 @@ from girginosvm.features.vm.migration.handover import (
     is_protected_without_copy,
     moves_offline,
 )
+from girginosvm.features.vm.order.locations import within_location_of
 from girginosvm.features.vm.snapshot.parts import bytes_by_disk
 from girginosvm.features.vm.snapshot.service import require_keepable_snapshots, snapshot_bytes
 from girginosvm.features.vm.vm import rows
@@ -73,6 +74,7 @@ def placement_request(
         leaves=row.node,
         excluded=networks.nodes_without(db, (nic.network.id for nic in interfaces_of(db, row.id))),
     )
+    request = within_location_of(db, request, row.id)
     request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
     guest = processors.guest_processor(db, row) if live else None
     return with_processor(db, request, processors.get_settings(db, row.id), guest)

@@ -25,6 +25,7 @@ from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.space import bytes_on_file_system, with_space
+from girginosvm.features.vm.order.addresses import assign_missing
 from girginosvm.features.vm.snapshot import clone_targets, legacy, service, systems, volumes
 from girginosvm.features.vm.snapshot.changed_disks import later_disks
 from girginosvm.features.vm.snapshot.commands import supports_snapshots
@@ -225,6 +226,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
         store_options(tx, clone, msgspec.structs.replace(kept, is_clone=bool(source.user_data)))
         pinnings.book(tx, clone, source.node, demand)
         row_copies.clone_rows(tx, self.vm, clone)
+        assign_missing(tx, clone, options.plan)
 
 
 def _pool_before_move(tx: Tx, node: str, final: str, size_bytes: int) -> str:

@@ -25,6 +25,7 @@ from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.image.ownership import require_usable_in
 from girginosvm.features.storage.pool import expiry
 from girginosvm.features.storage.pool import service as storage
+from girginosvm.features.vm.order.creation import record_order
 from girginosvm.features.vm.repair.root_password_service import store_password
 from girginosvm.features.vm.vm.desired_state import tap_name
 from girginosvm.features.vm.vm.new_hardware import (
@@ -53,7 +54,7 @@ _MAX_USER_DATA_CHARS_V1 = 96 * 1024
     audit="create VM {name}",
     response=OperationStarted,
     status=202,
-    levels=(1, 2, 3),
+    levels=(1, 2, 3, 4),
     positionals=("name",),
     examples=("girginosvm vm create web01 --image almalinux-10 --vcpu 4 --memory 8192 --disk 80 --network br-vsw",),
 )
@@ -137,6 +138,7 @@ class CreateVm(NewVmFields, frozen=True, kw_only=True):
         tx.event(
             "vm.created", "vm", vm, event_text("vm.created", name=self.name, image=image.name), address=nic.address
         )
+        record_order(tx, vm, node, self, hardware.disk_bytes)
         return OperationStarted(vm, operation, node)
 
     def _place(self, tx: Tx, pool: storage.PoolCapacity, hardware: NewHardware) -> PlacementResult:

@@ -10,7 +10,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.host.host_types import Limits
 from girginosvm.core.parsing.ssh_keys import KEY_HELP, KEY_PATTERN, MAX_KEYS
-from girginosvm.core.parsing.units import MIB
+from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.cluster.node.placement_types import PlacementRequest
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.allocation import Demand
@@ -20,6 +20,8 @@ from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.image.records import Image
 from girginosvm.features.storage.image.windows_drivers import find_driver_iso
 from girginosvm.features.vm.hardware.plan_service import get_plan
+from girginosvm.features.vm.order import locations
+from girginosvm.features.vm.order.fields import ExtraAddresses, ExtraBackups, ExtraDisk, ExtraTraffic
 from girginosvm.features.vm.vm.options import VmOptions, platform_of
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import disk_bytes
@@ -204,6 +206,15 @@ class NewVmFields(Command, frozen=True, kw_only=True):
             form={"group": "place"},
         ),
     ] = ""
+    location: Annotated[
+        str,
+        field(
+            "Tag of the nodes to run on; empty: any location of the plan.",
+            max_length=40,
+            since=4,
+            form={"group": "place"},
+        ),
+    ] = ""
     anti_affinity: Annotated[
         str,
         field(
@@ -216,6 +227,28 @@ class NewVmFields(Command, frozen=True, kw_only=True):
     anti_affinity_soft: Annotated[
         bool, field("Allow several VMs of the group on one node if no other node is suitable.", form={"group": "place"})
     ] = False
+    extra_addresses: Annotated[
+        ExtraAddresses, field("IPv4 addresses beyond those of the plan.", since=4, form={"group": "order"})
+    ] = 0
+    extra_disk_gb: Annotated[
+        ExtraDisk,
+        field(
+            "Space that is added to the first disk.", flag="extra-disk", unit="GiB", since=4, form={"group": "order"}
+        ),
+    ] = 0
+    extra_traffic_gb: Annotated[
+        ExtraTraffic,
+        field(
+            "Monthly traffic beyond that of the plan.",
+            flag="extra-traffic",
+            unit="GiB",
+            since=4,
+            form={"group": "order"},
+        ),
+    ] = 0
+    extra_backups: Annotated[
+        ExtraBackups, field("Backups on request beyond those of the plan.", since=4, form={"group": "order"})
+    ] = 0
 
 
 class NewHardware(msgspec.Struct, frozen=True, kw_only=True):
@@ -253,10 +286,11 @@ def new_hardware(db: Reader | Tx, request: NewVmFields, image: Image) -> NewHard
     usual = image.firmware or ("uefi" if request.secure_boot else "bios")
     firmware = usual if request.firmware == "auto" else request.firmware
     require_uefi(firmware, options)
+    usual_bytes = disk_bytes(disk_gb or _ISO_DISK_GB, 1) if is_iso else disk_bytes(disk_gb, images.min_disk_gb(image))
     return NewHardware(
         vcpu=(plan or request).vcpu,
         memory_bytes=(plan or request).memory_mb * MIB,
-        disk_bytes=disk_bytes(disk_gb or _ISO_DISK_GB, 1) if is_iso else disk_bytes(disk_gb, images.min_disk_gb(image)),
+        disk_bytes=usual_bytes + request.extra_disk_gb * GIB,
         firmware=firmware,
         options=options,
         demand=plan.demand if plan else None,
@@ -276,4 +310,6 @@ def placement_request(db: Reader | Tx, request: NewVmFields, hardware: NewHardwa
         required=not request.anti_affinity_soft,
         excluded=networks.nodes_to_avoid(db, [request.network], named=request.node),
     )
+    locations.require_choosable(db, request.plan, request.location, node=request.node)
+    needs = locations.within(db, needs, locations.allowed_locations(db, request.plan, request.location))
     return with_processor(db, with_requirements(db, needs, hardware.options, hardware.demand), hardware.processor)

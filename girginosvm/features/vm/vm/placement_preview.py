@@ -62,6 +62,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     node: Annotated[
         str, field("Node to place the VM on; empty: the cluster chooses one.", resource="node", max_length=63)
     ] = ""
+    location: Annotated[str, field("Tag of the nodes to run on; empty: any location of the plan.", max_length=40)] = ""
     anti_affinity: Annotated[str, field("Anti-affinity group: its VMs run on different nodes.", max_length=63)] = ""
     anti_affinity_soft: Annotated[
         bool, field("Allow several VMs of the group on one node if no other node is suitable.")

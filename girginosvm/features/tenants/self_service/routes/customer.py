@@ -12,10 +12,25 @@ from girginosvm.features.access.customer.records import projects_of
 from girginosvm.features.access.customer.service import get_customer
 from girginosvm.features.access.quota.service import customer_quota
 from girginosvm.features.storage.image.service import get_image, min_disk_gb
-from girginosvm.features.tenants.self_service import ownership, responses
+from girginosvm.features.tenants.self_service import limits, ownership, responses
 from girginosvm.features.tenants.self_service.offer_service import offered
-from girginosvm.features.vm.hardware.plan_service import get_plan
+from girginosvm.features.vm.hardware.plan_service import Plan, get_plan
+from girginosvm.features.vm.order.service import contents_of, included_with
 from girginosvm.state.reader import Reader
+
+_FOR_EACH_VM: Final = ("snapshots", "backups")
+
+
+def _describe_plan(reader: Reader, plan: Plan) -> responses.Plan:
+    return responses.Plan(
+        name=plan.name,
+        vcpu=plan.vcpu,
+        memory_mb=plan.memory_mb,
+        disk_gb=plan.disk_gb,
+        dedicated=plan.dedicated,
+        locations=contents_of(reader, plan.name).locations,
+        included=msgspec.convert(included_with(reader, plan.name), responses.Contents, from_attributes=True),
+    )
 
 
 @tenant_action("GET /v1/offers", role=TenantRole.READER, summary="Show what is offered", response=responses.Offers)
@@ -32,7 +47,7 @@ class ShowOwnOffers(TenantQuery, frozen=True, kw_only=True):
             backups=bool(offered(reader, "destination", customer)),
             projects=[project.name for project in projects_of(reader, customer)],
             plans=[
-                msgspec.convert(plan, responses.Plan, from_attributes=True)
+                _describe_plan(reader, plan)
                 for plan in sorted(plans, key=lambda plan: (plan.memory_mb, plan.vcpu, plan.name))
             ],
             images=[responses.Image(image.name, min_disk_gb(image)) for image in ready if not image.is_iso],
@@ -50,8 +65,11 @@ class ShowOwnQuota(TenantQuery, frozen=True, kw_only=True):
     """Memory and disk are in bytes. Stopped VMs count, too."""
 
     def fetch(self, reader: Reader, tenant: Tenant) -> responses.Quota:
-        lines = customer_quota(reader, tenant.customer)
-        return responses.Quota([responses.QuotaItem(line.resource, line.used, line.limit) for line in lines])
+        items = []
+        for line in customer_quota(reader, tenant.customer):
+            limit = limits.vpc_limit(reader, tenant.customer) if line.resource == "vpcs" else line.limit
+            items.append(responses.QuotaItem(line.resource, line.used, limit, line.resource in _FOR_EACH_VM))
+        return responses.Quota(items)
 
 
 ACTIONS: Final = (ShowOwnOffers, ShowOwnQuota)

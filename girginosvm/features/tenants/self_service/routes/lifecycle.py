@@ -35,6 +35,7 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
     network: Annotated[
         str, field("An offered network, or a VPC; empty: the first offered one.", resource="network", max_length=63)
     ] = ""
+    location: Annotated[str, field("One of the plan's locations; empty: any of them.", max_length=40)] = ""
     project: OwnProject = ""
     ssh_keys: SshKeys = ""
     user_data: Annotated[str, field("cloud-init user-data.", max_length=64 * 1024, sensitive=True)] = ""
@@ -50,6 +51,7 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
             name=self.name,
             project=project,
             plan=self.plan,
+            location=self.location,
             image=self.image,
             network=network.id,
             pool=next(iter(offered(reader, "pool", tenant.customer)), "default"),

@@ -12,7 +12,8 @@ from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.self_service import responses
 from girginosvm.features.tenants.self_service.ownership import get_own_snapshot, own_snapshots
 from girginosvm.features.tenants.self_service.routes.common import Confirm, OwnVm, require_confirmation, vm_change
-from girginosvm.features.vm.snapshot.commands import MAX_SNAPSHOTS, CreateSnapshot, DeleteSnapshot, RevertSnapshot
+from girginosvm.features.vm.order.service import included
+from girginosvm.features.vm.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
 from girginosvm.state.reader import Reader
 
 _Snapshot = Annotated[str, field("Snapshot of this VM, by name or ID.", min_length=1, max_length=63)]
@@ -33,7 +34,7 @@ class ListOwnSnapshots(TenantQuery, frozen=True, kw_only=True):
             )
             for row in own_snapshots(reader, self.vm)
         ]
-        return responses.Snapshots(items, MAX_SNAPSHOTS)
+        return responses.Snapshots(items, included(reader, self.vm).snapshots)
 
 
 @vm_change("POST /v1/vms/{vm}/snapshots", "Create a snapshot")

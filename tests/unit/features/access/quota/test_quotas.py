@@ -14,7 +14,7 @@ from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.access.customer.commands import RemoveCustomer
 from girginosvm.features.access.customer.project_commands import ChangeProject
-from girginosvm.features.access.quota.commands import SetCustomerQuota, SetQuota
+from girginosvm.features.access.quota.commands import SetCustomerQuota, SetDefaultQuota, SetQuota
 from girginosvm.features.access.quota.queries import ListQuotas, ShowQuota
 from girginosvm.features.access.quota.service import is_held_by_quotas
 from girginosvm.features.administration.batch.commands import SnapshotVms
@@ -56,6 +56,7 @@ class Shop:
 
     def __init__(self, engine: Engine) -> None:
         create_members(engine)
+        engine.run(SetDefaultQuota(unlimited=("all",)))
         self.engine, self.customer = engine, add_customer(engine, "acme")
         self.vm = self.add_vm("web")
         settings = DestinationSettings(kind="local", path="/mnt/backups")
@@ -167,6 +168,7 @@ NOT_HELD = {
     *("PrepareVm", "UnprepareVm", "PromoteReplica", "RecoverReplicas", "FailBack", "StartDrill"),
     *("ArmHa", "DisarmHa", "PauseFailover", "ResumeFailover", "EndHold", "ChangeHaSettings"),
     "RestoreVms",
+    "SetNodeTags",
 }
 NOTHING: dict[str, Any] = dict.fromkeys(("vms", "vcpu", "memory_mb", "disk_gb", "addresses", "snapshots"), 0)
 

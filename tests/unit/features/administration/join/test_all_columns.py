@@ -6,6 +6,7 @@ from contextlib import closing
 
 from girginosvm.core.holdings import BY_COMMAND, Copy
 from girginosvm.features.administration.join import export
+from girginosvm.features.cluster.node.commands import SetNodeTags
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
 from girginosvm.features.network.firewall.commands import SetFirewall
 from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
@@ -13,6 +14,7 @@ from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.disks import AddDisk, ChangeDisk
+from girginosvm.features.vm.order.commands import SetOrder
 from girginosvm.features.vm.repair.cloud_init import SetUserData
 from girginosvm.features.vm.repair.rebuild import RebuildVm
 from girginosvm.features.vm.schedule.commands import AddSchedule
@@ -115,6 +117,8 @@ def create_vm_with_everything(engine: Engine) -> str:
     engine.run(SetUserData(vm=vm, user_data="last"))
     engine.run(ChangeDisk(vm=vm, number=1, backup=False))
     engine.run(AddSchedule(vm=vm, what="snapshot", cron="0 3 * * *", keep=2))
+    engine.run(SetNodeTags(node=NODE, tags=("ist",)))
+    engine.run(SetOrder(vm=vm, extra_traffic_gb=5, location="ist"))
     engine.run(SetReverseName(vm=vm, name="web.example.com"))
     engine.run(SetFirewall(vm=vm, default_in="drop"))
     engine.run(ChangeVm(vm=vm, vcpu=1))

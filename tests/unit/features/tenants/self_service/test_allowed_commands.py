@@ -17,7 +17,7 @@ from girginosvm.features.network.firewall.commands import SetFirewall
 from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
 from girginosvm.features.network.network.vpc import CreateVpc, RemoveVpc
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.tenants.self_service import allowed_commands, limits
+from girginosvm.features.tenants.self_service import allowed_commands
 from girginosvm.features.tenants.self_service.offer_commands import RemoveOffers
 from girginosvm.features.tenants.suspension.commands import SuspendCustomer, SuspendVm
 from girginosvm.features.tenants.tenant.user_commands import RecordSignInLink, RecordTenant, RemoveTenant
@@ -189,7 +189,7 @@ async def test_protected_backup_is_not_deleted(hosting, code_for) -> None:
 
 
 async def test_backups_and_vpcs_are_limited_without_a_quota(hosting, code_for) -> None:
-    for _ in range(limits.MAX_BACKUPS_OF_VM - 1):
+    for _ in range(9):
         hosting.back_up(hosting.vm)
     assert code_for(RunVmBackup(vm=hosting.vm, destination=hosting.destination)) == "quota-exceeded"
     codes = [code_for(CreateVpc(name=f"vpc{number}", cidr="10.0.0.0/24", project="acme")) for number in range(20)]

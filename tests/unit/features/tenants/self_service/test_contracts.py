@@ -77,7 +77,6 @@ async def test_vpc_of_a_tenant_has_no_gateway_unless_one_is_offered(hosting: Hos
     assert answer.code or answer.json["isolated"]
 
 
-@pytest.mark.xfail(reason="neither a plan nor a default quota limits the snapshots of a VM", raises=AssertionError)
 async def test_snapshots_of_one_small_vm_leave_room_for_the_next_order(hosting: Hosting) -> None:
     add_pool(hosting.engine, NODE, free_gb=1000)
     hosting.run(AddPlan(name="vps", vcpu=1, memory_mb=64, disk_gb=40))

@@ -6,7 +6,7 @@ import apsw
 import pytest
 
 from girginosvm.core.errors import Problem
-from girginosvm.features.cluster.node.commands import BeginMaintenance, CordonNode, ReportReachability
+from girginosvm.features.cluster.node.commands import BeginMaintenance, CordonNode, ReportReachability, SetNodeTags
 from girginosvm.features.cluster.node.messages import MESSAGES
 from girginosvm.features.cluster.node.stored_messages import STORED_MESSAGES
 from girginosvm.features.cluster.operation.queries import ListOperations
@@ -17,6 +17,7 @@ from girginosvm.features.vm.migration.commands import MoveDisk
 from girginosvm.features.vm.migration.evacuation import MoveVmAway
 from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.vm.migration.reports import CompleteMigration, ReportTargetReady
+from girginosvm.features.vm.order.commands import SetOrder
 from girginosvm.features.vm.vm.adoption import AdoptVm
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.power import StopVm
@@ -109,6 +110,15 @@ def test_state_of_the_vm_is_named(engine, vm, text):
     line = refused(engine, vm)
     assert (line.state, line.code) == ("stays" if code else "waiting", code)
     assert text in line.detail
+
+
+def test_vm_stays_until_another_node_is_in_its_location(engine, vm):
+    engine.run(SetNodeTags(node=NODE, tags=("ist",)))
+    engine.run(SetOrder(vm=vm, location="ist"))
+    line = refused(engine, vm)
+    assert (line.state, line.code, [reason.node for reason in line.reasons]) == ("stays", "outside-location", ["n2"])
+    engine.run(SetNodeTags(node="n2", tags=("ist",)))
+    assert engine.run(MoveVmAway(vm=vm, node=NODE))["node"] == "n2"
 
 
 @pytest.mark.parametrize("code", OF_THE_OTHER_NODE)

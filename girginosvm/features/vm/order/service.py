@@ -1,0 +1,107 @@
+"""Says what a VM includes: that of its plan, and what its order adds."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.parsing.units import GIB
+from girginosvm.features.access.portal.service import has_strict_contracts
+from girginosvm.features.vm.order.fields import ExtraAddresses, ExtraBackups, ExtraDisk, ExtraTraffic
+from girginosvm.features.vm.vm.options import get_options
+from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
+
+# The snapshots and backups of a VM whose plan states no number, by whether contracts are strict.
+_DEFAULTS: Final = {True: (3, 3), False: (64, 10)}
+# The policies that back up the VMs of a plan.
+_POLICIES: Final = """SELECT name FROM backup_policy WHERE settings ->> 'enabled'
+  AND ? IN (SELECT value FROM json_each(settings, '$.selection.plans')) ORDER BY name"""
+
+
+class PlanContents(msgspec.Struct, frozen=True, kw_only=True):
+    """What a plan includes besides its size. ``snapshots`` and ``backups``: how many of them tenants can make of each
+    VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all nodes."""
+
+    snapshots: int | None = None
+    backups: int | None = None
+    addresses: int = 1
+    locations: tuple[str, ...] = ()
+
+
+class Extras(msgspec.Struct, frozen=True, kw_only=True):
+    """What an order adds to one VM. ``base_disk_gb`` is the size of its first disk before space was first added."""
+
+    addresses: ExtraAddresses = 0
+    disk_gb: ExtraDisk = 0
+    traffic_gb: ExtraTraffic = 0
+    backups: ExtraBackups = 0
+    base_disk_gb: ExtraDisk = 0
+
+
+class Included(msgspec.Struct, frozen=True, kw_only=True):
+    """What a VM includes with its plan and its order. ``addresses``: IPv4 addresses. ``disk_gb``: of its first disk; 0
+    if neither states a size. ``traffic_bytes``: for each month; null: no limit. ``snapshots`` and ``backups``: how many
+    tenants can make. ``scheduled_backups``: a backup policy backs up the VMs of the plan."""
+
+    addresses: int
+    disk_gb: int
+    traffic_bytes: int | None
+    snapshots: int
+    backups: int
+    scheduled_backups: bool
+
+
+def included(db: Database, vm: str) -> Included:
+    """Return what a VM includes now."""
+    return included_with(db, get_options(db, vm).plan, extras_of(db, vm))
+
+
+def included_with(db: Database, plan: str, extras: Extras | None = None) -> Included:
+    """Return what a VM includes with this plan, which may be empty or deleted, and with these extras."""
+    contents, extras = contents_of(db, plan), extras or Extras()
+    snapshots, backups = _DEFAULTS[has_strict_contracts(db)]
+    disk_gb = db.value("SELECT disk_gb FROM plan WHERE name = ?", (plan,)) or 0
+    volume_bytes = db.value("SELECT volume_bytes FROM traffic_volume WHERE plan = ?", (plan,))
+    return Included(
+        addresses=contents.addresses + extras.addresses,
+        disk_gb=max(disk_gb, extras.base_disk_gb) + extras.disk_gb if extras.disk_gb else disk_gb,
+        traffic_bytes=None if volume_bytes is None else volume_bytes + extras.traffic_gb * GIB,
+        snapshots=snapshots if contents.snapshots is None else contents.snapshots,
+        backups=(backups if contents.backups is None else contents.backups) + extras.backups,
+        scheduled_backups=bool(policies_of(db, plan)),
+    )
+
+
+def contents_of(db: Database, plan: str) -> PlanContents:
+    """Return what a plan states; the defaults if it states nothing, or does not exist."""
+    row = db.one("SELECT * FROM plan_content WHERE plan = ?", (plan,))
+    if row is None:
+        return PlanContents()
+    return msgspec.convert(row | {"locations": msgspec.json.decode(row["locations"])}, PlanContents)
+
+
+def store_contents(tx: Tx, plan: str, contents: PlanContents) -> None:
+    """Replace what a plan states."""
+    tx.execute("DELETE FROM plan_content WHERE plan = ?", (plan,))
+    if contents != PlanContents():
+        columns = msgspec.structs.asdict(contents) | {"locations": msgspec.json.encode(contents.locations).decode()}
+        tx.insert("plan_content", plan=plan, **columns)
+
+
+def policies_of(db: Database, plan: str) -> tuple[str, ...]:
+    """Return the names of the enabled backup policies that select a plan."""
+    return tuple(db.column(_POLICIES, (plan,)))
+
+
+def extras_of(db: Database, vm: str) -> Extras:
+    """Return what the order of a VM adds to its plan."""
+    return msgspec.convert(db.one("SELECT * FROM vm_extra WHERE vm = ?", (vm,)) or {}, Extras)
+
+
+def store_extras(tx: Tx, vm: str, extras: Extras) -> None:
+    """Replace what the order of a VM adds. That changes neither its disk nor its addresses."""
+    tx.execute("DELETE FROM vm_extra WHERE vm = ?", (vm,))
+    if extras != Extras():
+        tx.insert("vm_extra", vm=vm, **msgspec.structs.asdict(extras))

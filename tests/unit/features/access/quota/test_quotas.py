@@ -305,7 +305,7 @@ def test_limits_are_set_one_by_one_and_removed(shop: Shop) -> None:
     create_vm(shop.engine, "second", project="acme", node=FIRST)
     shop.limit(unlimited=("all",))
     assert ListQuotas().fetch(shop.engine.reader).items == []
-    assert shop.engine.event_texts("quota.changed")[0] == "the quota of customer acme was changed: vcpu 1, disk 40 GiB"
+    assert shop.engine.event_texts("quota.changed")[1] == "the quota of customer acme was changed: vcpu 1, disk 40 GiB"
 
 
 @pytest.mark.parametrize("fields", [{}, {"vcpu": 4, "unlimited": ("vcpu",)}])

@@ -202,7 +202,7 @@ def test_command_line_previews_all_options_and_asks_only_in_place(node: BackupNo
     assert (
         "would be refused: there is no network lan" in run("--name", "cli", "--network", "default=lan", "--dry-run")[1]
     )
-    assert "powered off" in run("--replace", "--dry-run")[1]
+    assert "powered off" in run("--replace", "--purge", "--dry-run")[1]
     code, output = run("--replace")
     assert (code, "--yes" in output) == (10, True)
     assert run("--name", "cli", "--pool", "default", "--network", "default=default")[0] == 0

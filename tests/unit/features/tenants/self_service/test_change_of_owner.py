@@ -211,7 +211,8 @@ async def test_billing_system_cannot_choose_a_mac_address(hosting: Hosting) -> N
 
 async def test_backup_of_the_former_customer_does_not_replace_the_disks_of_the_new_one(new_hosting: Hosting) -> None:
     new_hosting.run(ChangeVm(vm=new_hosting.foreign["vm-id"], project="acme"), actor=BILLING)
-    assert new_hosting.refusal(RestoreBackup(backup=new_hosting.foreign["backup"], replace=True, purge=True))
+    restore = RestoreBackup(backup=new_hosting.foreign["backup"], replace=True, purge=True)
+    assert new_hosting.refusal(restore) == "disk-of-other-customer"
 
 
 @pytest.mark.parametrize(

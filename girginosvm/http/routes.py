@@ -8,7 +8,7 @@ import typing
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, Final
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 import msgspec
 from aiohttp import web
@@ -303,14 +303,16 @@ def change_reason(request: web.Request) -> str:
     """Return the reason of a change from ``X-Why``, or an empty string.
 
     Non-ASCII characters are sent as UTF-8, or percent-encoded by clients that can only send ASCII (browsers). Text that
-    is ASCII after decoding is not decoded.
+    is ASCII after decoding is not decoded, since it may be meant as it is. The module for WHMCS of release 0.3.0
+    encodes that, too. It is recognized by its form: no ``User-Agent``, and no blank or punctuation left unencoded.
     """
     if "X-Why" not in request.headers:
         return ""
     text = _single_header(request, "X-Why")
     with contextlib.suppress(UnicodeDecodeError):
         decoded = unquote(text, errors="strict")
-        text = text if decoded.isascii() else decoded
+        if not decoded.isascii() or ("User-Agent" not in request.headers and quote(decoded, safe="") == text):
+            text = decoded
     if len(text) > _MAX_REASON_LENGTH or not text.isprintable():
         raise invalid_header(
             "X-Why",

@@ -221,7 +221,6 @@ def test_suspension_keeps_the_vm_off_and_shows_its_reason_as_text(node, order):
     assert "customer unsuspend" in service.call("UnsuspendAccount")
 
 
-@pytest.mark.xfail(reason="the module encodes each reason, and the node decodes none in ASCII", raises=AssertionError)
 def test_reason_in_english_is_shown_as_it_was_typed(order):
     service = order().run("CreateAccount").run("SuspendAccount", suspendreason="Overdue on Payment")
     assert "<td>Overdue on Payment</td>" in service.call("ClientArea", "CLIENTAREA")

@@ -180,6 +180,22 @@ async def test_reason_accepts_any_language(server: SampleServer):
         assert (status, body["code"]) == (422, "header-invalid")
 
 
+@pytest.mark.parametrize(
+    ("sent", "agent", "recorded"),
+    [
+        (b"Overdue%20on%20Payment", b"", "Overdue on Payment"),
+        (b"WHMCS%3A%20create%2C%20service%2043", b"", "WHMCS: create, service 43"),
+        (b"see /a%20b", b"", "see /a%20b"),
+        (b"a%20b", b"User-Agent: girginosvm\r\n", "a%20b"),
+    ],
+)
+async def test_english_reason_is_decoded_only_in_the_form_of_the_released_whmcs_module(server, sent, agent, recorded):
+    head = b"POST /v1/toys HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer good\r\nConnection: close\r\n" + agent
+    body = b'Content-Type: application/json\r\nContent-Length: 15\r\n\r\n{"name": "car"}'
+    await server.send_raw(head + b"X-Why: " + sent + b"\r\n" + body)
+    assert server.backend.reasons == [recorded]
+
+
 async def test_reason_must_be_utf_8(server: SampleServer):
     head = b"POST /v1/toys/break HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer good\r\nX-Why: bak\xfdm\r\n"
     assert b"header-invalid" in await server.send_raw(head + b"Connection: close\r\n\r\n")

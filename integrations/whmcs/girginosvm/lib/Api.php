@@ -117,7 +117,9 @@ final class Api
         ];
         if ($body !== null) {
             $options[CURLOPT_POSTFIELDS] = json_encode((object) $body, JSON_THROW_ON_ERROR);
-            array_push($options[CURLOPT_HTTPHEADER], 'Content-Type: application/json', 'X-Why: ' . rawurlencode($reason));
+            // A node decodes only reasons that are not ASCII.
+            $why = preg_match('/^[ -~]*$/D', $reason) ? $reason : rawurlencode($reason);
+            array_push($options[CURLOPT_HTTPHEADER], 'Content-Type: application/json', "X-Why: $why");
         }
         if ($this->server->caCertificate !== '') {
             $options[CURLOPT_CAINFO] = $this->caPath();

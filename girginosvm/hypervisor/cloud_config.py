@@ -45,6 +45,8 @@ _SETTINGS: Final = (
     "write_files",
 )
 _MIN_SIMILARITY: Final = 0.9  # one wrong letter in a long name
+# Names that are so similar differ in at most so many letters, which is much faster to find out.
+_MAX_OTHER_LETTERS: Final = 3
 # Settings that are text for the guest, also when YAML reads a number, a date or a truth value.
 _TEXT_SETTINGS: Final = frozenset(
     {"password", "passwd", "plain_text_passwd", "hashed_passwd", "hostname", "fqdn", "content"}
@@ -76,8 +78,12 @@ def check_settings(config: dict[str, Any]) -> None:
     if without_path := next((number for number, file in files if not file.get("path")), 0):
         raise ignored_error(f"entry {without_path} of write_files has no path", _PART)
     known = {_normalize(setting): setting for setting in _SETTINGS}
+    known_letters = {word: set(word) for word in known}
     for name in config:
-        similar = difflib.get_close_matches(_normalize(name)[:40], known, n=1, cutoff=_MIN_SIMILARITY)
+        word = _normalize(name)[:40]
+        letters = set(word)
+        candidates = [each for each, others in known_letters.items() if len(letters ^ others) <= _MAX_OTHER_LETTERS]
+        similar = candidates and difflib.get_close_matches(word, candidates, n=1, cutoff=_MIN_SIMILARITY)
         correct = known[similar[0]] if similar else name
         if name not in (correct, "user"):  # `user` is a setting of its own, not a misspelt `users`
             raise ignored_error(f"unknown setting {str(name)[:40]!r}; did you mean {correct}?", _PART)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import re
 from collections.abc import Iterable
@@ -12,6 +13,7 @@ import msgspec
 from girginosvm.core.codec import MAX_COMMAND_BYTES
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import NAME_PATTERN
+from girginosvm.core.host.address_ranges import collapse, split_into_networks
 from girginosvm.core.host.network_types import Direction, IpProtocol, Verdict
 from girginosvm.core.host.networks import parse_prefix, parse_range
 from girginosvm.core.parsing import rule_fields
@@ -25,6 +27,8 @@ GROUP_PREFIX: Final = "group:"
 PORT_PROTOCOLS: Final = rule_fields.PORT_PROTOCOLS
 Preset = Literal["open", "web", "db", "ssh-only", "locked"]
 _MAX_ADDRESS_CHARS: Final = 65536
+# IPv6 with dots is left out, since Python and the C library write it differently.
+_PLAIN_NETWORK: Final = re.compile(r"(?:[0-9.]+|[0-9a-f:]+)(?:/[0-9]{1,3})?")
 _Addresses = Annotated[str, msgspec.Meta(max_length=_MAX_ADDRESS_CHARS)]
 
 
@@ -104,11 +108,44 @@ def _normalize(rule: FirewallRule, max_address_chars: int) -> FirewallRule:
     return msgspec.structs.replace(rule, ports=ports).with_remote(() if "any" in remote else remote)
 
 
+def _words(texts: list[str]) -> list[str]:
+    """Return the parts of a list of addresses in lower case, with each range as one word."""
+    return re.sub(r" ?[-\u2013] ?", "-", " ".join(texts).lower()).split()
+
+
+def count_entries(rules: Iterable[FirewallRule], *, stop_at: int = MAX_COMMAND_BYTES) -> int:
+    """Count the ranges of ports, and the addresses and networks, that rules will be stored with, without checking them.
+
+    Above ``stop_at`` the result is no longer exact.
+    """
+    count = 0
+    for rule in rules:
+        words = _words(rule.remote)
+        count += len(rule.ports.replace(",", " ").split()) + len(words)
+        for word in words:
+            if count > stop_at:
+                return count
+            if "-" in word:
+                with contextlib.suppress(ValueError):
+                    count += sum(1 for _ in split_into_networks(*map(int, parse_range(word)))) - 1
+    return count
+
+
+def _is_in_stored_form(text: str) -> bool:
+    """Return whether an address or a network needs no change. This is much faster than parsing it."""
+    if not _PLAIN_NETWORK.fullmatch(text):
+        return False
+    try:
+        (network,) = collapse((text,))
+    except ValueError:
+        return False
+    return text == network.removesuffix("/128" if ":" in text else "/32")
+
+
 def _normalize_remotes(texts: list[str], max_chars: int) -> list[str]:
     """Return each address, network and name once. The limit counts the networks that ranges stand for."""
-    words = re.sub(r" ?[-\u2013] ?", "-", " ".join(texts).lower()).split()
     remote, length = [], -1
-    for word in dict.fromkeys(words):
+    for word in dict.fromkeys(_words(texts)):
         for text in _normalize_remote(word):
             remote.append(text)
             length += len(text) + 1
@@ -119,7 +156,7 @@ def _normalize_remotes(texts: list[str], max_chars: int) -> list[str]:
 
 def _normalize_remote(text: str) -> list[str]:
     is_group = text.startswith(GROUP_PREFIX) and re.fullmatch(NAME_PATTERN, text.removeprefix(GROUP_PREFIX))
-    if is_group or text in (OWN_NETWORK, "any"):
+    if is_group or text in (OWN_NETWORK, "any") or _is_in_stored_form(text):
         return [text]
     prefixes: list[ipaddress.IPv4Network | ipaddress.IPv6Network]
     if re.match(r"[0-9a-f]*[.:][0-9a-f.:]*-", text):

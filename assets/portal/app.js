@@ -4,10 +4,11 @@ import { h, icon, loadIcons } from "./components/dom.js";
 import { applyStoredTheme, languageAndTheme } from "./components/frame/appearance.js";
 import { emptyState, linkButton } from "./components/parts.js";
 import { statusNote } from "./components/status_note.js";
-import { currentUser, loadUser } from "./http.js";
+import { currentUser, loadUser, setConfirmation } from "./http.js";
 import { t } from "./i18n.js";
 import { poll } from "./live.js";
 import { accountPage } from "./pages/account/account.js";
+import { confirmIdentity } from "./pages/account/confirmation.js";
 import { activityPage } from "./pages/activity.js";
 import { backupsPage } from "./pages/backups.js";
 import { createPage } from "./pages/create.js";
@@ -90,6 +91,7 @@ function draw(notice = "") {
 
 applyStoredTheme();
 loadIcons();
+setConfirmation(confirmIdentity);
 const [, startProblem] = await Promise.all([loadBrand(), loadUser().then(() => null, (problem) => problem)]);
 addEventListener("hashchange", () => draw());
 addEventListener("language", () => draw());

@@ -4,7 +4,20 @@ import { findText, language, loadErrorTexts, t, translateMessage } from "./i18n.
 const TIMEOUT_MS = 30_000;
 // Other answers with status 401, such as that to a used link or to too many wrong passwords, leave a session as it is.
 const NO_SESSION = ["sign-in-needed", "token-invalid"];
+// After this time without input, the requests of a page no longer keep its session from being idle.
+const UNATTENDED_MS = 60_000;
 let user = null;
+let lastInputAt = Date.now();
+let confirmIdentity = async () => false;
+
+for (const name of ["keydown", "pointerdown", "pointermove", "wheel"]) {
+  addEventListener(name, () => (lastInputAt = Date.now()), { capture: true, passive: true });
+}
+
+/** Set the function that asks the user for password or code again, and resolves to whether they were given. */
+export function setConfirmation(ask) {
+  confirmIdentity = ask;
+}
 
 /** A text of the server as a sentence. Without a translation of `message` it is `english`. */
 export function serverText(message, english) {
@@ -81,7 +94,8 @@ async function request(path, { method = "GET", headers = {}, body } = {}) {
 /** The JSON body of a GET request. Empty values of `query` are left out. Throws Problem. */
 export function get(path, query = {}) {
   const text = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
-  return request(text ? `${path}?${text}` : path);
+  const headers = Date.now() - lastInputAt > UNATTENDED_MS ? { "X-Requested-With": "unattended" } : {};
+  return request(text ? `${path}?${text}` : path, { headers });
 }
 
 // The idempotency keys of changes that got no answer. Sent again, such a change runs only once.
@@ -104,6 +118,8 @@ export async function send(method, path, values = {}) {
     return await request(path, { method, headers, body });
   } catch (problem) {
     if (key && (problem.status === 0 || problem.status >= 500)) unansweredKeys.set(change, key);
+    const isConfirmed = problem.code === "identity-unconfirmed" && path !== "/v1/auth/confirm" && (await confirmIdentity());
+    if (isConfirmed) return send(method, path, values);
     throw problem;
   }
 }

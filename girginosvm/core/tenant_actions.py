@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Callable
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar, Final, TypeVar
 
 import msgspec
 
@@ -28,6 +28,8 @@ from girginosvm.core.tenants import Tenant, TenantRole
 ErrorFilter = Callable[[Problem], Problem]
 # Gets a reader, the tenant, and a name or ID. Returns the ID if the object belongs to the tenant's customer.
 TenantResolver = Callable[[Any, Tenant, str], str | None]
+# The cost of a password hash. A change costs 1, and 1 more for each KiB of its body.
+PASSWORD_COST: Final = 30
 
 
 class TenantRequest(Request, frozen=True, kw_only=True):
@@ -36,6 +38,8 @@ class TenantRequest(Request, frozen=True, kw_only=True):
     least_role: ClassVar[TenantRole | None]  # None: the route is public
     # API tokens are refused.
     needs_session: ClassVar[bool] = False
+    # It leads to access that outlasts the session. So the user must have just signed in, or given password or code.
+    needs_confirmation: ClassVar[bool] = False
     # It concerns only how the user signs in. So it also works for a suspended customer, and for a user who has yet to
     # set up the second factor that the customer requires.
     is_about_sign_in: ClassVar[bool] = False
@@ -44,6 +48,10 @@ class TenantRequest(Request, frozen=True, kw_only=True):
     def acts(cls) -> bool:
         """Return whether such a request does more than read: it changes something, or opens a WebSocket."""
         return cls.action.method != "GET" or cls.action.status == 101
+
+    def extra_cost(self) -> int:
+        """Return the cost of work that the size of a change does not show, such as ``PASSWORD_COST``."""
+        return 0
 
 
 class TenantQuery(TenantRequest, frozen=True, kw_only=True):
@@ -92,6 +100,9 @@ class TenantStreamingRequest(TenantAgentRequest, frozen=True, kw_only=True):
     """
 
     media_type: ClassVar[str] = "text/plain; charset=utf-8"
+
+    def check_again(self, reader: Any) -> None:
+        """Raise a further reason for which the response has to end. It is called about once a second."""
 
 
 class TenantApi(msgspec.Struct, frozen=True, kw_only=True):

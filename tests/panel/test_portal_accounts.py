@@ -12,11 +12,13 @@ import segno
 from playwright.sync_api import Browser, Page, expect
 
 from girginosvm.features.access.auth.second_factor import totp
+from tests.support.accessibility import LOOK_PARAMS
 from tests.support.panel_sessions import choose, press
 from tests.support.portal import PortalNode, run_portal
 from tests.support.portal_pages import (
     MARKUP,
     PHONE,
+    Look,
     Visits,
     add_customer,
     call,
@@ -128,6 +130,30 @@ def test_user_signs_in_changes_the_password_and_signs_out(visits: Visits, node: 
     set_password(node, customer)
     refresh(page)
     expect(page.get_by_role("alert")).to_contain_text("Your session has ended.")
+
+
+@pytest.mark.parametrize("look", LOOK_PARAMS)
+def test_user_gives_the_password_again_and_ends_another_session(visits: Visits, node: PortalNode, look: Look) -> None:
+    set_password(node, customer := add_customer(node))
+    other = visits.enter(customer)
+    page = visits.enter(customer, "account/sessions", look)
+    expect(page.locator(".rows > li")).to_have_count(2)
+    assert faults_of(page, "sessions") == []
+    # The test cannot wait until the sign-in is five minutes old.
+    refusal = {"status": 403, "json": {"code": "identity-unconfirmed", "detail": "enter your password again"}}
+    page.route("**/v1/sessions/*", lambda route: route.fulfill(**refusal), times=1)
+    page.locator(".rows > li button").click()
+    expect(page.locator("dialog")).to_be_visible()
+    send_form(page, password="not the right one")
+    expect(page.locator("dialog").get_by_role("alert")).to_be_visible()
+    assert faults_of(page, "confirmation") == []
+    send_form(page, password=PASSWORD)
+    expect(page.locator(".rows > li")).to_have_count(1)
+    refresh(other)
+    expect(other.get_by_role("alert")).to_contain_text("Your session has ended.")
+    visit(page, "activity/account")
+    expect(page.locator(".rows > li").first).to_contain_text(email_of(customer))
+    assert faults_of(page, "account-activity") == []
 
 
 def test_user_of_two_customers_chooses_one(visits: Visits, node: PortalNode) -> None:

@@ -7,6 +7,7 @@ from girginosvm.features.access.auth.tokens import digest
 from girginosvm.features.access.customer.commands import CreateCustomer
 from girginosvm.features.tenants.tenant import second_factor_commands as factors
 from girginosvm.features.tenants.tenant import session_commands as sessions
+from girginosvm.features.tenants.tenant.session_use import RecordTenantSessionUse
 from girginosvm.features.tenants.tenant.user_commands import (
     RecordSignInLink,
     RecordTenant,
@@ -40,6 +41,10 @@ def record_tenants(log: LogRecorder) -> None:
     proof = {"user": user, "secret_hash": digest("3"), "checked": digest("b")}
     log.expect_refusal("code-wrong", sessions.OpenTenantSession(**proof, code=factors.CheckedCode(step=7)))
     log.run(sessions.OpenTenantSession(**proof, code=factors.CheckedCode(step=8)))
+    log.run(RecordTenantSessionUse(**own, session=session))
+    confirmation = RecordTenantSessionUse(**own, session=session, is_confirmed=True, code=factors.CheckedCode(step=9))
+    log.run(confirmation)
+    log.expect_refusal("code-wrong", confirmation)
     log.run(factors.RemoveTenantSecret(**own, code=factors.CheckedCode(recovery_hash=digest("r1"))))
     token = log.run(sessions.RecordTenantToken(**own, name="ci", role="reader", secret_hash=digest("t"), days=30))
     log.run(sessions.RemoveTenantToken(**own, token=token["token"]))

@@ -96,6 +96,7 @@ class Hosting(CustomerCluster):
             "project": name,
             "user": f"{name}-user@example.org",
             "operation": operation,
+            "session": self.engine.rows("SELECT id FROM tenant_session WHERE user = ?", client.user)[0]["id"],
             "backup": self.back_up(vm),
             "stored-vpc": stored_vpc,
             "vm-path": f"{name}/{names['vm']}",

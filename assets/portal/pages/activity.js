@@ -1,11 +1,12 @@
-// What has happened to the customer's VMs: running and failed operations, and events.
+// What has happened to the customer's VMs and users: running and failed operations, and events.
 import { pagedList } from "../components/paged_list.js";
-import { badge, card, pageHead, row, rows } from "../components/parts.js";
+import { badge, card, pageHead, row, rows, tabs } from "../components/parts.js";
 import { time } from "../components/time.js";
 import { get, serverText } from "../http.js";
 import { t } from "../i18n.js";
 import { live } from "../live.js";
 import { operationError, operationTitle } from "../operations.js";
+import { to } from "../router.js";
 
 const RECENT_OPERATIONS = 20;
 
@@ -17,7 +18,8 @@ function operationRow(operation) {
   return row(operation.id, operationTitle(operation), details, badge(operation.state === "failed" ? "failed" : "working"));
 }
 
-const eventRow = (event) => row(event.id, serverText(event.text_said, event.text), [time(event.at), actorText(event)]);
+const eventRow = (event) =>
+  row(event.id, serverText(event.text_said, event.text), [time(event.at), actorText(event), event.kind !== "tenant.signed-in" && event.address]);
 
 /** The activity of all VMs, or of the one with the ID `vm`. Returns {load(), draw(data), isBusy(data)}. */
 export function activity(vm = "") {
@@ -35,7 +37,20 @@ export function activity(vm = "") {
   };
 }
 
-export function activityPage() {
+function accountActivity() {
+  const list = pagedList("/v1/account-events");
+  const draw = (events) =>
+    card({ title: t("activity.account") }, rows(events.items.map(eventRow), t("activity.account.none")), list.moreButton(events));
+  return live(list.load, draw);
+}
+
+export function activityPage(wanted) {
+  const current = wanted === "account" ? wanted : "vms";
+  const links = ["vms", "account"].map((name) => [to("activity", name), t(`activity.tab.${name}`)]);
   const { load, draw, isBusy } = activity();
-  return [pageHead(t("place.activity")), live(load, draw, isBusy)];
+  return [
+    pageHead(t("place.activity")),
+    tabs(t("place.activity"), links, to("activity", current)),
+    current === "vms" ? live(load, draw, isBusy) : accountActivity(),
+  ];
 }

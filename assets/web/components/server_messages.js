@@ -44,6 +44,6 @@ const englishText = (event) => event.text.replace(/:\s*$/, "");
 export const eventText = (event) => translateMessage(eventMessage(event)) ?? englishText(event);
 export const eventElement = (event) => translatedElement(eventMessage(event), englishText(event));
 
-/** Who did it. Tokens and nodes are named as such, since their names may be anything. A new node has only an id. */
+/** Who did it. Tokens, nodes and tenants are named as such, since their names may be anything. A new node has only an id. */
 export const actorText = ({ actor, actor_kind: kind }) =>
-  ["token", "node"].includes(kind) ? t(`who.${kind}`, { name: rowsOf("nodes").get(actor)?.name ?? actor }) : actor;
+  ["token", "node", "tenant"].includes(kind) ? t(`who.${kind}`, { name: rowsOf("nodes").get(actor)?.name ?? actor }) : actor;

@@ -473,6 +473,7 @@ export default {
   "sessions.end": "End",
   "sessions.end.of": "End the session from {name}",
   "who.token": "token {name}",
+  "who.tenant": "tenant {name}",
   "who.node": "node {name}",
   "enable": "Enable",
   "revoke": "Revoke…",

@@ -473,6 +473,7 @@ export default {
   "sessions.end": "Sonlandır",
   "sessions.end.of": "{name} adresindeki oturumu sonlandır",
   "who.token": "{name} token'ı",
+  "who.tenant": "müşteri kullanıcısı {name}",
   "who.node": "{name} düğümü",
   "enable": "Etkinleştir",
   "revoke": "İptal et…",

@@ -135,6 +135,7 @@ export default {
   "title.split-brain": "Replike edilen disklerin kopyaları birbirinden ayrıştı",
   "title.tenant-exists": "Müşterinin bu kullanıcısı zaten var",
   "title.tenant-limit": "Çok fazla kullanıcı ya da API token'ı",
+  "title.identity-unconfirmed": "Kimliğinizi doğrulayın",
   "title.tenant-locked": "Bu kullanıcı kilitli",
   "title.tenant-missing": "Müşterinin böyle bir kullanıcısı yok",
   "title.tenant-role-low": "Rolünüz buna izin vermiyor",

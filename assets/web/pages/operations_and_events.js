@@ -136,7 +136,7 @@ function operationDetails(operation) {
       { class: "facts" },
       fact(t("fact.subject"), subjectLink(operation, subjectName(operation))),
       fact(t("col.node"), operation.node),
-      fact(t("col.actor"), operation.actor),
+      fact(t("col.actor"), actorText(operation)),
       fact(t("col.started"), exactTime(operation.created_at)),
       fact(t("fact.ended"), operation.finished_at && exactTime(operation.finished_at)),
       fact(t("col.took"), operation.finished_at && duration(durationSeconds(operation))),
@@ -179,7 +179,7 @@ export const operationsPage = (rest) =>
       sort: "started.down",
       log: logSearch("created_at", (operation) => !isRunning(operation)),
       text: (operation) =>
-        [operationTitle(operation), operation.node, operation.actor, detailText(operation)].join(" "),
+        [operationTitle(operation), operation.node, actorText(operation), detailText(operation)].join(" "),
       views: [
         { id: "all", label: t("view.all"), matches: () => true },
         { id: "running", label: t("view.active"), matches: isRunning, filter: "state=running", isInStore: true },
@@ -193,7 +193,7 @@ export const operationsPage = (rest) =>
         column("what", "col.what", operationTitle, { class: "name k-name", head: true, value: operationTitle }),
         column("say", "col.say", detailElement, { class: "k-a wide prose", value: detailText }),
         column("node", "col.node", nodeCell, { class: "p3" }),
-        column("actor", "col.actor", (operation) => operation.actor, { class: "p2" }),
+        column("actor", "col.actor", actorText, { class: "p2" }),
         column("took", "col.took", (operation) => duration(durationSeconds(operation)), {
           class: "num p2",
           value: durationSeconds,

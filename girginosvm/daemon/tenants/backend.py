@@ -10,14 +10,21 @@ import msgspec
 from girginosvm.core.errors import Forbidden, NoQuorum, NotFound, Problem, field_error
 from girginosvm.core.ids import normalize_id
 from girginosvm.core.registry import Registry
-from girginosvm.core.tenant_actions import TenantAgentRequest, TenantCommand, TenantQuery, TenantRequest
+from girginosvm.core.tenant_actions import (
+    TenantAgentRequest,
+    TenantCommand,
+    TenantQuery,
+    TenantRequest,
+    TenantStreamingRequest,
+)
 from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.executor import fields_with, reject_nul
 from girginosvm.daemon.tenants.call import AgentAccess, Call
 from girginosvm.daemon.tenants.change_limit import ChangeLimit
+from girginosvm.daemon.tenants.session_use import SessionUseRecorder
 from girginosvm.features.access.auth.tokens import digest, invalid_token
-from girginosvm.features.tenants.tenant import credentials
+from girginosvm.features.tenants.tenant import credentials, session_use
 from girginosvm.features.tenants.tenant.errors import hide_details
 from girginosvm.http.tenants.backend import Credential, TenantResult
 from girginosvm.state.reader import Reader
@@ -46,19 +53,25 @@ class TenantApiBackend:
         self._handlers: dict[Any, TenantHandler] = {**registry.handlers(TenantAgentRequest), **handlers}
         self._is_outdated = is_outdated
         self._change_limit = ChangeLimit(agent.context.clock)
+        self._session_use = SessionUseRecorder(agent.executor)
 
-    async def authenticate(self, credential: Credential) -> Tenant:
+    async def authenticate(self, credential: Credential, *, is_use: bool = True) -> Tenant:
         """See ``TenantBackend.authenticate``."""
-        secret_hash, log_clock = digest(credential.secret), self._agent.context.log_clock
-        tenant = await self._agent.read(
-            lambda reader: credentials.find_tenant(
-                reader, credential.kind, secret_hash, log_clock.now_ms(reader.log_time_ms)
-            )
-        )
-        if tenant is None:
-            raise invalid_token()
+        secret_hash = digest(credential.secret)
+
+        def load(reader: Reader) -> tuple[Tenant, bool]:
+            now_ms = self._now_ms(reader)
+            tenant = credentials.find_tenant(reader, credential.kind, secret_hash, now_ms)
+            session = session_use.find_session(reader, tenant.credential_id) if tenant else None
+            if tenant is None or (session and session_use.has_idled(reader, session, now_ms)):
+                raise invalid_token()
+            return tenant, session is not None and session_use.is_record_due(reader, session, now_ms)
+
+        tenant, is_record_due = await self._agent.read(load)
         if await self._is_outdated():
             raise no_leader()
+        if is_use and is_record_due:
+            await self._session_use.record(tenant)
         return tenant
 
     def authorize(self, kind: type[TenantRequest], tenant: Tenant) -> None:
@@ -79,6 +92,16 @@ class TenantApiBackend:
         if tenant.is_suspended and kind.acts():
             raise credentials.read_only_error()
 
+    def count_change(self, tenant: Tenant, body_bytes: int) -> None:
+        """See ``TenantBackend.count_change``. The portal process limits those who have not signed in."""
+        if tenant.customer:
+            self._change_limit.count(tenant.customer, body_bytes)
+
+    async def check_stream(self, resolved: TenantStreamingRequest, tenant: Tenant) -> None:
+        """See ``TenantBackend.check_stream``."""
+        self.authorize(type(resolved), tenant)
+        await self._agent.read(lambda reader: self._resolve_names(resolved, tenant, reader).check_again(reader))
+
     async def resolve(self, request: R, tenant: Tenant) -> R:
         """See ``TenantBackend.resolve``."""
         return await self._agent.read(lambda reader: self._resolve_names(request, tenant, reader))
@@ -92,8 +115,12 @@ class TenantApiBackend:
             return TenantResult(
                 await self._agent.read(lambda reader: self._resolve_names(query, tenant, reader).fetch(reader, tenant))
             )
-        if request.acts() and tenant.customer:
-            self._change_limit.count(tenant.customer)
+        if request.needs_confirmation:
+            await self._agent.read(
+                lambda reader: session_use.require_confirmation(reader, tenant, self._now_ms(reader))
+            )
+        if tenant.customer and (cost := request.extra_cost()):
+            self._change_limit.charge(tenant.customer, cost)
         call = Call(self._agent, tenant, request, idempotency_key)
         if isinstance(request, TenantCommand):
             return await self._run_command(call, request, idempotency_key)
@@ -106,6 +133,9 @@ class TenantApiBackend:
         if shown.code != problem.code:
             self._agent.context.log.info("tenant.error", code=problem.code, detail=problem.detail)
         return shown
+
+    def _now_ms(self, reader: Reader) -> int:
+        return self._agent.context.log_clock.now_ms(reader.log_time_ms)
 
     async def _run_command(self, call: Call, request: TenantCommand, idempotency_key: str) -> TenantResult:
         tenant = call.tenant

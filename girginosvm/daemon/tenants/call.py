@@ -14,6 +14,7 @@ from girginosvm.core.tenant_actions import TenantRequest
 from girginosvm.core.tenants import Tenant
 from girginosvm.daemon.api.consoles import require_guest
 from girginosvm.daemon.api.executor import Executor
+from girginosvm.features.shared.actors import show_actor
 from girginosvm.features.shared.context import NodeContext, ReadFn
 from girginosvm.features.tenants.tenant.credentials import authorizing_rows
 from girginosvm.features.vm.console.requests import RecordConsole
@@ -83,9 +84,10 @@ class Call:
     async def open_console(self, vm: str, kind: ConsoleKind) -> Channel:
         """See ``TenantCall.open_console``."""
         await self.read(lambda reader: require_guest(reader, vm))
+        shown = await self.read(lambda reader: show_actor(reader, self.tenant.actor.id, self.tenant.name))
         channel = await self._agent.api.open_console(vm, kind, forwarded=False)
         try:
-            record = RecordConsole(vm=vm, node=self.context.node, user=self.tenant.name[:300], kind=kind)
+            record = RecordConsole(vm=vm, node=self.context.node, user=shown.name[:300], kind=kind)
             await self._agent.executor.execute(record, self.tenant.actor.through_node())
         except BaseException:
             await channel.close()

@@ -24,7 +24,7 @@ from girginosvm.features.access.auth.sign_in_attempts import lockout_error, norm
 from girginosvm.features.access.auth.tokens import digest
 from girginosvm.features.access.customer.service import get_customer
 from girginosvm.features.access.portal import service as portal
-from girginosvm.features.tenants.tenant import password_hashes, records, routes
+from girginosvm.features.tenants.tenant import password_hashes, records, routes, session_routes, session_use
 from girginosvm.features.tenants.tenant import second_factor_commands as factors
 from girginosvm.features.tenants.tenant import session_commands as sessions
 from girginosvm.features.tenants.tenant.handlers import new_secret
@@ -63,6 +63,7 @@ class TenantSignIn:
             routes.BeginOwnSecondFactor: self._begin_second_factor,
             routes.ConfirmOwnSecondFactor: self._confirm_second_factor,
             routes.RemoveOwnSecondFactor: self._remove_second_factor,
+            session_routes.ConfirmOwnIdentity: self._confirm_identity,
         }
 
     # Sessions
@@ -142,6 +143,22 @@ class TenantSignIn:
         )
         return TenantResult(session="")
 
+    async def _confirm_identity(self, call: Call, request: session_routes.ConfirmOwnIdentity) -> None:
+        tenant, code = call.tenant, factors.NO_CODE
+        if request.code.strip() and not request.password:
+            code = await self._check_code(tenant, request.code)
+            if code == factors.NO_CODE:  # the user has no second factor
+                raise factors.wrong_code()
+        elif (user := await self._require_password(call, request.password)).password_hash:
+            self._limits.take_back_password_use(user.customer, user.email)
+        else:  # or else an empty password would make the last confirmation last longer
+            raise session_use.needs_new_link()
+        await call.propose(
+            session_use.RecordTenantSessionUse(
+                customer=tenant.customer, user=tenant.user, session=tenant.credential_id, is_confirmed=True, code=code
+            )
+        )
+
     async def _report(self, tenant: Tenant, command: Command) -> None:
         """Propose a command for a tenant who has no session yet. Its events name the tenant."""
         await self._agent.executor.execute(command, tenant.actor.through_node())
@@ -165,9 +182,14 @@ class TenantSignIn:
         return TenantResult(await call.read(lambda reader: describe_identity(reader, call.tenant)), session=secret)
 
     async def _require_password(self, call: Call, password: str) -> TenantUser:
-        """Return the current user. Raises Forbidden ``password-wrong`` if the user has another password."""
+        """Return the current user. Raises Forbidden ``password-wrong`` if the user has another password.
+
+        A user who has none must have just signed in, or given a code.
+        """
         tenant = call.tenant
         user = await call.read(lambda reader: records.get_user(reader, tenant.customer, tenant.user))
+        if not user.password_hash:
+            await call.read(lambda reader: session_use.require_confirmation(reader, tenant, self._now_ms(reader)))
         self._limits.count_password_use(user.customer, user.email)
         if user.password_hash and not await self._hashing_limiter.run(
             password_hashes.matching_users, password, [user], source=user.customer

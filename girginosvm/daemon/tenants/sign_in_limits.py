@@ -44,11 +44,18 @@ class SignInLimits:
     def take_back(self, email: str, address: str) -> None:
         """Take back an attempt that has succeeded, or whose password was not checked."""
         for key in self._keys(email, address):
-            count, last_ms = self._attempts.get(key, (0, 0))
-            if count > 1:
-                self._attempts[key] = (count - 1, last_ms)
-            else:
-                self._attempts.pop(key, None)
+            self._take_back(key)
+
+    def take_back_password_use(self, customer: str, email: str) -> None:
+        """Take back the count of a correct password with which a user has only confirmed who they are."""
+        self._take_back(("password", customer, email))
+
+    def _take_back(self, key: Hashable) -> None:
+        count, last_ms = self._attempts.get(key, (0, 0))
+        if count > 1:
+            self._attempts[key] = (count - 1, last_ms)
+        else:
+            self._attempts.pop(key, None)
 
     def count_password_use(self, customer: str, email: str) -> None:
         """Count a password that a user sets, or gives again while signed in. Raises Unauthenticated ``locked-out``.

@@ -66,23 +66,30 @@ class Budget:
         self._usage: OrderedDict[str, _Usage] = OrderedDict()
         self._total_full_at = -math.inf
 
-    def spend(self, client: str) -> None:
+    def spend(self, client: str, tokens: int = 1) -> None:
         """Count a request. Raises Unavailable ``too-many`` above a limit; such a request takes no token."""
         now = self._clock()
         usage = self._usage.get(client, _Usage(now, 0, now))
         recent = usage.recent * 0.5 ** ((now - usage.at) / _HALF_LIFE_S)
-        own = max(usage.full_at, now) + 1 / self._each.per_s
-        total = max(self._total_full_at, now) + 1 / self._total.per_s
+        own = max(usage.full_at, now) + tokens / self._each.per_s
+        total = max(self._total_full_at, now) + tokens / self._total.per_s
         if round((own - now) * self._each.per_s, 6) > self._each.burst:
-            raise Unavailable("too-many", phrase("too many requests; wait a moment"), retry_after_s=1)
+            wait_s = max(1, math.ceil(round(own - now - self._each.burst / self._each.per_s, 6)))
+            raise Unavailable("too-many", phrase("too many requests; wait a moment"), retry_after_s=wait_s)
         is_busy = round((total - now) * self._total.per_s + min(recent, self._total.burst / 2), 6) > self._total.burst
-        self._usage[client] = _Usage(usage.full_at if is_busy else own, recent + 1, now)
+        self._usage[client] = _Usage(usage.full_at if is_busy else own, recent + tokens, now)
         self._usage.move_to_end(client)
         if len(self._usage) > _MAX_REMEMBERED:
             self._usage.popitem(last=False)
         if is_busy:
             raise busy()
         self._total_full_at = total
+
+    def charge(self, client: str, tokens: int) -> None:
+        """Take further tokens for a request that ``spend`` has admitted. If there are too few, the next ones wait."""
+        if usage := self._usage.get(client):
+            self._usage[client] = _Usage(usage.full_at + tokens / self._each.per_s, usage.recent + tokens, usage.at)
+        self._total_full_at += tokens / self._total.per_s
 
 
 def busy() -> Unavailable:

@@ -43,7 +43,10 @@ async def _answer(
     tenant = await credentials.identify(request, backend, is_public=kind.action.public, acts=kind.acts())
     backend.authorize(kind, tenant)  # before reading the body
     key = idempotency_key(request, kind)
-    decoded = await _decode(kind, request)
+    body = await _read_body(kind, request)
+    if kind.acts():
+        backend.count_change(tenant, len(body))
+    decoded = _decode(kind, request, body)
     if isinstance(decoded, TenantStreamingRequest):
         return await streams.serve(request, decoded, tenant)
     result = await backend.handle(decoded, tenant, idempotency_key=key if kind.idempotent else "")
@@ -52,12 +55,18 @@ async def _answer(
     return _json_response(request, result, kind.action.status)
 
 
-async def _decode(kind: type[TenantRequest], request: web.Request) -> TenantRequest:
+async def _read_body(kind: type[TenantRequest], request: web.Request) -> bytes:
     if request.method == "GET":
-        return decode.decode_request(kind, request.match_info, decode.parse_query(request.query), from_text=True)
+        return b""
     decode.reject_query(request.query)
     limit = request_body.MAX_UNAUTHENTICATED_BYTES if kind.action.public else _MAX_BODY_BYTES
-    return decode.decode_body(kind, request.match_info, await request_body.read_json(request, limit=limit))
+    return await request_body.read_json(request, limit=limit)
+
+
+def _decode(kind: type[TenantRequest], request: web.Request, body: bytes) -> TenantRequest:
+    if request.method == "GET":
+        return decode.decode_request(kind, request.match_info, decode.parse_query(request.query), from_text=True)
+    return decode.decode_body(kind, request.match_info, body)
 
 
 def _json_response(request: web.Request, result: TenantResult, status: int) -> web.Response:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from girginosvm.core.errors import Problem
-from girginosvm.core.tenant_actions import TenantRequest
+from girginosvm.core.tenant_actions import TenantRequest, TenantStreamingRequest
 from girginosvm.core.tenants import CredentialKind, Tenant
+
+R = TypeVar("R", bound=TenantRequest)
 
 
 class Credential(NamedTuple):
@@ -30,15 +32,26 @@ class TenantResult(NamedTuple):
 class TenantBackend(Protocol):
     """What the routes of tenants need from the daemon. Methods raise Problem for errors."""
 
-    async def authenticate(self, credential: Credential) -> Tenant:
-        """Return the owner of a credential. Raises Unauthenticated ``token-invalid``, whatever is wrong with it."""
+    async def authenticate(self, credential: Credential, *, is_use: bool = True) -> Tenant:
+        """Return the owner of a credential. Raises Unauthenticated ``token-invalid``, whatever is wrong with it.
+
+        ``is_use``: the request keeps a session from being idle.
+        """
         ...
 
     def authorize(self, kind: type[TenantRequest], tenant: Tenant) -> None:
         """Raise Forbidden unless the tenant may send such a request."""
         ...
 
-    async def resolve(self, request: TenantRequest, tenant: Tenant) -> TenantRequest:
+    def count_change(self, tenant: Tenant, body_bytes: int) -> None:
+        """Count a change before its body is parsed. Raises Unavailable above a limit."""
+        ...
+
+    async def check_stream(self, resolved: TenantStreamingRequest, tenant: Tenant) -> None:
+        """Raise the reason for which a stream that is open has to end."""
+        ...
+
+    async def resolve(self, request: R, tenant: Tenant) -> R:
         """Return the request with IDs in place of names. Raises NotFound if the tenant's customer lacks an object."""
         ...
 

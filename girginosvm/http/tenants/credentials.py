@@ -18,6 +18,8 @@ from girginosvm.http.tenants.backend import Credential, TenantBackend
 COOKIE: Final = "__Host-girginosvm-portal"
 # A page of another origin cannot send this header without a preflight request, which is never granted.
 CSRF_HEADER: Final = "X-Requested-With"
+# With this value, a page says that it refreshes itself while nobody uses it.
+_UNATTENDED: Final = "unattended"
 # The portal process sets it to the address of its client. Nobody else can open the socket.
 ADDRESS_HEADER: Final = "X-Forwarded-For"
 # It tells the portal process whose request it has passed on, so that it can limit each customer by itself.
@@ -49,7 +51,7 @@ async def identify(request: web.Request, backend: TenantBackend, *, is_public: b
     tenant = ANONYMOUS
     if not is_public:
         credential = credential_of(request)
-        tenant = await backend.authenticate(credential)
+        tenant = await backend.authenticate(credential, is_use=request.headers.get(CSRF_HEADER) != _UNATTENDED)
         request[_CUSTOMER] = tenant.customer
         # Browsers cannot add a header to a WebSocket, but they always name its origin.
         if acts and credential.kind == "session" and request.method != "GET" and CSRF_HEADER not in request.headers:

@@ -13,7 +13,7 @@ from aiohttp import web
 
 from girginosvm.core.errors import Invalid, Problem, Unavailable
 from girginosvm.core.host.consoles import Channel
-from girginosvm.core.tenant_actions import TenantRequest, TenantStreamingRequest
+from girginosvm.core.tenant_actions import TenantStreamingRequest
 from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.http import websocket
@@ -56,7 +56,7 @@ class TenantStreams:
         self._is_closing.set()
 
     async def _serve_websocket(
-        self, request: web.Request, resolved: TenantRequest, tenant: Tenant
+        self, request: web.Request, resolved: TenantStreamingRequest, tenant: Tenant
     ) -> web.StreamResponse:
         """Browsers do not show why a handshake failed. So an error of the handler is the last message, as text."""
         socket = web.WebSocketResponse(
@@ -82,7 +82,7 @@ class TenantStreams:
         return socket
 
     async def _run_while_allowed(
-        self, request: web.Request, resolved: TenantRequest, *work: Coroutine[Any, Any, object]
+        self, request: web.Request, resolved: TenantStreamingRequest, *work: Coroutine[Any, Any, object]
     ) -> None:
         """Run ``work`` until a part of it ends. Raises the problem that a new request would get, once there is one."""
         tasks = [asyncio.create_task(each) for each in (*work, self._watch(request, resolved), self._is_closing.wait())]
@@ -93,12 +93,11 @@ class TenantStreams:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _watch(self, request: web.Request, resolved: TenantRequest) -> None:
+    async def _watch(self, request: web.Request, resolved: TenantStreamingRequest) -> None:
         while request.transport is not None and not request.transport.is_closing():
             await asyncio.sleep(_RECHECK_INTERVAL_S)
             tenant = await self._backend.authenticate(credential_of(request))
-            self._backend.authorize(type(resolved), tenant)
-            await self._backend.resolve(resolved, tenant)
+            await self._backend.check_stream(resolved, tenant)
 
     @contextlib.contextmanager
     def _count(self, tenant: Tenant) -> Iterator[None]:

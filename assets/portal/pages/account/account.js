@@ -1,4 +1,4 @@
-// The account: one's own sign-in, the users of the customer, and API tokens.
+// The account: one's own sign-in and sessions, the users of the customer, and API tokens.
 import { button, card, facts, pageHead, row, rows, tabs } from "../../components/parts.js";
 import { loadUser, signOut } from "../../http.js";
 import { t } from "../../i18n.js";
@@ -8,6 +8,7 @@ import { isOwner } from "../../permissions.js";
 import { to } from "../../router.js";
 import { passwordDialog } from "./password.js";
 import { removeDialog, setUpDialog } from "./second_factor.js";
+import { sessionsSection } from "./sessions.js";
 import { tokensSection } from "./tokens.js";
 import { usersSection } from "./users.js";
 
@@ -34,7 +35,7 @@ const drawProfile = (user) => [
   ),
 ];
 
-const SECTIONS = { profile: () => live(loadUser, drawProfile), users: usersSection, tokens: tokensSection };
+const SECTIONS = { profile: () => live(loadUser, drawProfile), sessions: sessionsSection, users: usersSection, tokens: tokensSection };
 
 export function accountPage(wanted) {
   const names = Object.keys(SECTIONS).filter((name) => name !== "users" || isOwner());

@@ -69,7 +69,7 @@ function userRow(user) {
   const lastSignIn = user.last_sign_in_at && t("user.signed-in", { ago: ago(user.last_sign_in_at) });
   const state = { invited: t("user.invited"), locked: t("user.locked") }[user.state] ?? lastSignIn;
   const details = [t(`role.${user.role}`), user.second_factor && t("factor"), isSelf ? t("user.you") : state];
-  return row(user.id, user.email, details, mayChange() && !isSelf && userMenu(user));
+  return row(user.id, user.email, details, mayChange() && !isSelf && user.state !== "locked" && userMenu(user));
 }
 
 export function usersSection() {

@@ -32,17 +32,6 @@ def normalize_email(db: Database, email: str) -> str:
     return normalized
 
 
-def actor_kind(reader: Reader, actor: str, name: str) -> str:
-    """Return the kind of an actor in the event log: root, user, token, node or system."""
-    if actor in ("local", "system"):
-        return "root" if actor == "local" else actor
-    if actor == "sign-in" and "@" in name:  # proposed by a node after it checked the user's password or session
-        return "user"
-    if actor.startswith("node:") or actor in ("sign-in", "membership"):
-        return "node"
-    return "token" if reader.one("SELECT 1 FROM token WHERE id = ?", (actor,)) else "user"
-
-
 def has_users(reader: Reader) -> bool:
     """Return whether there is any user."""
     return reader.one("SELECT 1 FROM user LIMIT 1") is not None

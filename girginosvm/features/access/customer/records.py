@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from girginosvm.state.records import Database, Record
+
+# A condition for rows with the column ``project``, which has the name of a project.
+IS_OF_CUSTOMER: Final = "EXISTS (SELECT 1 FROM project p WHERE p.name = project AND p.customer IS NOT NULL)"
 
 
 class Customer(Record, frozen=True, kw_only=True):

@@ -10,10 +10,10 @@ from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
-from girginosvm.features.access.auth import service as auth
 from girginosvm.features.administration.event.responses import Event, Events, VerifyResult
 from girginosvm.features.administration.event.service import Retention, retention
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.shared.actors import ShownActor, actor_columns, show_actor
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.event_chain import ChainPosition
 from girginosvm.state.pagination import load_page
@@ -21,13 +21,14 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.sqlite import SHOWN_TEXT
 
+_ACTOR: Final = actor_columns("actor", "actor_name")
 COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "why")} | {
     "text": f"{SHOWN_TEXT}(text, 'event.' || kind)",
     "index": "created_index",
     "at": "at_ms",
-    "actor": "actor_name",
+    **_ACTOR,
     # This is all that a row shows, for `search~word`. An actor that is a node may be stored by its ID.
-    "search": f"concat_ws(' ', {SHOWN_TEXT}(text, 'event.' || kind), kind, actor_name, why, node, "
+    "search": f"concat_ws(' ', {SHOWN_TEXT}(text, 'event.' || kind), kind, {_ACTOR['actor']}, why, node, "
     "(SELECT group_concat(n.name, ' ') FROM node n WHERE n.id IN (node, actor_name)))",
 }
 # Permissions needed in addition to `event.read`, by the resource and by the kind of the event.
@@ -75,12 +76,12 @@ def _hidden_resources_and_kinds(role: Role) -> tuple[tuple[str, ...], tuple[str,
 def _to_events(reader: Reader, rows: list[_StoredEvent]) -> tuple[Event, ...]:
     """Convert rows to responses, with node names instead of node IDs."""
     actors = [(row.actor, row.actor_name) for row in rows]
-    kinds = {actor: auth.actor_kind(reader, *actor) for actor in sorted(set(actors))}
+    shown = {actor: show_actor(reader, *actor) for actor in sorted(set(actors))}
     names = {node: nodes.node_name(reader, node) for node in sorted({row.node for row in rows})}
-    return tuple(_to_event(row, kinds[actor], names[row.node]) for row, actor in zip(rows, actors, strict=True))
+    return tuple(_to_event(row, shown[actor], names[row.node]) for row, actor in zip(rows, actors, strict=True))
 
 
-def _to_event(row: _StoredEvent, actor_kind: str, node: str) -> Event:
+def _to_event(row: _StoredEvent, actor: ShownActor, node: str) -> Event:
     kind, text = row.kind, row.text
     message = decode_message(text, f"event.{kind}")
     return Event(
@@ -92,9 +93,10 @@ def _to_event(row: _StoredEvent, actor_kind: str, node: str) -> Event:
         subject_id=row.subject_id,
         text=message.text if message else text,
         text_said=message,
-        actor=row.actor_name,
+        actor=actor.name,
         why=row.reason,
-        actor_kind=actor_kind,
+        actor_kind=actor.kind,
+        actor_customer=actor.customer,
         actor_address=row.address,
         node=node,
     )

@@ -7,8 +7,9 @@ from girginosvm.core.texts.messages import Message
 
 class Event(msgspec.Struct, frozen=True, kw_only=True):
     """An event. ``text_said``: code and values of ``text``, for translation; null if it has no code. ``actor``: who
-    made the change; ``actor_kind``: root, user, token, node or system. ``actor_address``: empty for users who may not
-    list users. ``node``: the node that received the request. ``why``: the reason that the user gave."""
+    made the change, a tenant as ``CUSTOMER/ADDRESS``; ``actor_kind``: root, user, token, tenant, node or system;
+    ``actor_customer``: the customer of a tenant. ``actor_address``: empty for users who may not list users. ``node``:
+    the node that received the request. ``why``: the reason that the user gave."""
 
     id: str
     index: int
@@ -23,6 +24,7 @@ class Event(msgspec.Struct, frozen=True, kw_only=True):
     actor_address: str
     node: str
     why: str
+    actor_customer: str = ""
 
 
 class Events(msgspec.Struct, frozen=True):

@@ -14,6 +14,7 @@ from girginosvm.features.backup.center_backup import rows as archives
 from girginosvm.features.backup.deleted.records import DeletedRow, Kind, find_deleted_archive, keys_at, load_rules
 from girginosvm.features.backup.destination.records import find_destination, get_destination
 from girginosvm.features.backup.vm_backup import places
+from girginosvm.features.shared.actors import sender_name
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.tx import Tx
 
@@ -44,7 +45,7 @@ def set_aside(tx: Tx, kind: Kind, backup: str) -> None:
             key=row["key"],
             taken_at_ms=row["taken_at_ms"],
             deleted_at_ms=tx.log_time_ms,
-            deleted_by=tx.actor.name,
+            deleted_by=sender_name(tx),
             purge_at_ms=purge_at_ms,
             location=destination.settings.location,
             listed_row=msgspec.json.encode(row, order="sorted").decode(),

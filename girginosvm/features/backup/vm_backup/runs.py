@@ -10,6 +10,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.vm_backup.records import BackupRun, find_run
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.shared import activity
+from girginosvm.features.shared.actors import sender_name
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.features.vm.vm.tasks import has_guest
 from girginosvm.state.records import Database
@@ -83,7 +84,7 @@ def give_way(tx: Tx, vm: str, request: str) -> None:
     """
     run = find_run(tx, vm)
     if run is not None and run.attempts and request != ("vm.start" if has_guest(tx, vm) else "vm.stop"):
-        cancel_run(tx, vm, phrase("{user} has requested {kind}", user=tx.actor.name, kind=request))
+        cancel_run(tx, vm, phrase("{user} has requested {kind}", user=sender_name(tx), kind=request))
 
 
 def can_begin(db: Database, run: BackupRun) -> bool:

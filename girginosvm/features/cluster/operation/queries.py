@@ -13,10 +13,12 @@ from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.cluster.operation import records
 from girginosvm.features.cluster.operation.responses import Operation, Operations
 from girginosvm.features.cluster.operation.service import part_of
+from girginosvm.features.shared.actors import actor_columns, show_actor
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import SHOWN_TEXT
+from girginosvm.state.versions import since
 
 _SQL: Final = "SELECT operation.*, node.name AS node_name FROM operation LEFT JOIN node ON node.id = operation.node"
 # How users see problems that commands store, by their beginning. Stored texts never change.
@@ -25,21 +27,35 @@ _SHOWN_PROBLEMS: Final = {
     "given up by ": "marked as failed by ",
 }
 _SHOWN_PROBLEM_SQL: Final = ", ".join(f"replace(problem, '{old}', '{new}')" for old, new in _SHOWN_PROBLEMS.items())
-COLUMNS: Final = {name: name for name in ("id", "kind", "noun", "subject_id", "subject_name", "state", "actor")} | {
-    "step": f"{SHOWN_TEXT}(step, 'step')",
-    "node": "node_name",
-    "created_at": "created_at_ms",
-    "finished_at": "finished_at_ms",
-    # This is all that a row shows, for `search~word`.
-    "search": f"concat_ws(' ', kind, subject_name, subject_id, node, node_name, actor, {SHOWN_TEXT}(step, 'step'), "
-    f"{_SHOWN_PROBLEM_SQL})",
-}
+
+
+def _columns(actor: dict[str, str]) -> dict[str, str]:
+    return {name: name for name in ("id", "kind", "noun", "subject_id", "subject_name", "state")} | {
+        **actor,
+        "step": f"{SHOWN_TEXT}(step, 'step')",
+        "node": "node_name",
+        "created_at": "created_at_ms",
+        "finished_at": "finished_at_ms",
+        # This is all that a row shows, for `search~word`.
+        "search": f"concat_ws(' ', kind, subject_name, subject_id, node, node_name, {actor['actor']}, "
+        f"{SHOWN_TEXT}(step, 'step'), {_SHOWN_PROBLEM_SQL})",
+    }
+
+
+COLUMNS: Final = _columns(actor_columns("actor_id", "actor"))
+
+
+@since(level=3, before=lambda reader: _columns(actor_columns("''", "actor")))
+def _list_columns(reader: Reader) -> dict[str, str]:
+    """The column with the actor's ID has come together with tenants."""
+    return COLUMNS
 
 
 class _ListedOperation(records.Operation, frozen=True, kw_only=True):
     """A row of ``_SQL``. ``node_name`` is None if the node was removed, or if the work belongs to no node."""
 
     node_name: str | None
+    actor_id: str = ""
 
 
 def shown_problem(text: str) -> str:
@@ -57,9 +73,9 @@ def _problem(row: records.Operation) -> ErrorInfo | None:
     return ErrorInfo(row.problem_code, shown_problem(row.problem), message)
 
 
-def _to_response(row: _ListedOperation) -> Operation:
+def _to_response(reader: Reader, row: _ListedOperation) -> Operation:
     """Convert a row to a response. Progress is not replicated: the node that does the work adds it."""
-    message = decode_message(row.step, "step")
+    message, actor = decode_message(row.step, "step"), show_actor(reader, row.actor_id, row.actor)
     return Operation(
         id=row.id,
         kind=row.kind,
@@ -72,7 +88,9 @@ def _to_response(row: _ListedOperation) -> Operation:
         step_said=message,
         progress=None,
         problem=_problem(row),
-        actor=row.actor,
+        actor=actor.name,
+        actor_kind=actor.kind,
+        actor_customer=actor.customer,
         why=row.reason,
         created_at=rfc3339(row.created_at_ms),
         finished_at=rfc3339(row.finished_at_ms) if row.finished_at_ms is not None else None,
@@ -87,7 +105,7 @@ def recent_operations(reader: Reader, vm: str) -> list[Operation]:
         "ORDER BY operation.created_index DESC, operation.id LIMIT 20",
         (vm, part_of(vm, "task"), part_of(vm, "task~")),
     )
-    return [_to_response(row) for row in rows]
+    return [_to_response(reader, row) for row in rows]
 
 
 def resolve(reader: Reader, text: str) -> str | None:
@@ -106,8 +124,8 @@ class ListOperations(ListQuery, frozen=True, kw_only=True):
     """An operation is a change that takes time, such as creating a VM."""
 
     def fetch(self, reader: Reader) -> Operations:
-        rows, next_cursor = load_page(_ListedOperation, reader, _SQL, COLUMNS, self)
-        return Operations([_to_response(row) for row in rows], next_cursor, reader.applied_index)
+        rows, next_cursor = load_page(_ListedOperation, reader, _SQL, _list_columns(reader), self)
+        return Operations([_to_response(reader, row) for row in rows], next_cursor, reader.applied_index)
 
 
 @action(
@@ -127,4 +145,4 @@ class ShowOperation(Query, frozen=True, kw_only=True):
         row = reader.load_one(_ListedOperation, f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.operation,))
         if row is None:
             raise NotFound("operation-missing", phrase("there is no operation {operation}", operation=self.operation))
-        return _to_response(row)
+        return _to_response(reader, row)

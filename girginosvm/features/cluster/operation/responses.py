@@ -11,7 +11,8 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     """A change that takes time. It continues after the request was answered. ``step``: what is being done or waited
     for. ``step_said``: code and values of that text, for translation; null if it has no code. ``progress``: percent.
     ``transfer``: bytes, rate and time left while a backup or restore moves data. ``why``: the reason that the user
-    gave."""
+    gave. ``actor``, ``actor_kind`` and ``actor_customer`` are as in an event; the kind is empty unless a request of a
+    user has started the operation."""
 
     id: str
     kind: str
@@ -28,6 +29,8 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     created_at: str
     finished_at: str | None
     why: str = ""
+    actor_kind: str = ""
+    actor_customer: str = ""
     transfer: Transfer | None = None
 
 

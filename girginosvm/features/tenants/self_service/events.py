@@ -7,7 +7,7 @@ from typing import Final
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
-from girginosvm.features.access.auth.service import actor_kind
+from girginosvm.features.shared.actors import actor_kind
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.self_service.operations import describe_actor
 from girginosvm.features.tenants.self_service.responses import Event
@@ -50,6 +50,7 @@ _OWN_TEXTS: Final = {
     "vm.backed-up": phrase("VM {name} was backed up", name=""),
     "vm.backup-deleted": phrase("a backup of VM {name} was deleted", name=""),
     "vm.backup-failed": phrase("a backup of VM {name} has failed", name=""),
+    "vm.console-opened": phrase("a console of VM {name} was opened", name=""),
     "vm.interface-changed": phrase("an interface of VM {name} was changed", name=""),
     "vm.changed": phrase("the settings of VM {name} were changed", name=""),
     **{f"vm.{state}": event_text(f"vm.{state}.bare") for state in ("running", "paused", "stopped", "crashed")},
@@ -58,7 +59,8 @@ _OWN_TEXTS: Final = {
 OF_OWNED_VMS: Final = f"""SELECT e.*, e.log_index * 1000000 + e.n AS position FROM vm_owner w
   CROSS JOIN event e INDEXED BY event_subject ON e.noun = 'vm' AND e.subject_id = w.vm AND e.log_index >= w.since_index
   WHERE e.kind IN ({", ".join(map(repr, (*UNCHANGED_KINDS, *_OWN_TEXTS)))})
-  AND (e.log_index > w.since_index OR e.kind NOT IN ('vm.changed', 'vm.backup-failed'))"""
+  AND (e.log_index > w.since_index OR e.kind NOT IN ('vm.changed', 'vm.backup-failed'))
+  AND (e.kind <> 'vm.console-opened' OR e.actor GLOB 'tenant:*')"""
 
 
 class EventRow(Record, frozen=True, kw_only=True):

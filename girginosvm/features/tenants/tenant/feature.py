@@ -12,6 +12,7 @@ from girginosvm.features.tenants.tenant import (
     second_factor_commands,
     service,
     session_commands,
+    session_use,
     user_commands,
 )
 
@@ -39,6 +40,7 @@ MANIFEST: Final = Feature(
         session_commands.ReplaceTenantPassword,
         session_commands.RecordTenantToken,
         session_commands.RemoveTenantToken,
+        session_use.RecordTenantSessionUse,
         second_factor_commands.CountTenantCode,
         second_factor_commands.RecordTenantSecret,
         second_factor_commands.ConfirmTenantSecret,

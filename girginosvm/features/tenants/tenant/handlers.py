@@ -17,10 +17,25 @@ from girginosvm.features.access.auth import passwords
 from girginosvm.features.access.auth.tokens import digest
 from girginosvm.features.access.portal.service import public_url
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.shared.user_commands import propose_as_user
-from girginosvm.features.tenants.tenant import password_hashes, queries, records, requests, routes
+from girginosvm.features.tenants.tenant import (
+    password_hashes,
+    queries,
+    records,
+    requests,
+    routes,
+    session_routes,
+    session_use,
+)
 from girginosvm.features.tenants.tenant.calls import TenantCall
-from girginosvm.features.tenants.tenant.responses import InvitedTenant, NewTenantToken, SignInLink
+from girginosvm.features.tenants.tenant.responses import (
+    InvitedTenant,
+    NewTenantToken,
+    SignInLink,
+    TenantSession,
+    TenantSessions,
+)
 from girginosvm.features.tenants.tenant.service import LINK_DURATION_MS
 from girginosvm.features.tenants.tenant.session_commands import RecordTenantToken
 from girginosvm.features.tenants.tenant.user_commands import RecordSignInLink, RecordTenant, RecordTenantChange
@@ -149,6 +164,25 @@ async def _create_own_token(call: TenantCall, request: routes.CreateOwnToken) ->
     return await call.read(describe)
 
 
+async def _list_own_sessions(call: TenantCall, _: session_routes.ListOwnSessions) -> TenantSessions:
+    def load(reader: Reader) -> list[session_use.Session]:
+        return session_use.open_sessions(reader, call.tenant.user, call.context.log_clock.now_ms(reader.log_time_ms))
+
+    return TenantSessions(
+        [
+            TenantSession(
+                id=session.id,
+                current=session.id == call.tenant.credential_id,
+                address=session.address,
+                created_at=rfc3339(session.created_at_ms),
+                last_used_at=rfc3339(session.used_at_ms),
+                expires_at=rfc3339(session.expires_at_ms),
+            )
+            for session in await call.read(load)
+        ]
+    )
+
+
 HANDLERS: Final = {
     requests.AddTenant: _add,
     requests.ChangeTenant: _change,
@@ -156,4 +190,5 @@ HANDLERS: Final = {
     routes.AddOwnUser: _add_own_user,
     routes.InviteOwnUser: _invite_own_user,
     routes.CreateOwnToken: _create_own_token,
+    session_routes.ListOwnSessions: _list_own_sessions,
 }

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+from typing import Literal
+
 import msgspec
+
+from girginosvm.core.texts.messages import Message
 
 
 class TenantInfo(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,3 +95,40 @@ class TenantRecoveryCodes(msgspec.Struct, frozen=True):
     """Each of these codes replaces the app once. They are shown only here."""
 
     recovery_codes: tuple[str, ...]
+
+
+class TenantSession(msgspec.Struct, frozen=True, kw_only=True):
+    """A session of the current user. ``address`` is that of its sign-in. ``last_used_at`` can be five minutes early."""
+
+    id: str
+    current: bool
+    address: str
+    created_at: str
+    last_used_at: str
+    expires_at: str
+
+
+class TenantSessions(msgspec.Struct, frozen=True):
+    """All sessions of the current user, the newest first."""
+
+    items: list[TenantSession]
+
+
+class AccountEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """A sign-in, or a change of a user or token. ``actor`` and its ``address`` are empty for the provider."""
+
+    id: str
+    at: str
+    kind: str
+    text: str
+    text_said: Message
+    actor_kind: Literal["tenant", "provider"]
+    actor: str
+    address: str
+
+
+class AccountEvents(msgspec.Struct, frozen=True):
+    """A page of events about users."""
+
+    items: list[AccountEvent]
+    next: str

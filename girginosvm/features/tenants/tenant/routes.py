@@ -10,6 +10,7 @@ from typing import Annotated, Any, ClassVar, Final
 from girginosvm.core.action import Command
 from girginosvm.core.fields import Name, field
 from girginosvm.core.tenant_actions import (
+    PASSWORD_COST,
     TenantAgentRequest,
     TenantApi,
     TenantCommand,
@@ -20,7 +21,7 @@ from girginosvm.core.tenant_actions import (
 from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.access.auth.commands import Email
 from girginosvm.features.access.auth.token_commands import Days
-from girginosvm.features.tenants.tenant import queries, responses
+from girginosvm.features.tenants.tenant import queries, responses, session_routes
 from girginosvm.features.tenants.tenant.fields import Code, CurrentPassword, NewPassword, RoleName
 from girginosvm.features.tenants.tenant.records import find_user
 from girginosvm.features.tenants.tenant.responses import InvitedTenant, TenantIdentity
@@ -40,10 +41,18 @@ class _OwnSignIn(TenantAgentRequest, frozen=True, kw_only=True):
     is_about_sign_in: ClassVar[bool] = True
 
 
+class _WithPassword(_OwnSignIn, frozen=True, kw_only=True):
+    """A change for which the user gives the password. A user who has none needs a confirmation instead."""
+
+    def extra_cost(self) -> int:
+        return PASSWORD_COST
+
+
 class _NewAccess(TenantAgentRequest, frozen=True, kw_only=True):
     """A request for a new secret. An API token cannot send it, so a stolen one gives no access that outlasts it."""
 
     needs_session: ClassVar[bool] = True
+    needs_confirmation: ClassVar[bool] = True
     idempotent: ClassVar[bool] = True
 
 
@@ -82,17 +91,20 @@ class ShowOwnIdentity(TenantQuery, frozen=True, kw_only=True):
 
 
 @tenant_action("POST /v1/auth/password", role=_ANY_ROLE, summary="Change your password", response=TenantIdentity)
-class ChangeOwnPassword(_OwnSignIn, frozen=True, kw_only=True):
+class ChangeOwnPassword(_WithPassword, frozen=True, kw_only=True):
     """Ends all your sessions and API tokens, and sets the cookie of a new session."""
 
     current: CurrentPassword = ""
     new: NewPassword
 
+    def extra_cost(self) -> int:
+        return 2 * PASSWORD_COST
+
 
 @tenant_action(
     "POST /v1/auth/totp", role=_ANY_ROLE, summary="Begin to set up a second factor", response=responses.TenantAppSecret
 )
-class BeginOwnSecondFactor(_OwnSignIn, frozen=True, kw_only=True):
+class BeginOwnSecondFactor(_WithPassword, frozen=True, kw_only=True):
     """Nothing changes for you until you confirm it with a code."""
 
     password: CurrentPassword = ""
@@ -111,7 +123,7 @@ class ConfirmOwnSecondFactor(_OwnSignIn, frozen=True, kw_only=True):
 
 
 @tenant_action("POST /v1/auth/totp/disable", role=_ANY_ROLE, summary="Remove your second factor")
-class RemoveOwnSecondFactor(_OwnSignIn, frozen=True, kw_only=True):
+class RemoveOwnSecondFactor(_WithPassword, frozen=True, kw_only=True):
     """Its recovery codes end, too."""
 
     password: CurrentPassword = ""
@@ -148,6 +160,7 @@ class ChangeOwnUser(TenantCommand, frozen=True, kw_only=True):
     """The user's sessions, API tokens and consoles end. The last owner stays one."""
 
     needs_session: ClassVar[bool] = True
+    needs_confirmation: ClassVar[bool] = True
 
     user: _User
     role: RoleName
@@ -161,9 +174,10 @@ class ChangeOwnUser(TenantCommand, frozen=True, kw_only=True):
 
 @tenant_action("DELETE /v1/users/{user}", role=_OWNER, summary="Remove a user", destructive=True)
 class RemoveOwnUser(TenantCommand, frozen=True, kw_only=True):
-    """The user's sessions, API tokens and consoles end. The last owner stays."""
+    """The user's sessions, API tokens and consoles end. The last owner stays, and so does a locked user."""
 
     needs_session: ClassVar[bool] = True
+    needs_confirmation: ClassVar[bool] = True
 
     user: _User
 
@@ -233,6 +247,7 @@ TENANT_API: Final = TenantApi(
         ListOwnTokens,
         CreateOwnToken,
         RemoveOwnToken,
+        *session_routes.ACTIONS,
     ),
-    resolvers={"user": _resolve_user, "token": _resolve_token},
+    resolvers={"user": _resolve_user, "token": _resolve_token, "session": session_routes.resolve_session},
 )

@@ -48,4 +48,18 @@ CREATE TABLE tenant_recovery_code (
 """,
         level=3,
     ),
+    # When a session was last used, and when its user last gave password or code again. Without a row, both were at
+    # the sign-in.
+    SchemaChange(
+        2,
+        """
+CREATE TABLE tenant_session_use (
+  session TEXT PRIMARY KEY, used_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER tenant_session_ended AFTER DELETE ON tenant_session BEGIN
+  DELETE FROM tenant_session_use WHERE session = old.id;
+END;
+""",
+        level=4,
+    ),
 )

@@ -20,6 +20,7 @@ from girginosvm.features.tenants.tenant import service
 from girginosvm.features.tenants.tenant.fields import Id, OptionalHash, PasswordHash, RoleName, UserRef
 from girginosvm.features.tenants.tenant.records import TenantUser, find_second_factor, get_user
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _Answer = dict[str, str]
 
@@ -36,6 +37,13 @@ def _check_owner_stays(tx: Tx, user: TenantUser) -> None:
     if other_owner is None:
         detail = phrase("{email} is the last owner; first make another active user an owner", email=user.email)
         raise Conflict("last-owner", detail)
+
+
+@since(level=4)
+def _check_lock_stays(tx: Tx, user: TenantUser) -> None:
+    """Keep tenants from removing a locked user, whom they could then invite again without the lock."""
+    if customer_of(tx.actor):
+        service.check_unlocked(user)
 
 
 @action(
@@ -127,6 +135,7 @@ class RemoveTenant(Command, frozen=True, kw_only=True):
         service.check_sender(tx, self.customer)
         user = get_user(tx, self.customer, self.user)
         _check_owner_stays(tx, user)
+        _check_lock_stays(tx, user)
         service.delete_user(tx, user.id)
         service.log_event(tx, "tenant.removed", user)
         return {"user": user.id}

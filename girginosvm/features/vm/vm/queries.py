@@ -11,6 +11,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.vm_types import VmOnHost
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.records import IS_OF_CUSTOMER
 from girginosvm.features.access.customer.vm_external_ids import find_by_external_id
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import shown_text
@@ -235,15 +236,22 @@ def _request(row: _ListedVm) -> Any:
 
 def find_id(reader: Reader, text: str) -> str | None:
     """Find a VM by id, ``project/name``, name or ``external:ID``. Raises Conflict ``vm-ambiguous`` when several VMs
-    fit, because the wrong VM could be deleted."""
+    fit, because the wrong VM could be deleted.
+
+    Tenants choose the names of their VMs. So a bare name means a customer's VM only if the operator has none of it.
+    """
     if reader.one("SELECT 1 FROM vm WHERE id = ?", (text,)):
         return text
     if text.startswith("external:"):
         return find_by_external_id(reader, text.removeprefix("external:"))
     project, slash, name = text.rpartition("/")
     where = "project = ? AND name = ?" if slash else "name = ?"
-    sql = f"SELECT id, project FROM vm WHERE {where} ORDER BY project, id LIMIT 10"
+    sql = (
+        f"SELECT id, project, {IS_OF_CUSTOMER} AS is_sold FROM vm WHERE {where} ORDER BY is_sold, project, id LIMIT 10"
+    )
     rows = reader.all(sql, (project, name) if slash else (name,))
+    if reader.role is not Role.BILLING:  # which has no VMs of its own
+        rows = [row for row in rows if not row["is_sold"]] or rows
     if len(rows) > 1:
         names = ", ".join(f"{row['project']}/{name}" for row in rows)
         raise Conflict(

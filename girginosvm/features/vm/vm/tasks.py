@@ -20,6 +20,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.shared import activity
+from girginosvm.features.shared.actors import sender_name
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.records import Disk, StoredTask, Vm
 from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
@@ -220,7 +221,7 @@ def request_cancellation(tx: Tx, operation: str) -> bool:
         stored = next((other for other in others if decode_task(other).waiting_vm == stored.vm), None)
     if stored is None or not decode_task(stored).is_cancellable:
         return False
-    tx.execute("UPDATE vm_task SET cancelled_by = ? WHERE vm = ? AND cancelled_by = ''", (tx.actor.name, stored.vm))
+    tx.execute("UPDATE vm_task SET cancelled_by = ? WHERE vm = ? AND cancelled_by = ''", (sender_name(tx), stored.vm))
     _set_step(tx, stored.vm, message("step.cancelling"))
     return True
 

@@ -15,7 +15,7 @@ from girginosvm.features.network.firewall.commands import SetFirewall
 from girginosvm.features.network.firewall.effective_rules import ENFORCED_PREFIX, EffectiveRules
 from girginosvm.features.network.firewall.rules import GROUP_PREFIX, MAX_RULES, FirewallRule, named_groups
 from girginosvm.features.network.firewall.service import get_firewall
-from girginosvm.features.tenants.self_service import responses
+from girginosvm.features.tenants.self_service import request_cost, responses
 from girginosvm.features.tenants.self_service.routes.common import OwnVm, vm_change
 from girginosvm.state.reader import Reader
 
@@ -66,8 +66,12 @@ class SetOwnFirewall(TenantCommand, frozen=True, kw_only=True):
     default_out: Annotated[Verdict | None, field("For outgoing connections that match no rule.")] = None
     revision: Annotated[int | None, field("Refuse the change unless the firewall still has this revision.")] = None
 
+    def extra_cost(self) -> int:
+        return request_cost.firewall_cost(self.rules)
+
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
         present = get_firewall(reader, self.vm).policy_at(reader.log_time_ms)
+        request_cost.require_small_firewall(reader, self.rules, present.rules)
         return SetFirewall(
             vm=self.vm,
             rules=(*(rule for rule in present.rules if named_groups([rule])), *self.rules),

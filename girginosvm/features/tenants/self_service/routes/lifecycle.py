@@ -11,7 +11,7 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.core.tenant_actions import TenantCommand
 from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.tenants.self_service import limits, ownership
+from girginosvm.features.tenants.self_service import limits, ownership, request_cost
 from girginosvm.features.tenants.self_service.offer_service import offered
 from girginosvm.features.tenants.self_service.routes.common import OwnProject, OwnVm, first_project, vm_change
 from girginosvm.features.tenants.self_service.routes.guest import SshKeys, checked_keys
@@ -40,7 +40,11 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
     ssh_keys: SshKeys = ""
     user_data: Annotated[str, field("cloud-init user-data.", max_length=64 * 1024, sensitive=True)] = ""
 
+    def extra_cost(self) -> int:
+        return request_cost.user_data_cost(self.user_data)
+
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        request_cost.require_self_service(reader, tenant.customer)
         usable = ownership.usable_networks(reader, tenant.customer)
         network = next((each for each in usable if self.network in ("", each.id)), None)
         if network is None:

@@ -10,6 +10,7 @@ from girginosvm.core.host.consoles import ConsoleKind
 from girginosvm.core.tenant_actions import TenantAgentRequest, TenantCommand, TenantStreamingRequest, tenant_action
 from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.monitoring.metrics.requests import LoadHistory, RangeField
+from girginosvm.features.tenants.self_service.allowed_commands import require_not_suspended
 from girginosvm.features.tenants.self_service.pages import PageQuery
 from girginosvm.features.tenants.self_service.responses import Traffic, VmDetail, Vms
 from girginosvm.features.tenants.self_service.routes.common import OwnVm, vm_change
@@ -84,6 +85,9 @@ class OpenOwnConsole(TenantStreamingRequest, frozen=True, kw_only=True):
 
     vm: OwnVm
     kind: Annotated[ConsoleKind, field("The screen, or the serial port.")] = "vnc"
+
+    def check_again(self, reader: Reader) -> None:
+        require_not_suspended(reader, self.vm)
 
 
 @tenant_action("GET /v1/vms/{vm}/metrics", role=TenantRole.READER, summary="Show the past load", response=LoadHistory)

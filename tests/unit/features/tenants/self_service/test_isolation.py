@@ -70,6 +70,10 @@ CASES: dict[str, dict[str, Any]] = {
     "POST /v1/auth/totp": {},
     "POST /v1/auth/totp/confirm": {"code": "000000"},
     "POST /v1/auth/totp/disable": {"code": "000000"},
+    "POST /v1/auth/confirm": {"code": "000000"},
+    "GET /v1/sessions": {},
+    "DELETE /v1/sessions/{session}": {"session": "$session"},
+    "GET /v1/account-events": {},
     "GET /v1/users": {},
     "POST /v1/users": {"email": "new@example.org"},
     "POST /v1/users/{user}/invitation": {"user": "$user"},
@@ -90,6 +94,7 @@ GUEST_USERS = {"POST /v1/vms/{vm}/password", "POST /v1/vms/{vm}/ssh-keys"}  # th
 ASK_THE_HOST = {"GET /v1/vms/{vm}/console", "GET /v1/vms/{vm}/metrics"}
 # The errors for the requests of ``CASES``. All others succeed.
 REFUSED = {
+    "POST /v1/auth/confirm": "code-wrong",
     "POST /v1/auth/link": "link-invalid",
     "POST /v1/auth/login": "sign-in-failed",
     "POST /v1/auth/totp/confirm": "second-factor-missing",
@@ -191,7 +196,8 @@ async def test_change_of_own_objects_names_no_node_and_no_other_customer(route: 
     """It also shows that the requests above were refused for their foreign object, and not for another reason."""
     answer = await send(hosting.ada, ROUTES[route], own_request(hosting, route))
     assert (answer.code, hosting.secrets_in(answer.text)) == (REFUSED.get(route, ""), []), answer.text
-    history = [(await hosting.ada.send("GET", path)).text for path in ("/v1/operations", "/v1/events")]
+    paths = ("/v1/operations", "/v1/events", "/v1/account-events")
+    history = [(await hosting.ada.send("GET", path)).text for path in paths]
     assert hosting.secrets_in(str(history)) == []
 
 

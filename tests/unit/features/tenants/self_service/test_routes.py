@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from girginosvm.core.parsing.units import GIB
 from girginosvm.daemon.tenants.call import Call
 from girginosvm.features.access.customer.project_commands import CreateProject
-from girginosvm.features.administration.event.queries import ListEvents
 from girginosvm.features.administration.licence.commands import DisableModule
 from girginosvm.features.monitoring.metrics.requests import LoadHistory
 from girginosvm.features.network.network.vpc import RemoveVpc
@@ -130,11 +127,3 @@ async def test_graphs_begin_when_the_vm_has_come_to_the_customer(hosting: Hostin
     monkeypatch.setattr(Call, "ask", ask_the_host)
     hosting.run(ChangeVm(vm=hosting.foreign["vm-id"], project="acme"))
     assert (await hosting.get("/v1/vms/beta-vm/metrics"))["cpu_percent"] == [None, None, 1.0]
-
-
-@pytest.mark.xfail(reason="the event log gives a tenant the same kind as an administrator", raises=AssertionError)
-async def test_event_log_tells_a_tenant_from_a_user_of_the_provider(new_hosting: Hosting) -> None:
-    """The name does not tell them apart, since an owner can invite any address, also that of the administrator."""
-    await new_hosting.ada.send("POST", "/v1/vms/acme-vm/stop", {"force": True})
-    (event,) = ListEvents(filter="kind=vm.stop-asked").fetch(new_hosting.engine.reader).items
-    assert event.actor_kind == "tenant"

@@ -10,6 +10,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.features.access.auth.second_factor import totp
 from girginosvm.features.access.auth.sign_in_settings import SetSignInSettings
 from girginosvm.features.access.customer.commands import ChangeCustomer
+from girginosvm.features.access.portal.commands import ChangePortal
 from girginosvm.features.tenants.tenant.requests import AddTenant, ChangeTenant, CreateSignInLink
 from tests.support.node_records import create_vm
 from tests.support.tenant_users import (
@@ -42,6 +43,7 @@ async def test_sign_in_sets_a_cookie_that_scripts_cannot_read_and_sign_out_ends_
 
 @pytest.mark.parametrize(("length", "minutes"), [("", 480), ("2h", 120)])
 async def test_session_expires_after_eight_hours_or_the_set_length(portal, length, minutes):
+    portal.engine.run(ChangePortal(strict_contracts=False))  # or else it would end earlier, as an idle one
     if length:
         portal.engine.run(SetSignInSettings(session_length=length))
     browser = await signed_in(portal)

@@ -35,6 +35,7 @@ from tests.benchmarks import (
     panel,
     placement,
     portal,
+    portal_cost,
     raft_cluster,
     replicated_disk,
     result_table,
@@ -70,7 +71,8 @@ BENCHMARKS = {
     "agent": "the agent of the leader with 256 nodes and 100,000 VMs: idle, and for each change",
     "alerts": "the rules of alerts with 256 nodes and 100,000 VMs",
     "panel": "the first view of the panel; scrolling through 10,000 VMs",
-    "portal": "the list of one customer among 1,000; operators while the tenant portal is overloaded",
+    "portal": "the list of one customer among 1,000; operators while the portal is overloaded; includes `tenants`",
+    "tenants": "an operator's change while tenants send the most expensive requests that their limits allow",
     "boot": "boot time of a real VM",
     "login": "from vm create to the login prompt, beside virt-install",
     "snapshot": "snapshots and the console of a real VM",
@@ -97,6 +99,7 @@ _IN_FOLDER = (
     ("agent", load_metrics_cluster),
     ("panel", panel),
     ("portal", portal),
+    ("tenants", portal_cost),
     ("crowd", vm_pages),
     ("level", level_change),
 )
@@ -123,6 +126,8 @@ _WITHOUT_FOLDER = (
 
 def main() -> int:
     selected = tuple(filter(None, os.environ.get("ONLY", "").split(","))) or tuple(BENCHMARKS)
+    if "portal" in selected:
+        selected += ("tenants",)
     unknown = set(selected) - set(BENCHMARKS)
     if unknown:
         if selected != ("help",):

@@ -78,10 +78,10 @@ def add_customers(node: Node, numbers: range) -> None:
         post(node, "/v1/customers", name=f"customer{number}", email=f"it@customer{number}.example")
 
 
-def sign_in(node: PortalNode, number: int) -> str:
+def sign_in(node: PortalNode, number: int, **fields: str) -> str:
     """Add a user to a customer, and return the cookie of its session."""
     path, email = f"/v1/customers/customer{number}", f"ada@customer{number}.example"
-    post(node, f"{path}/users", email=email, role="owner")
+    post(node, f"{path}/users", email=email, role="owner", **fields)
     secret = post(node, f"{path}/sign-in-links", user=email)["url"].rpartition("/")[2]
     answer = node.send("POST", "/v1/auth/link", {"secret": secret}, {"X-Forwarded-For": f"192.0.2.{number}"})
     assert answer.status == 200, answer.body

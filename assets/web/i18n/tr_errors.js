@@ -1449,6 +1449,10 @@ export default {
   "replaced by a newer request: {kind}": "yerini daha yeni bir istek aldı: {kind}",
   "its node was removed from the cluster": "işlemin düğümü kümeden çıkarıldı",
   "the VM was deleted": "sanal makine silindi",
+  "the plan of this VM is not offered to you; ask your provider": "bu sanal makinenin planı size sunulmuyor; sağlayıcınıza başvurun",
+  "this needs more disk space than the plan includes; ask your provider": "bu işlem planın içerdiğinden daha fazla disk alanı gerektiriyor; sağlayıcınıza başvurun",
+  "this needs more addresses than the plan includes; ask your provider": "bu işlem planın içerdiğinden daha fazla adres gerektiriyor; sağlayıcınıza başvurun",
+  "this VM was ordered from your provider, who resizes and deletes it": "bu sanal makine sağlayıcınızdan sipariş edildi; yalnızca sağlayıcınız boyutunu değiştirebilir ya da silebilir",
   "the VM has left its customer": "sanal makine müşterisinden alındı",
   // features/other_nodes
   "node {name} did not answer within {timeout_s} s": "{name} düğümü {timeout_s} sn içinde yanıt vermedi",

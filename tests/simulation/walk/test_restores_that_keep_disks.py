@@ -1,4 +1,4 @@
-"""A restore in place that keeps a disk, or the size of one. The walk checks the markers of all disks after each step."""
+"""A restore in place that keeps a disk, or the size of one. The walk checks the markers of all disks at each step."""
 
 from unittest.mock import patch
 

@@ -119,10 +119,10 @@ function draw([offers, quota], vm) {
   ];
   const destructive = [
     (vm.image || offers.images.length > 0) && line("rebuild", t("manage.rebuild.say"), () => rebuildDialog(vm, offers.images), { style: "danger" }),
-    offers.self_service && line("delete", t("manage.delete.say"), () => deleteDialog(vm), { style: "danger" }),
+    vm.self_service && line("delete", t("manage.delete.say"), () => deleteDialog(vm), { style: "danger" }),
   ];
   const group = (title, lines) => lines.some(Boolean) && card({ title }, rows(lines.filter(Boolean)));
-  return [group(t("manage.access"), access), offers.self_service && group(t("create.size"), size), group(t("manage.destructive"), destructive)];
+  return [group(t("manage.access"), access), vm.self_service && group(t("create.size"), size), group(t("manage.destructive"), destructive)];
 }
 
 export const manageTab = () => ({ load: () => Promise.all([get("/v1/offers"), get("/v1/quota")]), draw });

@@ -32,9 +32,9 @@ def find_by_external_id(reader: Reader, external_id: str) -> str | None:
 
 
 @since(level=3)
-def require_free_external_id(tx: Tx, external_id: str) -> None:
-    """Raise Conflict ``external-id-taken`` if a VM has this external ID, so that a repeated order creates no second."""
-    if others := list(_vms_with(tx, external_id).values()):
+def require_free_external_id(tx: Tx, external_id: str, own_vm: str = "") -> None:
+    """Raise Conflict ``external-id-taken`` if another VM has this external ID, so a repeated order makes no second."""
+    if others := [name for vm, name in _vms_with(tx, external_id).items() if vm != own_vm]:
         detail = phrase("VM {name} already has the external ID {id}", name=others[0], id=external_id)
         raise Conflict("external-id-taken", detail)
 

@@ -106,6 +106,8 @@ def _require_changeable_vm(tx: Tx, customer: Customer, vm: str) -> None:
 def _require_self_service(tx: Tx, customer: Customer, command: Command) -> None:
     if not customer.self_service:
         raise Forbidden("provider-only", phrase("VMs are created, resized and deleted by your provider"))
+    if ownership.is_sold_by_provider(tx, getattr(command, "vm", "")):
+        raise Forbidden("provider-only", phrase("this VM was ordered from your provider, who resizes and deletes it"))
 
 
 def _require_offer(tx: Tx, customer: Customer, kind: OfferKind, object_id: str) -> None:

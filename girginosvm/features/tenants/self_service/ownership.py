@@ -8,6 +8,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import OF_CUSTOMER
+from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.features.network.network.records import Network
 from girginosvm.features.tenants.self_service.offer_service import offered
 from girginosvm.features.vm.snapshot.records import StoredSnapshot
@@ -33,6 +34,11 @@ def owns_project(db: Database, customer: str, project: str) -> bool:
 def owns_vm(db: Database, customer: str, vm: str) -> bool:
     """Return whether the VM with this ID exists and belongs to a customer."""
     return db.one(f"SELECT 1 FROM vm WHERE id = ? AND {OF_CUSTOMER}", (vm, customer)) is not None
+
+
+def is_sold_by_provider(db: Reader | Tx, vm: str) -> bool:
+    """Return whether only the provider may resize or delete a VM: its billing system would not learn of that."""
+    return has_strict_contracts(db) and bool(db.value("SELECT external_id FROM vm WHERE id = ?", (vm,)))
 
 
 def own_snapshots(db: Reader | Tx, vm: str) -> list[StoredSnapshot]:

@@ -143,7 +143,8 @@ class Extras(msgspec.Struct, frozen=True, kw_only=True):
 
 class VmDetail(Vm, frozen=True, kw_only=True):
     """A VM with its disks and interfaces. ``plan_disk_gb``: the size to which its first disk may be enlarged.
-    ``location``: empty if it has none, or runs elsewhere. ``included`` has its plan and its ``extras`` together."""
+    ``location``: empty if it has none, or runs elsewhere. ``included`` has its plan and its ``extras`` together.
+    ``self_service``: tenants may resize and delete it."""
 
     disks: list[Disk]
     interfaces: list[Interface]
@@ -152,6 +153,7 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     location: str
     included: Contents
     extras: Extras
+    self_service: bool
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):

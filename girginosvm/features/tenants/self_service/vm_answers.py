@@ -7,11 +7,12 @@ from typing import Any, Final, get_args
 import msgspec
 
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.features.access.customer.service import get_customer
 from girginosvm.features.cluster.node.service import stale_nodes
 from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.self_service.operations import running_operations
-from girginosvm.features.tenants.self_service.ownership import shown_name
+from girginosvm.features.tenants.self_service.ownership import is_sold_by_provider, shown_name
 from girginosvm.features.tenants.self_service.responses import Contents, Disk, Extras, Interface, Vm, VmDetail, VmState
 from girginosvm.features.vm.order.locations import present_location
 from girginosvm.features.vm.order.service import extras_of, included
@@ -93,6 +94,7 @@ def describe_vm(reader: Reader, customer: str, vm: str) -> VmDetail:
         location=present_location(reader, vm, row.node),
         included=msgspec.convert(sold, Contents, from_attributes=True),
         extras=msgspec.convert(extras_of(reader, vm), Extras, from_attributes=True),
+        self_service=get_customer(reader, customer).self_service and not is_sold_by_provider(reader, vm),
         supports_snapshots=supports_snapshots(reader, vm),
     )
 

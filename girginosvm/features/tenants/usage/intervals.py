@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.action import Command
 from girginosvm.features.access.quota import service as quotas
 from girginosvm.features.access.quota.records import Owner, Resource
+from girginosvm.features.tenants.usage import admission
 from girginosvm.features.tenants.usage.present import Use, use_of_changed
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -31,6 +32,7 @@ def record_changes(tx: Tx, command: Command) -> None:
     tx.execute("DELETE FROM usage_change WHERE true")
     ended = [use for use in before.values() if use != after.get(use.object)]
     begun = [use for use in after.values() if use != before.get(use.object)]
+    admission.check_changes(tx, command, before, begun)
     quotas.change_use(tx, command, _differences(ended, begun))
     for use in ended:
         _end_interval(tx, use.object)

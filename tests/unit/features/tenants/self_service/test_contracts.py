@@ -99,7 +99,6 @@ async def test_restore_makes_no_second_vm_with_one_external_id(hosting: Hosting)
     assert hosting.engine.reader.column("SELECT name FROM vm WHERE external_id = 'service-42'") == ["shop"]
 
 
-@pytest.mark.xfail(reason="a tenant's restore as a new VM does not check the plan of the backup", raises=AssertionError)
 async def test_restore_as_a_new_vm_keeps_to_the_offered_plans(hosting: Hosting) -> None:
     hosting.run(AddPlan(name="not-offered", vcpu=4, memory_mb=64, disk_gb=2))
     backup = hosting.back_up(order(hosting, "shop", plan="not-offered"))
@@ -131,7 +130,6 @@ async def test_restore_keeps_the_disks_that_were_bought_later(hosting: Hosting) 
     assert [disk["size_gb"] for disk in (await hosting.get(f"/v1/vms/{vm}"))["disks"]] == [4, 1]
 
 
-@pytest.mark.xfail(reason="self-service also covers the VMs of a billing system", raises=AssertionError)
 async def test_tenant_does_not_resize_a_vm_that_is_sold_at_a_fixed_price(hosting: Hosting) -> None:
     vm = order(hosting, "shop", external_id="service-7")
     await attempt(hosting, vm, f"/v1/vms/{vm}/resize", plan="large")

@@ -22,6 +22,7 @@ NOT_RECORDED = {
     "event.backup.policy-incomplete.center",
     "event.vm.restore-test-postponed",
     "event.network.restored",
+    "event.vm.external-id-dropped",
     "event.cluster.recovered",
     "event.cluster.recovered.both",
     "event.cluster.recovered.center",

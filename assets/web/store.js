@@ -77,6 +77,8 @@ const LISTS_BY_TABLE = {
   project: ["vms"],
   vm_pinning: ["numa"],
   plan: ["plans"],
+  plan_content: ["plans"],
+  node_tag: ["nodes"],
   node: ["nodes", "restored"],
   node_processor: ["nodes", "protections"],
   vm_processor: ["protections"],

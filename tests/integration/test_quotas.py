@@ -36,7 +36,7 @@ def test_of_200_parallel_requests_at_the_limit_minus_one_exactly_one_succeeds(tm
         }
         assert len(node.call("GET", "/v1/vms")["items"]) == 2
         lines = {line["resource"]: line for line in node.call("GET", "/v1/customers/acme/quota")["items"]}
-        assert (lines["vcpu"]["used"], lines["vcpu"]["free"], lines["vms"]["limit"]) == (2, 0, None)
+        assert (lines["vcpu"]["used"], lines["vcpu"]["free"], lines["vms"]["limit"]) == (2, 0, 25)
         usage = node.call("GET", "/v1/usage?customer=acme&from=2020-01-01")["items"]
         assert [row["customer"] for row in usage] == ["acme", "acme"]
 

@@ -30,6 +30,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     with Node(root) as node:
         add_users(node.ready())
         node.upload_image("tiny", create_qcow2(root / "tiny.qcow2"))
+        node.call("PATCH", "/v1/portal/default-quota", {"unlimited": ["all"]})
         node.call("POST", "/v1/customers", {"name": "acme", "email": "ops@acme.example"})
         node.call("POST", "/v1/plans", {"name": "small", "vcpu": 2, "memory_mb": 512, "disk_gb": 2})
         run_operation(node, "POST", "/v1/vms", {"name": "web", "image": "tiny", "project": "acme", "plan": "small"})

@@ -30,6 +30,21 @@ function networkChoices(offers, vpcs) {
   return options.length > 0 && choices(t("network"), "network", options);
 }
 
+/** The choice of a plan, and below it that of one of its locations. */
+function planChoices(offers, options) {
+  const locationsOf = (name) => offers.plans.find((plan) => plan.name === name)?.locations ?? [];
+  const [plans, locations] = [choices(t("plan"), "plan", options), h("div", {})];
+  function showLocations() {
+    const names = locationsOf(plans.querySelector(":checked")?.value);
+    const chosen = names.find((name) => name === locations.querySelector(":checked")?.value);
+    const tiles = names.map((name) => ({ value: name, title: name }));
+    locations.replaceChildren(...(names.length ? [choices(t("location"), "location", tiles, chosen)] : []));
+  }
+  plans.addEventListener("change", showLocations);
+  showLocations();
+  return [plans, locations];
+}
+
 async function create(values) {
   const { vm } = await change("POST", "/v1/vms", values, t("create.done", values));
   go(to("vms", vm));
@@ -46,7 +61,7 @@ function createForm([offers, quota, vpcs]) {
     create,
     isFull && statusNote("attn", t("create.full"), t("create.full.say"), supportLine()),
     card({ title: t("create.system") }, imageChoices(t("image"), "image", offers.images)),
-    card({ title: t("create.size"), text: quotaLeftText(quota) }, choices(t("plan"), "plan", plans)),
+    card({ title: t("create.size"), text: quotaLeftText(quota) }, planChoices(offers, plans)),
     card(
       { title: t("create.access") },
       nameField(),

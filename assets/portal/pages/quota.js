@@ -21,13 +21,15 @@ export function usageBar(used, limit, label) {
 function quotaMeter(item) {
   const { resource, used, limit } = item;
   const values = { used: amount(resource, used), limit: amount(resource, limit), left: amount(resource, leftOf(item)) };
+  const unlimited = t(item.for_each_vm ? "quota.by-plan" : "quota.no-limit");
   const text = limit === null ? values.used : t("used-of", values);
   return h(
     "li",
     {},
     h("p", {}, h("span", {}, resourceName(resource)), h("b", {}, text)),
     limit !== null && usageBar(used, limit, text),
-    h("p", { class: "details" }, t(limit === null ? "quota.no-limit" : leftOf(item) ? "quota.left" : "quota.full", values)),
+    h("p", { class: "details" }, limit === null ? unlimited : t(leftOf(item) ? "quota.left" : "quota.full", values)),
+    limit !== null && item.for_each_vm && h("p", { class: "details" }, t("quota.by-plan")),
   );
 }
 
@@ -46,6 +48,12 @@ const needsOf = (plan, vm = null) => ({
   disk: vm ? 0 : plan.disk_gb * 2 ** 30,
 });
 
+const includedTexts = ({ addresses, snapshots, backups, scheduled_backups: isScheduled }) => [
+  addresses > 1 && t("plan.addresses", { n: number(addresses) }),
+  t("plan.restore-points", { snapshots: number(snapshots), backups: number(backups) }),
+  isScheduled && t("plan.scheduled"),
+];
+
 /** A plan as an option of `choices`, for a new VM or for `vm`. One beyond the quota says so. */
 export function planOption(plan, quota, vm = null) {
   const needs = needsOf(plan, vm);
@@ -54,19 +62,13 @@ export function planOption(plan, quota, vm = null) {
   return {
     value: plan.name,
     title: plan.name,
-    text: [sizeText(plan), plan.dedicated && t("plan.dedicated")].filter(Boolean).join(" · "),
+    text: [sizeText(plan), plan.dedicated && t("plan.dedicated"), ...includedTexts(plan.included)].filter(Boolean).join(" · "),
     obstacle: list && t("quota.exceeds", { list }),
   };
-}
-
-/** VPCs have a limit also where the quota has none. */
-async function loadQuota() {
-  const [quota, { limit }] = await Promise.all([get("/v1/quota"), get("/v1/vpcs")]);
-  return { items: quota.items.map((item) => (item.resource === "vpcs" ? { ...item, limit } : item)) };
 }
 
 export function quotaPage() {
   const draw = (quota) =>
     card({ title: t("quota.title"), text: t("quota.say") }, h("ul", { class: "meters" }, quota.items.map(quotaMeter)));
-  return [pageHead(t("place.quota")), live(loadQuota, draw)];
+  return [pageHead(t("place.quota")), live(() => get("/v1/quota"), draw)];
 }

@@ -1,5 +1,11 @@
 // English texts for the log of a node, its maintenance, and the protection of several VMs.
 export default {
+  "node-tags": "Tags…",
+  "node-tags.title": "Tags of {name}",
+  "node-tags.say": "A plan can name tags as its locations, which its customers then see. No VM is moved.",
+  "node-tags.do": "Save tags",
+  "field.node-tags": "Tags",
+  "hint.node-tags": "One per line, such as istanbul.",
   "hostnet.title": "Network devices",
   "hostnet.card": "Card",
   "hostnet.bond": "Bond",

@@ -1,5 +1,13 @@
 // English texts of the settings of the tenant portal. They are loaded with that page.
 export default {
+  "portal.contracts": "Contracts",
+  "portal-contracts": "Change rule…",
+  "portal-contracts.title": "What customers get",
+  "portal-contracts.say": "Scripts of customers that rely on more may be refused afterwards. Nothing is deleted.",
+  "portal-contracts.do": "Save",
+  "portal-contracts.said": "The rule was changed.",
+  "field.strict_contracts": "Strict contracts",
+  "hint.strict_contracts": "Customers get only what was sold or offered to them.",
   "portal.address": "Address",
   "portal.state": "State",
   "portal.on": "Enabled",

@@ -1,5 +1,11 @@
 // Turkish texts for the log of a node, its maintenance, and the protection of several VMs.
 export default {
+  "node-tags": "Etiketler…",
+  "node-tags.title": "{name} etiketleri",
+  "node-tags.say": "Bir plan, etiketleri konum olarak kullanabilir; müşteriler bu konumları görür. Hiçbir sanal makine taşınmaz.",
+  "node-tags.do": "Etiketleri kaydet",
+  "field.node-tags": "Etiketler",
+  "hint.node-tags": "Her satıra bir tane, örneğin istanbul.",
   "hostnet.title": "Ağ aygıtları",
   "hostnet.card": "Ağ kartı",
   "hostnet.bond": "Bond",

@@ -1,5 +1,13 @@
 // Turkish texts of the settings of the tenant portal. They are loaded with that page.
 export default {
+  "portal.contracts": "Sözleşmeler",
+  "portal-contracts": "Kuralı değiştir…",
+  "portal-contracts.title": "Müşterilerin alabildikleri",
+  "portal-contracts.say": "Daha fazlasını kullanan müşteri betikleri bundan sonra reddedilebilir. Hiçbir şey silinmez.",
+  "portal-contracts.do": "Kaydet",
+  "portal-contracts.said": "Kural değiştirildi.",
+  "field.strict_contracts": "Sıkı sözleşmeler",
+  "hint.strict_contracts": "Müşteriler yalnızca kendilerine satılanı ya da sunulanı alır.",
   "portal.address": "Adres",
   "portal.state": "Durum",
   "portal.on": "Etkin",

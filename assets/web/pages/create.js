@@ -159,7 +159,7 @@ const FORMS = {
     path: "/v1/vms",
     title: "vm.create.title",
     groups: ["what"],
-    folded: ["network", "guest", "boot", "pool", "devices", "place", "notes"],
+    folded: ["network", "guest", "boot", "pool", "devices", "place", "order", "notes"],
     overrides: {
       ...inGroup("what", "vcpu", "memory_mb", "disk_gb", "network", "ssh_keys"),
       ...inGroup("boot", "firmware", "secure_boot", "tpm", "start"),

@@ -22,11 +22,29 @@ const detailsCard = (vm) =>
       [t("resource.vcpu"), number(vm.vcpu)],
       [t("resource.memory"), mebibytes(vm.memory_mb)],
       [t("resource.disk"), vm.disks.map((disk) => mebibytes(disk.size_gb * 1024)).join(" + ")],
+      [t("location"), vm.location],
       [t("image"), vm.image],
       [t("project"), vm.project],
       [t("vm.created"), dateTime(vm.created_at)],
     ]),
   );
+
+/** What the plan and the order include together, and how much of it was ordered. */
+function includedCard({ included, extras }) {
+  const size = (gib) => mebibytes(gib * 1024);
+  const withExtra = (total, extra, format = number) => (extra ? t("included.extra", { total: format(total), extra: format(extra) }) : format(total));
+  return card(
+    { title: t("included") },
+    facts([
+      [t("included.addresses"), included.addresses > 1 && withExtra(included.addresses, extras.addresses)],
+      [t("resource.disk"), extras.disk_gb > 0 && withExtra(included.disk_gb, extras.disk_gb, size)],
+      [t("traffic"), included.traffic_bytes !== null && withExtra(included.traffic_bytes, extras.traffic_gb * 2 ** 30, bytes)],
+      [t("resource.snapshots"), number(included.snapshots)],
+      [t("resource.backups"), withExtra(included.backups, extras.backups)],
+      [t("included.schedule"), included.scheduled_backups && t("included.schedule.on")],
+    ]),
+  );
+}
 
 function dayTable(days) {
   const format = new Intl.DateTimeFormat(language(), { dateStyle: "medium", timeZone: "UTC" });
@@ -57,6 +75,6 @@ export const overviewTab = (id) => ({
   load: () => get(`${vmPath(id)}/traffic`),
   draw: (traffic, vm) => [
     throttledNote(traffic.throttled_mbit_s),
-    h("div", { class: "columns" }, h("div", { class: "cards" }, addressesCard(vm), trafficCard(traffic)), detailsCard(vm)),
+    h("div", { class: "columns" }, h("div", { class: "cards" }, addressesCard(vm), trafficCard(traffic)), h("div", { class: "cards" }, detailsCard(vm), includedCard(vm))),
   ],
 });

@@ -5,7 +5,7 @@ import { pagedList } from "../../components/paged_list.js";
 import { button, card, emptyState, moreMenu, row, rows } from "../../components/parts.js";
 import { time } from "../../components/time.js";
 import { get, vmPath } from "../../http.js";
-import { dateTime, t } from "../../i18n.js";
+import { dateTime, number, t } from "../../i18n.js";
 import { change, showProblem } from "../../operations.js";
 import { mayChange } from "../../permissions.js";
 import { backupRow, hasBusyBackup } from "../backups.js";
@@ -52,15 +52,19 @@ export const snapshotsTab = (id) => ({
   load: () => get(`${vmPath(id)}/snapshots`),
   draw({ items, limit }, vm) {
     if (!vm.supports_snapshots) return emptyState("images", t("snapshots.unsupported"), t("snapshots.unsupported.say"));
-    const isFull = items.length >= limit;
+    const used = items.filter((snapshot) => !snapshot.scheduled).length;
+    const isFull = used >= limit;
     const create = mayChange(vm) && !vm.operation && !isFull && button([icon("plus"), t("snapshot.create")], () => createDialog(vm), "primary");
-    if (!items.length) return emptyState("images", t("snapshots.none"), t("snapshots.say"), create);
+    if (!items.length) return emptyState("images", t("snapshots.none"), t(limit ? "snapshots.say" : "snapshots.not-included"), create);
     return card(
-      { title: t("snapshots.count", { used: items.length, limit }), text: t(isFull ? "snapshots.full" : "snapshots.say"), buttons: create },
+      { title: t("snapshots.count", { used, limit }), text: t(!limit ? "snapshots.not-included" : isFull ? "snapshots.full" : "snapshots.say"), buttons: create },
       rows(items.toReversed().map((snapshot) => snapshotRow(vm, snapshot))),
     );
   },
 });
+
+const backupsText = (offers, vm) =>
+  [t("backups.say"), offers.backups && t("backups.limit", { n: number(vm.included.backups) })].filter(Boolean).join(" ");
 
 export function backupsTab(id) {
   const list = pagedList("/v1/backups");
@@ -68,11 +72,11 @@ export function backupsTab(id) {
     load: () => Promise.all([list.load({ vm: id }), get("/v1/offers")]),
     draw([backups, offers], vm) {
       const backUp = () => change("POST", `${vmPath(vm.id)}/backups`, {}, t("backup.create.done", vm)).catch(showProblem);
-      const mayBackUp = offers.backups && mayChange(vm) && !vm.operation && !hasBusyBackup(backups);
+      const mayBackUp = offers.backups && vm.included.backups > 0 && mayChange(vm) && !vm.operation && !hasBusyBackup(backups);
       const create = mayBackUp && button([icon("plus"), t("backup.create")], backUp, "primary");
-      if (!backups.items.length) return emptyState("backups", t("backups.none"), t(offers.backups ? "backups.say" : "backups.not-offered"), create);
+      if (!backups.items.length) return emptyState("backups", t("backups.none"), offers.backups ? backupsText(offers, vm) : t("backups.not-offered"), create);
       const lines = backups.items.map((backup) => backupRow(backup, vm));
-      return card({ title: t("tab.backups"), text: t("backups.say"), buttons: create }, rows(lines), list.moreButton(backups));
+      return card({ title: t("tab.backups"), text: backupsText(offers, vm), buttons: create }, rows(lines), list.moreButton(backups));
     },
     isBusy: ([backups]) => hasBusyBackup(backups),
   };

@@ -15,7 +15,7 @@ const RULES = ["last", "hourly", "daily", "weekly", "monthly", "yearly"];
 const COUNTS = RULES.map((rule) => `keep_${rule}`);
 const FIELDS_BY_GROUP = {
   what: ["destination"],
-  selection: ["all_vms", ...SELECTORS, "center"],
+  selection: ["all_vms", ...SELECTORS, "plans", "center"],
   window: ["cron", "window", "bandwidth_mib_s", "verify", "restore_test", "enabled"],
   retention: [...COUNTS, "keep_within", "time_zone", "keep_deleted", "keep_inherited", "keep_utc_days"],
   copies: ["copy_to", "copy_keep"],
@@ -31,6 +31,7 @@ const NEW_POLICY = {
 const EMPTY_POLICY = {
   ...Object.fromEntries(SELECTORS.map((name) => [name, []])),
   ...Object.fromEntries(COUNTS.map((name) => [name, 0])),
+  plans: [],
   bandwidth_mib_s: 0,
   keep_within: "24h",
   time_zone: "UTC",
@@ -106,7 +107,7 @@ const change = (policy, choices) =>
   });
 
 function selectionText(policy) {
-  const lists = SELECTORS.filter((name) => policy[name].length);
+  const lists = [...SELECTORS, "plans"].filter((name) => policy[name]?.length);
   return [
     policy.all_vms && t("policy.all-vms"),
     ...lists.map((name) => `${t(`field.policy-${name}`)}: ${policy[name].join(", ")}`),

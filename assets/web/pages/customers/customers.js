@@ -9,7 +9,8 @@ import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
 import { dateTime, number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
-import { changeButton } from "../vm/vm_dialog.js";
+import { proposeQuota } from "../usage/quota.js";
+import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { customersTab, suspensionMarks } from "./customer_frame.js";
 import { SECTIONS } from "./customer_sections.js";
 import { customerSuspensionItem } from "./suspension_dialogs.js";
@@ -19,10 +20,26 @@ const SETTINGS = { name: "", email: "", external_id: "", self_service: false, re
 const labelled = (names) => Object.fromEntries(names.map((name) => [name, named(`customer-${name}`)]));
 const pageOf = (customer) => to("customers", customer.id);
 
-function create() {
-  const formOptions = { overrides: labelled([...Object.keys(SETTINGS), "project"]) };
-  keyedDialog("CreateCustomer", "customer-create", {}, { formOptions, done: (customer) => go(pageOf(customer)) });
+/** With self-service the dialog also shows a quota, which is set by a second request. */
+function createDialog(quota) {
+  const { preset, placeholders } = quota;
+  let typed = {};
+  keyedDialog("CreateCustomer", "customer-create", {}, {
+    extraFields: quota.schemas,
+    formOptions: { overrides: labelled([...Object.keys(SETTINGS), "project"]), preset, placeholders },
+    adjust(values) {
+      typed = values;
+      return Object.fromEntries(Object.entries(values).filter(([name]) => !(name in quota.schemas)));
+    },
+    isReady: (values) => !values.self_service || quota.isValid(typed),
+    async done(customer) {
+      if (customer.self_service) await quota.save(customer, typed).catch(showFailure);
+      go(pageOf(customer));
+    },
+  });
 }
+
+const create = () => proposeQuota().then(createDialog, showFailure);
 
 function change(customer) {
   const names = Object.keys(SETTINGS);

@@ -6,13 +6,14 @@ import { detail, line } from "../../components/lists/entry_lines.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { stateMark } from "../../components/status.js";
 import { dateTime, loadTexts, t } from "../../i18n.js";
+import { defaultQuotaSection } from "../usage/quota.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { customersTab } from "./customer_frame.js";
 import * as dialogs from "./portal_dialogs.js";
 
 await loadTexts("portal");
 
-const TABLES = ["portal", "portal_certificate", "portal_found", "center"];
+const TABLES = ["portal", "portal_certificate", "portal_found", "strict_contracts", "center"];
 
 const button = (key, open) => changeButton(t(key), "portal.change", open);
 
@@ -46,6 +47,13 @@ function settingsSection(portal) {
   );
 }
 
+const contractsSection = (portal) =>
+  factSection(
+    t("portal.contracts"),
+    button("portal-contracts", () => dialogs.changeContracts(portal)),
+    fact(t("field.strict_contracts"), t(portal.strict_contracts ? "option.on" : "option.off"), t("hint.strict_contracts")),
+  );
+
 function certificateSection(portal) {
   return factSection(
     t("portal.certificate"),
@@ -72,11 +80,11 @@ function settings() {
     error.clear();
     const centers = portal.centers.length ? [section(t("portal.centers"), portal.centers.map(centerLine))] : [];
     const parts = [addressSection(portal), ...centers, settingsSection(portal), certificateSection(portal)];
-    replaceKeepingFocus(sections, parts);
+    replaceKeepingFocus(sections, [...parts, contractsSection(portal)]);
   }
   const { end } = liveAnswer("/v1/portal", TABLES, show, error.show);
   return { element: h("div", { class: "loaded-list" }, error.box, sections), end };
 }
 
 /** The page. */
-export const portalPage = () => customersTab("portal", () => [settings()]);
+export const portalPage = () => customersTab("portal", () => [settings(), defaultQuotaSection()]);

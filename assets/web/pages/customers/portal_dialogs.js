@@ -35,6 +35,12 @@ export const disable = () => keyedDialog("DisablePortal", "portal-disable", {}, 
 export const removeCertificate = () =>
   keyedDialog("RemovePortalCertificate", "portal-certificate-rm", {}, { danger: true });
 
+export const changeContracts = (portal) =>
+  keyedDialog("ChangePortal", "portal-contracts", {}, {
+    formOptions: { only: ["strict_contracts"], overrides: { strict_contracts: { default: portal.strict_contracts } } },
+    isReady: (values) => "strict_contracts" in values,
+  });
+
 export function change(portal) {
   const present = { ...portal, trusted_proxies: portal.trusted_proxies.join(",") };
   const changedIn = (form) => TEXT_FIELDS.filter((name) => form.get(name) !== present[name]);

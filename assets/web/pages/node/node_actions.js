@@ -3,6 +3,7 @@ import { centerOf, isSingleNode, memberOf, refreshCluster } from "../../cluster_
 import { h, icon } from "../../components/dom.js";
 import { quote } from "../../components/forms/cli_and_rest.js";
 import { confirm, impactList } from "../../components/forms/dialog.js";
+import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { vmsOn } from "../../components/lists/vm_groups.js";
 import { toast } from "../../components/toast.js";
 import { headerText, newKey, send } from "../../http.js";
@@ -229,6 +230,15 @@ function setFailureDomain(node) {
   });
 }
 
+/** Set the tags by which plans name their locations. */
+const setTags = (node) =>
+  keyedDialog("SetNodeTags", "node-tags", node, {
+    fixed: { node: node.id },
+    shown: { node: node.name },
+    formOptions: { overrides: { tags: named("node-tags") }, preset: { tags: (node.tags ?? []).join("\n") } },
+    done: () => toast(t("said.saved", node)),
+  });
+
 /** Remove this node from its cluster; it becomes a cluster of its own. */
 export function leaveCluster(member) {
   const path = "/v1/membership/leave";
@@ -273,6 +283,7 @@ export function nodeActions(node) {
       member &&
       !isSingleNode() && { text: t("lead"), icon: "cluster", action: () => setLeaderPreference(node) },
     isAllowed("node.locate") && { text: t("locate"), icon: "nodes", action: () => setFailureDomain(node) },
+    isAllowed("node.locate") && { text: t("node-tags"), icon: "nodes", action: () => setTags(node) },
     isAllowed("overcommit.set") && { text: t("overcommit"), icon: "settings", action: () => overcommitMemory(node) },
     ...(member ? centerActions(member, center) : []),
   ].filter(Boolean);

@@ -135,6 +135,7 @@ export function factsSection(node) {
       "dl",
       { class: "facts pad" },
       fact(t("fact.rack"), rackLink(node)),
+      fact(t("fact.tags"), node.tags?.join(", ")),
       fact(t("fact.domain"), node.domain || h("span", { class: "muted" }, t("domain.none"))),
       fact(t("fact.overcommit"), overcommitText(node)),
       fact(t("col.address"), (node.addresses ?? []).join(", ")),

@@ -1,6 +1,6 @@
 // The quota of a customer or project: a bar for each limit, and the dialog that changes them.
 import { capacity, capacityBar } from "../../components/capacity.js";
-import { replaceKeepingFocus } from "../../components/detail_panel.js";
+import { fact, replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { errorBox } from "../../components/forms/dialog.js";
 import { smallButton } from "../../components/forms/fields.js";
@@ -8,16 +8,21 @@ import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { get } from "../../http.js";
+import { get, send } from "../../http.js";
 import { bytes, loadTexts, number, t } from "../../i18n.js";
 
 await loadTexts("usage");
 
 const GIB = 2 ** 30;
+const DEFAULT_PATH = "/v1/portal/default-quota";
+// For a customer with self-service, where the default quota has no limit. Sizes are in GiB.
+const PROPOSAL = { vms: 10, vcpu: 20, memory: 64, disk: 1024, addresses: 10 };
 const fieldOf = (resource) => ({ memory: "memory_mb", disk: "disk_gb" })[resource] ?? resource;
 const amount = (line, value) => (line.unit === "bytes" ? bytes(value) : number(value));
 const nameOf = (line) => t(`field.quota-${line.resource}`);
 const hasLimit = (line) => line.limit !== null;
+
+const usedText = (line) => (line.used ? t("quota.used", { name: nameOf(line), amount: amount(line, line.used) }) : nameOf(line));
 
 function limitBar(line) {
   const excess = line.used - line.limit;
@@ -29,15 +34,25 @@ function limitBar(line) {
   return capacity(nameOf(line), amount(line, line.used), amount(line, line.limit), bar, note);
 }
 
-/** An empty field removes its limit. */
+const byField = (lines, valueOf) => Object.fromEntries(lines.map((line) => [fieldOf(line.resource), valueOf(line)]));
+const typedLimit = (line) => line.limit / (line.unit === "bytes" ? GIB : 1);
+
+/** The request for the values of a form. An empty field removes its limit. */
+function changesOf(lines, values) {
+  const isEmpty = (line) => (values[fieldOf(line.resource)] ?? null) === null;
+  const unlimited = lines.filter((line) => hasLimit(line) && isEmpty(line)).map((line) => line.resource);
+  const filled = lines.filter((line) => !isEmpty(line));
+  return { ...byField(filled, (line) => values[fieldOf(line.resource)]), ...(unlimited.length && { unlimited }) };
+}
+
+const formOf = (lines) => ({
+  only: lines.map((line) => fieldOf(line.resource)),
+  overrides: byField(lines, (line) => named(`quota-${line.resource}`)),
+  preset: byField(lines.filter(hasLimit), typedLimit),
+  placeholders: byField(lines, () => () => t("quota.unlimited")),
+});
+
 function changeQuota(owner, name, lines) {
-  const byField = (list, valueOf) => Object.fromEntries(list.map((line) => [fieldOf(line.resource), valueOf(line)]));
-  function adjust(values) {
-    const isEmpty = (line) => (values[fieldOf(line.resource)] ?? null) === null;
-    const unlimited = lines.filter((line) => hasLimit(line) && isEmpty(line)).map((line) => line.resource);
-    const filled = lines.filter((line) => !isEmpty(line));
-    return { ...byField(filled, (line) => values[fieldOf(line.resource)]), ...(unlimited.length && { unlimited }) };
-  }
   keyedDialog(
     "SetQuota",
     "quota.change",
@@ -46,13 +61,10 @@ function changeQuota(owner, name, lines) {
       fixed: owner,
       shown: Object.fromEntries(Object.keys(owner).map((key) => [key, name])),
       formOptions: {
-        only: lines.map((line) => fieldOf(line.resource)),
-        overrides: byField(lines, (line) => named(`quota-${line.resource}`)),
-        preset: byField(lines.filter(hasLimit), (line) => line.limit / (line.unit === "bytes" ? GIB : 1)),
-        placeholders: byField(lines, () => () => t("quota.unlimited")),
+        ...formOf(lines),
         consequences: byField(lines, (line) => () => t("quota.in-use", { amount: amount(line, line.used) })),
       },
-      adjust,
+      adjust: (values) => changesOf(lines, values),
       isReady: (values) => Object.keys(values).length > 0,
       done: () => toast(t("quota.change.said", { name })),
     },
@@ -75,7 +87,7 @@ export function quotaSection(owner, name) {
   function show({ items }) {
     error.clear();
     const button = smallButton(t("quota.change"), () => changeQuota(owner, name, items), { "data-key": "quota" });
-    const others = items.filter((line) => !hasLimit(line)).map((line) => `${nameOf(line)}: ${amount(line, line.used)}`);
+    const others = items.filter((line) => !hasLimit(line)).map(usedText);
     replaceKeepingFocus(body, [
       h("div", { class: "section-head with-button" }, h("h3", {}, t("quota")), writeButton(button, "quota.change")),
       h("div", { class: "quota-bars" }, items.filter(hasLimit).map(limitBar)),
@@ -84,4 +96,48 @@ export function quotaSection(owner, name) {
   }
   const { end } = liveAnswer(pathOf(owner), ["quota"], show, error.show);
   return { element: h("div", {}, error.box, body), end };
+}
+
+/**
+ * The quota as a part of the dialog for a new customer. Resolves with {schemas, preset, placeholders, isValid(values),
+ * save(customer, values)}.
+ */
+export async function proposeQuota() {
+  const lines = (await get(DEFAULT_PATH)).items.filter((line) => line.resource in PROPOSAL);
+  const schemaOf = ({ resource, unit }) => ({
+    type: "integer",
+    minimum: 0,
+    ...(unit === "bytes" && { "x-unit": resource === "memory" ? "MiB" : "GiB" }),
+    "x-form": { label: `quota-${resource}`, hint: "quota-new", group: "quota" },
+  });
+  const isCount = (value) => value === undefined || (Number.isInteger(value) && value >= 0);
+  return {
+    schemas: byField(lines, schemaOf),
+    preset: byField(lines, (line) => (hasLimit(line) ? typedLimit(line) : PROPOSAL[line.resource])),
+    placeholders: formOf(lines).placeholders,
+    isValid: (values) => lines.every((line) => isCount(values[fieldOf(line.resource)])),
+    async save(customer, values) {
+      const changes = changesOf(lines, values);
+      if (Object.keys(changes).length) await send("PATCH", `/v1/customers/${customer.id}/quota`, changes);
+    },
+  };
+}
+
+/** The quota that new customers get. Returns {element, end()}. */
+export function defaultQuotaSection() {
+  const error = errorBox();
+  const body = h("section", { class: "section" });
+  function show({ items }) {
+    error.clear();
+    const options = { formOptions: formOf(items), adjust: (values) => changesOf(items, values) };
+    const open = () => keyedDialog("SetDefaultQuota", "quota.default", {}, options);
+    const button = writeButton(smallButton(t("quota.change"), open, { "data-key": "default-quota" }), "portal.change");
+    const limits = items.map((line) => fact(nameOf(line), hasLimit(line) ? amount(line, line.limit) : t("quota.unlimited")));
+    replaceKeepingFocus(body, [
+      h("div", { class: "section-head with-button" }, h("h3", {}, t("quota.default.title")), button),
+      h("dl", { class: "facts pad" }, limits),
+    ]);
+  }
+  const { end } = liveAnswer(DEFAULT_PATH, ["default_quota"], show, error.show);
+  return { element: h("div", { class: "loaded-list" }, error.box, body), end };
 }

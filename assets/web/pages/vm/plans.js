@@ -5,11 +5,14 @@ import { editDialog } from "../../components/forms/edit_dialog.js";
 import { storedList } from "../../components/lists/stored_list.js";
 import { toast } from "../../components/toast.js";
 import { mebibytes, number, t } from "../../i18n.js";
+import { lazyModule } from "../../lazy_modules.js";
 import { mayOpenForm } from "../../permissions.js";
 import { to } from "../../router.js";
 import { reloadSoon } from "../../store.js";
 import { changeButton, showFailure } from "./vm_dialog.js";
 import { changePlanTraffic } from "./vm_traffic.js";
+
+const orders = lazyModule("pages/usage/order.js");
 
 export const LIMITS = ["disk_iops", "disk_mib_s", "network_mbit_s"];
 
@@ -57,6 +60,21 @@ function deletePlan({ name }) {
   }).catch(showFailure);
 }
 
+/** Open the dialog for what a VM has beyond its plan. */
+export const changeOrder = (vm) => orders.load().then((module) => module.changeOrder(vm), showFailure);
+
+const changeContents = (plan) => orders.load().then((module) => module.changeContents(plan), showFailure);
+
+/** What a plan states besides its size. */
+function contentsTexts({ snapshots = null, backups = null, addresses, locations = [], backup_policies: policies = [] }) {
+  const counts = { snapshots, backups, addresses: addresses > 1 ? addresses : null };
+  const lists = { locations, policies };
+  return [
+    ...Object.entries(counts).map(([name, n]) => n !== null && t(`vm-plan.${name}`, { n: number(n) })),
+    ...Object.entries(lists).map(([name, list]) => list.length > 0 && t(`vm-plan.${name}`, { names: list.join(", ") })),
+  ];
+}
+
 function planLine(plan) {
   const disk = plan.disk_gb > 0 && t("vm-plan.disk", { gib: number(plan.disk_gb) });
   return h(
@@ -66,9 +84,12 @@ function planLine(plan) {
     h(
       "span",
       { class: "grow secondary" },
-      [sizeText(plan), disk, plan.dedicated && t("vm-plan.dedicated"), limitsText(plan)].filter(Boolean).join(" · "),
+      [sizeText(plan), disk, plan.dedicated && t("vm-plan.dedicated"), limitsText(plan), ...contentsTexts(plan)]
+        .filter(Boolean)
+        .join(" · "),
     ),
     changeButton(t("vm-set"), "plan.change", () => changePlan(plan), plan.name),
+    changeButton(t("vm-plan.contents"), "plan.change", () => changeContents(plan), plan.name),
     changeButton(t("tab.traffic"), "plan.change", () => changePlanTraffic(plan), plan.name),
     changeButton(t("delete"), "plan.change", () => deletePlan(plan), plan.name),
   );
@@ -85,15 +106,21 @@ export function plansPage() {
     emptyText: t("vm-plan.none"),
     create,
   });
+  const stack = h("div", { class: "stack" }, list.element, h("p", { class: "muted small" }, t("plans.say")));
+  const sold = orders.load().then((module) => module.orderList(), showFailure);
+  sold.then((part) => part?.element && stack.append(part.element));
   return {
     element: h(
       "div",
       { class: "page" },
       h("div", { class: "head" }, h("h1", { class: "same" }, title)),
-      h("div", { class: "stack" }, list.element, h("p", { class: "muted small" }, t("plans.say"))),
+      stack,
     ),
     crumbs: () => [[title, ""]],
     create: mayOpenForm(create.address) ? create.address : undefined,
-    end: list.end,
+    end() {
+      list.end();
+      sold.then((part) => part?.end?.());
+    },
   };
 }

@@ -10,6 +10,7 @@ import { isAllowed } from "../../permissions.js";
 import { handoverNode } from "../../replica_state.js";
 import { go, to } from "../../router.js";
 import { rowsOf } from "../../store.js";
+import { changeOrder } from "./plans.js";
 import { resetUefi } from "./uefi_reset.js";
 import * as power from "./vm_actions.js";
 import { showFailure } from "./vm_dialog.js";
@@ -159,6 +160,7 @@ function menuItems(vm, isOn) {
     [
       canMove && !isOnlyNode() && !vm.adopted && item("migrate", "right", "vm.migrate", power.migrate),
       !vm.adopted && item("clone", "copy", "vm.create", cloneVm),
+      !vm.adopted && item("order", "settings", "vm.change", changeOrder),
       !vm.adopted && item("vm-image", "images", "image.create", createImage),
       !vm.adopted && item("tab.exports", "down", "vm.export", () => go(tabAddress(vm.id, "exports"))),
     ],

@@ -108,9 +108,10 @@ def test_tenant_chooses_a_location_and_sees_the_order(chromium: Browser, node: P
 @pytest.mark.parametrize("look", LOOK_PARAMS)
 def test_pages_are_accessible(chromium: Browser, open_panel: OpenPanel, node: PortalNode, look: Look) -> None:
     page = open_panel("#/plans", look=look)
-    page.locator(".loaded-list li button").first.scroll_into_view_if_needed()
+    menu = page.locator(".loaded-list li", has_text="shop").get_by_role("button").first
+    menu.scroll_into_view_if_needed()
     faults = check(page, f"orders-{look[0]}")
-    page.locator(".loaded-list li button").first.click()
+    menu.click()
     page.get_by_role("menuitem").first.click()
     expect(page.locator("dialog [name=extra_backups]")).to_have_value("2")
     faults += check(page, f"order-dialog-{look[0]}")

@@ -124,13 +124,13 @@ def check_size(text: str) -> None:
         raise refusal(f"it has {size:,} bytes; the limit is {MAX_BYTES:,}")
 
 
-def check(text: str, *, has_separate_keys: bool = False) -> None:
+def check(text: str, *, has_separate_keys: bool = False, max_values: int | None = None) -> None:
     """Raise Invalid ``user-data-unknown`` or ``user-data-invalid`` for what cloud-init would ignore, since it says so
     only in the guest's log. ``has_separate_keys``: the VM also gets SSH keys that are not in the text."""
     check_size(text)
     if detect_subtype(text) == _MIME_MESSAGE:
         _check_mime_message(text)
-    has_known_part, budget = False, Budget()
+    has_known_part, budget = False, Budget(max_values=max_values)
     for subtype, content in _parts(text, budget):
         has_known_part = has_known_part or subtype not in ("plain", "x-not-multipart")
         if subtype == "cloud-config":

@@ -26,11 +26,20 @@ def refusal(reason: str) -> Invalid:
 
 
 class Budget:
-    """The bytes that all parts of one user-data may have together, unpacked and with their aliases expanded."""
+    """The bytes that all parts of one user-data may have together, unpacked and with their aliases expanded.
 
-    def __init__(self, max_bytes: int = MAX_BYTES) -> None:
-        self._max_bytes = max_bytes
+    ``max_values`` limits the keys and values of its YAML, since the time for reading it depends on their number.
+    """
+
+    def __init__(self, max_bytes: int = MAX_BYTES, *, max_values: int | None = None) -> None:
+        self._max_bytes, self._max_values, self._values = max_bytes, max_values, 0
         self.left_bytes = max_bytes
+
+    def count_value(self) -> None:
+        """Count a key or value. Raises Invalid ``user-data-invalid`` when there are too many."""
+        self._values += 1
+        if self._max_values is not None and self._values > self._max_values:
+            raise refusal(f"its YAML has more than {self._max_values:,} keys and values; put long lists into a script")
 
     def spend(self, size: int, when: str) -> None:
         """Count ``size`` bytes. Raises Invalid ``user-data-invalid`` when that is too much; ``when`` says why."""
@@ -72,6 +81,7 @@ def measure_yaml(events: Iterable[yaml.Event], budget: Budget) -> None:
             _check_levels(len(parents) - 1 + value.levels)
         else:
             continue
+        budget.count_value()
         anchors[value.anchor] = value
         parents[-1].size += value.size
         parents[-1].levels = max(parents[-1].levels, value.levels)

@@ -21,11 +21,11 @@ from tests.support.portal import unverified_tls
 PASSWORD = "plum river engine lamp"
 Request = tuple[str, str, Any]
 # The most that a tenant may send.
-RULES, ADDRESSES_PER_RULE, USER_DATA_BYTES, PAGE_ROWS = 100, 4, 64 * 1024, 200
+RULES, ADDRESSES_PER_RULE, YAML_KEYS, PAGE_ROWS = 100, 4, 1490, 100
 
 
 def firewalls() -> Iterator[Request]:
-    """Each differs from the one before, and has addresses in a form that has to be parsed."""
+    """Each differs from the one before, and has IPv6 addresses, which take longer."""
     for turn in itertools.count(1):
         sources = (
             ",".join(f"2001:0db8:{turn:x}:{rule:x}::{2 * n}" for n in range(ADDRESSES_PER_RULE))
@@ -36,8 +36,8 @@ def firewalls() -> Iterator[Request]:
 
 
 def new_vms() -> Iterator[Request]:
-    """A list of short entries is the most expensive YAML for its size."""
-    user_data = "#cloud-config\npackages: [" + "a," * (USER_DATA_BYTES // 2 - 20) + "a]\n"
+    """Each setting is also compared with the known ones."""
+    user_data = "#cloud-config\n" + "".join(f"setting{number}: a\n" for number in range(YAML_KEYS))
     for turn in itertools.count():
         yield "POST", "/v1/vms", {"name": f"vm{turn}", "plan": "small", "image": "tiny", "user_data": user_data}
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import re
 from collections.abc import Iterable
@@ -120,6 +121,9 @@ def parse_address(text: str) -> IpAddress:
 
 def parse_prefix(text: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
     """Parse an address or a network. Raises ValueError with the reason."""
+    if "%" not in text:
+        with contextlib.suppress(ValueError):  # finding the reason takes several times as long
+            return (ipaddress.IPv6Network if ":" in text else ipaddress.IPv4Network)(text.strip())
     try:
         parse_address(text.partition("/")[0])
         interface = ipaddress.ip_interface(text.strip())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache
 from typing import Any, Final, NamedTuple, TypeVar
@@ -32,6 +33,7 @@ from girginosvm.core.ids import normalize_id
 from girginosvm.core.registry import Registry
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator, key_reused
+from girginosvm.daemon.api.right_of_way import RightOfWay
 from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
 from girginosvm.daemon.id_prefix import find_by_id_prefix, is_too_short_to_delete
 from girginosvm.daemon.secrets import HashingLimiter, Keyring
@@ -43,6 +45,7 @@ from girginosvm.state.reader import Reader, ReaderPool, Viewpoint
 _MAX_CACHED_ROWS: Final = 200
 _STREAMED_QUERY_DEADLINE_S: Final = 120.0
 S = TypeVar("S", bound=msgspec.Struct)
+_OPERATOR_KINDS: Final = ("local", "session", "token")
 _MAX_ATTEMPTS: Final = 5
 _FIRST_RETRY_S: Final = 0.25
 # Replaces a command by what enters the log, or raises the problem that keeps it out.
@@ -117,6 +120,7 @@ class Executor:
         self._streamed_query_lock = asyncio.Lock()
         self._deduplicator: RequestDeduplicator[Result] = RequestDeduplicator()
         self.preflight_checks: dict[type[Command], PreflightCheck] = {}
+        self.right_of_way = RightOfWay()
 
     async def execute(
         self,
@@ -140,7 +144,8 @@ class Executor:
         if precondition is not None:
             access.authorize(actor, type(precondition.query).action.permission)
         sender = _Sender(actor, lambda reader: self._authorizing_rows(reader, actor))
-        return await self._execute(command, sender, idempotency_key, reason, precondition, original or command)
+        with self.right_of_way.take() if actor.kind in _OPERATOR_KINDS else contextlib.nullcontext():
+            return await self._execute(command, sender, idempotency_key, reason, precondition, original or command)
 
     async def execute_for_tenant(
         self,

@@ -22,6 +22,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.executor import fields_with, reject_nul
 from girginosvm.daemon.tenants.call import AgentAccess, Call
 from girginosvm.daemon.tenants.change_limit import ChangeLimit
+from girginosvm.daemon.tenants.read_limit import ReadLimit
 from girginosvm.daemon.tenants.session_use import SessionUseRecorder
 from girginosvm.features.access.auth.tokens import digest, invalid_token
 from girginosvm.features.tenants.tenant import credentials, session_use
@@ -53,6 +54,7 @@ class TenantApiBackend:
         self._handlers: dict[Any, TenantHandler] = {**registry.handlers(TenantAgentRequest), **handlers}
         self._is_outdated = is_outdated
         self._change_limit = ChangeLimit(agent.context.clock)
+        self._read_limit = ReadLimit(agent, agent.context.clock)
         self._session_use = SessionUseRecorder(agent.executor)
 
     async def authenticate(self, credential: Credential, *, is_use: bool = True) -> Tenant:
@@ -113,7 +115,9 @@ class TenantApiBackend:
         if isinstance(request, TenantQuery):
             query = request
             return TenantResult(
-                await self._agent.read(lambda reader: self._resolve_names(query, tenant, reader).fetch(reader, tenant))
+                await self._read_limit.read(
+                    tenant.customer, lambda reader: self._resolve_names(query, tenant, reader).fetch(reader, tenant)
+                )
             )
         if request.needs_confirmation:
             await self._agent.read(

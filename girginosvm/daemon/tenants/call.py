@@ -39,6 +39,7 @@ class AgentAccess:
     async def read(self, fetch: Callable[[Reader], T]) -> T:
         """Call ``fetch`` in one read transaction."""
         async with self.read_slots:
+            await self.executor.right_of_way.give()
             return await self._query_database(fetch)
 
 

@@ -13,7 +13,7 @@ import msgspec
 from girginosvm.core.codec import MAX_COMMAND_BYTES
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import NAME_PATTERN
-from girginosvm.core.host.address_ranges import collapse, split_into_networks
+from girginosvm.core.host.address_ranges import split_into_networks
 from girginosvm.core.host.network_types import Direction, IpProtocol, Verdict
 from girginosvm.core.host.networks import parse_prefix, parse_range
 from girginosvm.core.parsing import rule_fields
@@ -27,8 +27,6 @@ GROUP_PREFIX: Final = "group:"
 PORT_PROTOCOLS: Final = rule_fields.PORT_PROTOCOLS
 Preset = Literal["open", "web", "db", "ssh-only", "locked"]
 _MAX_ADDRESS_CHARS: Final = 65536
-# IPv6 with dots is left out, since Python and the C library write it differently.
-_PLAIN_NETWORK: Final = re.compile(r"(?:[0-9.]+|[0-9a-f:]+)(?:/[0-9]{1,3})?")
 _Addresses = Annotated[str, msgspec.Meta(max_length=_MAX_ADDRESS_CHARS)]
 
 
@@ -131,17 +129,6 @@ def count_entries(rules: Iterable[FirewallRule], *, stop_at: int = MAX_COMMAND_B
     return count
 
 
-def _is_in_stored_form(text: str) -> bool:
-    """Return whether an address or a network needs no change. This is much faster than parsing it."""
-    if not _PLAIN_NETWORK.fullmatch(text):
-        return False
-    try:
-        (network,) = collapse((text,))
-    except ValueError:
-        return False
-    return text == network.removesuffix("/128" if ":" in text else "/32")
-
-
 def _normalize_remotes(texts: list[str], max_chars: int) -> list[str]:
     """Return each address, network and name once. The limit counts the networks that ranges stand for."""
     remote, length = [], -1
@@ -156,7 +143,7 @@ def _normalize_remotes(texts: list[str], max_chars: int) -> list[str]:
 
 def _normalize_remote(text: str) -> list[str]:
     is_group = text.startswith(GROUP_PREFIX) and re.fullmatch(NAME_PATTERN, text.removeprefix(GROUP_PREFIX))
-    if is_group or text in (OWN_NETWORK, "any") or _is_in_stored_form(text):
+    if is_group or text in (OWN_NETWORK, "any"):
         return [text]
     prefixes: list[ipaddress.IPv4Network | ipaddress.IPv6Network]
     if re.match(r"[0-9a-f]*[.:][0-9a-f.:]*-", text):
@@ -170,7 +157,7 @@ def _normalize_remote(text: str) -> list[str]:
                 value=repr(text[:60]),
             )
         )
-    return [str(prefix[0] if prefix.num_addresses == 1 else prefix) for prefix in prefixes]
+    return [str(each.network_address if each.prefixlen == each.max_prefixlen else each) for each in prefixes]
 
 
 def parse_ports(text: str) -> tuple[tuple[int, int], ...]:

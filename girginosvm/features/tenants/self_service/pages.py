@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from girginosvm.core.action import ListParameters
 from girginosvm.core.fields import field
 from girginosvm.core.tenant_actions import TenantQuery
+from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import R
+
+# With strict contracts. The agent does nothing else while it makes a page.
+MAX_ROWS: Final = 100
 
 
 class PageQuery(TenantQuery, frozen=True, kw_only=True):
@@ -20,5 +24,6 @@ class PageQuery(TenantQuery, frozen=True, kw_only=True):
 
     def load(self, kind: type[R], reader: Reader, sql: str, *params: str, order: str) -> tuple[list[R], str]:
         """Return one page and the cursor of the next. ``order`` is a column, with ``-`` for descending order."""
-        column, request = order.removeprefix("-"), ListParameters(limit=self.limit, cursor=self.cursor, sort=order)
+        limit = MAX_ROWS if self.limit > MAX_ROWS and has_strict_contracts(reader) else self.limit
+        column, request = order.removeprefix("-"), ListParameters(limit=limit, cursor=self.cursor, sort=order)
         return load_page(kind, reader, sql, {column: column}, request, sql_params=params)

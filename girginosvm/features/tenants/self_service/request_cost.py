@@ -16,8 +16,10 @@ MAX_RULES: Final = 100
 MAX_ENTRIES: Final = 500
 # The highest cost beside that of the body. It leaves room in the total limit for customers who change little.
 _MAX_COST: Final = 300
-_ENTRIES_PER_COST: Final = 10
-_USER_DATA_BYTES_PER_COST: Final = 200
+_ENTRIES_PER_COST: Final = 5
+# Each key and value of YAML comes with one of these characters.
+_YAML_SEPARATORS: Final = "\n,:-?[{"
+_SEPARATORS_PER_COST: Final = 15
 
 
 def firewall_cost(rules: Sequence[FirewallRule]) -> int:
@@ -31,7 +33,9 @@ def user_data_cost(text: str) -> int:
     start = text.lstrip("\ufeff \t\r\n")
     if not start or start.startswith("#!"):
         return 0
-    return min(_MAX_COST, len(text) // _USER_DATA_BYTES_PER_COST) if start.startswith("#") else _MAX_COST
+    if not start.startswith("#"):
+        return _MAX_COST
+    return min(_MAX_COST, sum(map(text.count, _YAML_SEPARATORS)) // _SEPARATORS_PER_COST)
 
 
 def require_self_service(reader: Reader, customer: str) -> None:

@@ -64,7 +64,7 @@ class EndOwnSession(TenantCommand, frozen=True, kw_only=True):
 class ListOwnAccountEvents(TenantQuery, frozen=True, kw_only=True):
     """The newest come first. An owner gets those of all users; others get what they have done themselves."""
 
-    limit: Annotated[int, field("Maximum number of rows.", ge=1, le=200)] = 50
+    limit: Annotated[int, field("Maximum number of rows.", ge=1, le=100)] = 50
     cursor: Annotated[str, field("Continue after a page: its `next`.", max_length=4096)] = ""
 
     def fetch(self, reader: Reader, tenant: Tenant) -> AccountEvents:

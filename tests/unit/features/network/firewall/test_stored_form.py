@@ -1,4 +1,4 @@
-"""The short cuts for long lists of addresses give what parsing them gives."""
+"""How the addresses of a rule are stored, and how many entries they count as."""
 
 import ipaddress
 

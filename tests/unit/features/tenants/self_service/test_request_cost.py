@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import gzip
+import itertools
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from girginosvm.daemon.api import right_of_way
+from girginosvm.daemon.tenants import read_limit
 from girginosvm.features.access.customer.commands import ChangeCustomer
 from girginosvm.features.access.portal.commands import ChangePortal
 from girginosvm.features.network.firewall import handlers
+from girginosvm.features.tenants.self_service import pages
 from girginosvm.features.vm.vm import user_data
 from girginosvm.http import decode
+from girginosvm.http.tenants.backend import Credential
 from tests.support.self_service import Hosting
 
 FIREWALL = "/v1/vms/acme-vm/firewall"
@@ -40,6 +47,45 @@ async def test_firewall_from_before_strict_contracts_can_change_but_not_grow(new
     new_hosting.run(ChangePortal(strict_contracts=True))
     codes = [(await new_hosting.ada.send("POST", FIREWALL, rules(count, 5))).code for count in (119, 120)]
     assert codes == ["", "rules-invalid"]
+
+
+async def test_yaml_with_many_values_is_refused_only_with_strict_contracts(new_hosting: Hosting) -> None:
+    text = "#cloud-config\npackages: [" + "a," * 3000 + "a]"
+    body = NEW_VM | {"user_data": base64.b64encode(gzip.compress(text.encode())).decode()}
+    assert "more than 3,000 keys and values" in (await new_hosting.ada.send("POST", "/v1/vms", body)).text
+    new_hosting.run(ChangePortal(strict_contracts=False))
+    assert (await new_hosting.ada.send("POST", "/v1/vms", body)).status == 202
+
+
+async def test_long_list_continues_on_the_next_page(new_hosting: Hosting, monkeypatch) -> None:
+    events = (await new_hosting.get("/v1/events"))["items"]
+    monkeypatch.setattr(pages, "MAX_ROWS", len(events) - 1)
+    first = await new_hosting.get("/v1/events")
+    assert (first["items"], (await new_hosting.get(f"/v1/events?cursor={first['next']}"))["items"]) == (
+        events[:-1],
+        events[-1:],
+    )
+
+
+async def test_slow_reads_use_up_the_time_of_their_customer_only(hosting: Hosting, monkeypatch) -> None:
+    hosting.portal.ms_per_request = 0
+    monkeypatch.setattr(read_limit, "time", SimpleNamespace(thread_time=itertools.count().__next__))  # 1 s for each
+    answers = [
+        await client.send("GET", "/v1/events") for client in (hosting.ada, hosting.ada, hosting.ada, hosting.bob)
+    ]
+    assert [answer.code for answer in answers] == ["", "", "too-many", ""]
+
+
+async def test_tenant_waits_for_the_change_of_an_operator_but_not_for_long(hosting: Hosting, monkeypatch) -> None:
+    way = hosting.portal.executor.right_of_way
+    with way.take():
+        assert (await hosting.ada.send("GET", "/v1/vms")).status == 200
+    monkeypatch.setattr(right_of_way, "MAX_WAIT_S", 60)
+    with way.take():
+        reading = asyncio.create_task(hosting.portal.backend.authenticate(Credential("session", hosting.ada.session)))
+        await asyncio.sleep(0)
+        assert not reading.done()
+    assert (await reading).customer == hosting.acme
 
 
 async def test_user_data_is_not_parsed_for_a_customer_who_may_create_no_vm(hosting: Hosting, monkeypatch) -> None:

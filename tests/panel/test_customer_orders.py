@@ -38,6 +38,12 @@ def open_panel(chromium: Browser, node: PortalNode) -> Iterator[OpenPanel]:
         yield sign_in
 
 
+def failures(node: PortalNode) -> list[object]:
+    """Wait for the end of all operations, and return why some have failed."""
+    ended = node.wait_for("/v1/operations", lambda answer: all(row["state"] != "running" for row in answer["items"]))
+    return [(row["kind"], row["problem"]) for row in ended["items"] if row["state"] == "failed"]
+
+
 def test_contents_and_order_are_set_shown_and_removed(open_panel: OpenPanel, node: PortalNode) -> None:
     vm = call(node, "POST", "/v1/vms", name="web", image="alma", plan="small")["vm"]
     page = open_panel(f"#/machines/{vm}")
@@ -54,11 +60,12 @@ def test_contents_and_order_are_set_shown_and_removed(open_panel: OpenPanel, nod
     expect(page.locator("dialog [name=snapshots]")).to_have_value("0")
     submit(page, snapshots="")
     expect(plan).not_to_contain_text("Snapshots")
-    node.wait_for("/v1/operations", lambda answer: all(row["state"] != "running" for row in answer["items"]))
+    assert failures(node) == []
     line = page.locator("li", has=page.get_by_role("button", name="More for web"))
     choose(line, "Remove order")
     submit(page)
     expect(line).to_have_count(0)
+    assert (failures(node), len(call(node, "GET", "/v1/vms/web/order")["addresses"])) == ([], 1)
 
 
 def test_node_gets_tags_and_contracts_are_switched(open_panel: OpenPanel, node: PortalNode) -> None:

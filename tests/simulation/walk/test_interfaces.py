@@ -71,6 +71,24 @@ def test_stopped_vm_stays_off_and_saved_memory_does_not_bring_it_into_its_former
     run_sequence(sequence)
 
 
+@pytest.mark.parametrize("state", ["running", "stopped", "replicated"])
+def test_order_reaches_the_host_and_is_taken_back(state):
+    async def sequence(run):
+        await add_public(run)
+        await step(run, "ChangeInterface", vm="web", network="public")
+        if state != "running":
+            await step(run, "StopVm" if state == "stopped" else "PrepareVm", vm="web")
+        before = run.find_vm("web")
+        await step(run, "SetOrder", vm="web", extra_addresses=1)
+        await step(run, "SetOrder", vm="web", extra_addresses=3, extra_disk_gb=2)
+        assert (len(nic_of(run).secondary_addresses), run.find_vm("web").disk_gb) == (3, before.disk_gb + 2)
+        await step(run, "MigrateVm", vm="web")
+        await step(run, "RemoveOrder", vm="web")
+        assert (nic_of(run), run.find_vm("web").state) == (before.nics[0], before.state)
+
+    run_sequence(sequence)
+
+
 @with_destination
 async def test_addresses_and_mac_address_survive_join_restore_and_failover_and_are_not_cloned(run):
     await add_public(run)

@@ -14,12 +14,11 @@ await loadTexts("usage");
 
 const GIB = 2 ** 30;
 const EXTRAS = ["extra_addresses", "extra_disk_gb", "extra_traffic_gb", "extra_backups"];
-const COUNTS = ["snapshots", "backups"];
 const hasValues = (values) => Object.keys(values).length > 0;
 
 /** An emptied number of snapshots or backups gets its default again. */
 export function changeContents(plan) {
-  const fields = [...COUNTS, "addresses", "locations"];
+  const fields = ["snapshots", "backups", "addresses", "locations"];
   const present = (name) => (name === "locations" ? plan.locations.join("\n") : String(plan[name] ?? ""));
   function adjust(values) {
     const chosen = { snapshots: null, backups: null, locations: [], ...values, addresses: values.addresses ?? 1 };
@@ -36,7 +35,6 @@ export function changeContents(plan) {
       only: fields,
       overrides: Object.fromEntries(fields.map((name) => [name, named(`contents-${name}`)])),
       preset: Object.fromEntries(fields.map((name) => [name, present(name)])),
-      placeholders: Object.fromEntries(COUNTS.map((name) => [name, () => t("contents.default")])),
     },
     adjust,
     isReady: hasValues,

@@ -15,8 +15,10 @@ from girginosvm.state.records import Record
 
 # An interface that is unplugged for its change needs no withdrawal: without its tap, nothing answers for it.
 _PENDING: Final = """
-SELECT vm, task ->> 'number' AS number, task ->> '$.pending.type' = 'removal' AS is_removal,
-  ifnull(task ->> '$.pending.network', '') AS network, task ->> '$.pending.address' AS address,
+SELECT vm, task ->> 'number' AS number, task ->> '$.pending.type' IN ('removal', 'removals') AS is_removal,
+  ifnull(task ->> '$.pending.network', '') AS network,
+  ifnull(task ->> '$.pending.address', (SELECT group_concat(value, ' ') FROM json_each(task, '$.pending.addresses')))
+    AS address,
   ifnull(task ->> '$.pending.address6', '') AS address6
 FROM vm_task WHERE kind IN ('vm.nic-set', 'vm.nic-set-and-reset') AND task ->> 'pending' IS NOT NULL
   AND NOT task ->> 'replugs' AND (SELECT node FROM vm WHERE id = vm) = ? ORDER BY vm"""
@@ -27,12 +29,12 @@ class _PendingChange(Record, frozen=True, kw_only=True):
     number: int
     is_removal: bool
     network: str
-    address: str
+    address: str  # in a removal there may be several, separated by blanks
     address6: str
 
     def given_up(self, nic: Interface) -> frozenset[str]:
         if self.is_removal:
-            return frozenset(nic.secondary).intersection([find_lease(nic, self.address)])
+            return frozenset(nic.secondary).intersection(find_lease(nic, text) for text in self.address.split())
         if self.network not in ("", nic.network.id):
             return frozenset(nic.assigned)
         pairs = ((nic.address, self.address), (nic.address6, self.address6))

@@ -12,6 +12,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.access.quota.commands import SetCustomerQuota
 from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.network.network.leases.withdrawal import withdrawn_leases
 from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.tenants.usage.commands import SetTrafficVolume
 from girginosvm.features.vm.hardware.commands import ChangeVm
@@ -101,6 +102,12 @@ def test_reduction_releases_the_newest_addresses_and_leaves_the_disk(shop: Shop)
     shop.run(RemoveOrder(vm=vm), actor=BILLING)
     shop.finish(vm)
     assert (shop.has(vm), ListOrders().fetch(shop.engine.reader).items) == ((1, 5), [])
+
+
+def test_host_stops_using_all_released_addresses_before_they_are_free(shop: Shop) -> None:
+    vm = shop.sell(extra_addresses=3)
+    shop.run(SetOrder(vm=vm, extra_addresses=1))
+    assert list(withdrawn_leases(shop.engine.reader, NODE).values()) == [frozenset(shop.order(vm).addresses[2:])]
 
 
 def test_space_that_is_ordered_again_is_not_added_twice(shop: Shop) -> None:

@@ -126,7 +126,6 @@ def test_copy_of_an_emptied_destination_can_be_scanned_and_restored():
     run_sequence(sequence, settles=False)
 
 
-@pytest.mark.xfail(reason="a scan lists the backups of a policy as backups on request", raises=AssertionError)
 def test_backup_of_a_policy_is_not_billed_after_a_scan():
     """The removal of the destination empties the list, as a restore of the center does for the newest backups."""
 
@@ -141,5 +140,9 @@ def test_backup_of_a_policy_is_not_billed_after_a_scan():
         await scan(run, "nas")
         billed = run.cluster.engine.rows("SELECT kind FROM usage_interval WHERE until_ms = ?", OPEN_MS)
         assert (len(backups(run)), [row["kind"] for row in billed]) == (1, ["vm"])
+        assert backups(run)[0].policy == "nightly (scan)"
+        run.world.archive.repositories.clear()  # as at a second site, when the first one has deleted it
+        await scan(run, "nas")
+        assert backups(run) == []
 
     run_sequence(sequence, settles=False)

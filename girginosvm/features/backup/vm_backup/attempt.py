@@ -182,7 +182,7 @@ def _manifest(context: NodeContext, run: BackupRun, source: _Source, export: Exp
         release=__version__,
         taken_at_ms=run.started_at_ms,
         consistency=export.consistency,
-        vm=source.spec,
+        vm=replace(source.spec, policy=run.policy),
         user_data=context.decrypt(source.user_data),
     )
     return encode_manifest(manifest)

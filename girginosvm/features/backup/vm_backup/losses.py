@@ -44,7 +44,7 @@ def record_absence(tx: Tx, destination: str, backup: str) -> Outcome:
         _forget_deleted(tx, destination, backup)
     if row is None or row.destination != destination or row.deleter:
         return "unchanged"
-    if row.protected or user_of(tx, backup) or (row.policy and not _has_expired_since_archive(tx, row)):
+    if row.protected or user_of(tx, backup) or (row.follows_policy and not _has_expired_since_archive(tx, row)):
         mark_damaged(tx, (backup,), row.damage or NOT_FOUND)
         return "unchanged" if row.damage else "marked"
     deleted.hold_key(tx, row.key)
@@ -97,7 +97,7 @@ class ReportLostBackups(Command, frozen=True, kw_only=True):
             if row is None:
                 if backup in self.missing:
                     _forget_deleted(tx, self.destination, backup)
-            elif backup in self.missing and row.policy and _has_expired_since_archive(tx, row):
+            elif backup in self.missing and row.follows_policy and _has_expired_since_archive(tx, row):
                 record_absence(tx, self.destination, backup)
             elif row.destination == self.destination and not row.deleter:
                 mark_damaged(tx, (backup,), LOST_DATA)

@@ -67,6 +67,7 @@ class VmSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ``firewall`` names the security groups. ``plain_firewall`` has their rules instead, for a cluster without them.
     ``settings`` has the rows of the tables with the rule ``Save``. ``line_s`` says which line of the cluster has
     written the backup (``cluster_restore/lines.py``). These two and ``was_on`` are None in backups of release 0.3.0.
+    ``policy`` is the policy that has made the backup; only ``vm.json`` and the reports of a scan have it.
     """
 
     id: Id
@@ -98,6 +99,7 @@ class VmSpec(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     settings: Settings | None = None
     was_on: bool | None = None
     line_s: Annotated[int, msgspec.Meta(ge=0, lt=2**37)] | None = None
+    policy: Text = ""
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -114,7 +116,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _as_level_3(tx: Tx, spec: VmSpec) -> VmSpec:
-    return msgspec.structs.replace(spec, settings=None, was_on=None, line_s=None, excluded_disks=())
+    return msgspec.structs.replace(spec, settings=None, was_on=None, line_s=None, excluded_disks=(), policy="")
 
 
 @since(level=4, before=_as_level_3)

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import VmSpec
 from girginosvm.state.records import Database, Record
+
+# Follows the name of the policy of a backup that a scan has found. No policy can have such a name, so none deletes it.
+FOUND_BY_SCAN: Final = " (scan)"
 
 
 class StoredBackup(Record, frozen=True, kw_only=True, rename={"spec_json": "spec"}):
@@ -24,7 +29,7 @@ class StoredBackup(Record, frozen=True, kw_only=True, rename={"spec_json": "spec
     key: str  # ID of the recovery key that opens the repository
     snapshot: str
     node: str  # the node that has written or found it
-    policy: str  # empty if a user has requested it, or a scan has found it
+    policy: str  # empty if a user has requested it
     taken_at_ms: int
     consistency: str
     size_bytes: int  # of all disks
@@ -43,6 +48,11 @@ class StoredBackup(Record, frozen=True, kw_only=True, rename={"spec_json": "spec
     def spec(self) -> VmSpec:
         """The settings that the VM had."""
         return msgspec.json.decode(self.spec_json, type=VmSpec)
+
+    @property
+    def follows_policy(self) -> bool:
+        """Whether a policy has made it, and it has been in the list ever since."""
+        return bool(self.policy) and not self.policy.endswith(FOUND_BY_SCAN)
 
 
 class BackupRun(Record, frozen=True, kw_only=True):

@@ -17,7 +17,14 @@ from girginosvm.features.backup.destination.commands import destination_at
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.backup.vm_backup.losses import record_absence
-from girginosvm.features.backup.vm_backup.records import BackupScan, StoredBackup, find_backup, find_scan, resolve
+from girginosvm.features.backup.vm_backup.records import (
+    FOUND_BY_SCAN,
+    BackupScan,
+    StoredBackup,
+    find_backup,
+    find_scan,
+    resolve,
+)
 from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure, NodeId, insert_backup, work_ended
 from girginosvm.features.backup.vm_backup.service import NOT_FOUND, clear_damage, has_lost_its_node
 from girginosvm.features.cluster.node import service as nodes
@@ -31,6 +38,12 @@ MAX_ROWS: Final = 100  # of each kind in one report
 def _marked_so_far(tx: Tx, scan: BackupScan) -> int:
     values = scan.destination, scan.created_index
     return tx.value("SELECT marked FROM scan_result WHERE destination = ? AND scan_index = ?", values) or 0
+
+
+@since(level=4, before=lambda *_: "")
+def _found_policy(tx: Tx, backup: CompleteBackup) -> str:
+    """Without its policy, a backup would count as one on request: its customer would pay, and could delete it."""
+    return backup.spec.policy and backup.spec.policy + FOUND_BY_SCAN
 
 
 class ScanStarted(msgspec.Struct, frozen=True):
@@ -147,7 +160,7 @@ class ReportScan(Command, frozen=True, kw_only=True):
                     self._add(tx, backup)
                 return each.is_inherited
         if not listed and resolve(tx, backup.id) is None and find_deleted(tx, backup.id) is None:
-            insert_backup(tx, backup, destination=self.destination, node=self.node, policy="")
+            insert_backup(tx, backup, destination=self.destination, node=self.node, policy=_found_policy(tx, backup))
             return True
         return self._add_place(tx, backup, listed)
 
@@ -163,7 +176,8 @@ class ReportScan(Command, frozen=True, kw_only=True):
             return False
         place = msgspec.structs.replace(backup, id=places.add_place(tx, backup.id, index))
         known = {name: value for name, value in known.items() if value}  # a row that is being purged has no project
-        insert_backup(tx, place, destination=self.destination, node=self.node, policy="", **known)
+        policy = _found_policy(tx, backup)
+        insert_backup(tx, place, destination=self.destination, node=self.node, policy=policy, **known)
         return True
 
     @since(level=4)

@@ -8,6 +8,7 @@ from typing import Final
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.policy.records import RESOURCE, all_policies
 from girginosvm.features.backup.policy.status import NO_BACKUP_TAG, own_disk_policies, vm_states
+from girginosvm.features.backup.vm_backup.records import FOUND_BY_SCAN
 from girginosvm.features.monitoring.alert.lifecycle import Cause
 from girginosvm.features.monitoring.alert.rules.rule import Rule, Situation, command
 
@@ -18,7 +19,8 @@ _DELAY_S: Final = 86_400
 def _without_policy(situation: Situation) -> Iterator[Cause]:
     """A cluster that has never used a policy has other means. A disabled policy has an alert of its own."""
     policies = all_policies(situation.db)
-    if not policies and not situation.db.one("SELECT 1 FROM vm_backup WHERE policy <> '' LIMIT 1"):
+    of_own_policy = "SELECT 1 FROM vm_backup WHERE policy <> '' AND NOT instr(policy, ?) LIMIT 1"
+    if not policies and not situation.db.one(of_own_policy, (FOUND_BY_SCAN,)):
         return
     for vm in vm_states(situation.db, policies):
         if vm.state == "no-policy":

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from girginosvm.core.access import Role
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
@@ -33,6 +34,11 @@ def find_by_id_prefix(reader: Reader, resource: str, objects_sql: str, text: str
     sql = f"SELECT id, name FROM ({objects_sql}) WHERE id >= ? AND id < ? ORDER BY id LIMIT {_MAX_LISTED + 1}"
     rows = reader.all(sql, (prefix, f"{prefix}g"))
     if len(rows) > 1:
+        if reader.role is Role.BILLING:  # some of them may be the operator's
+            detail = phrase(
+                "several objects ({resource}) have IDs that begin with {prefix}", resource=resource, prefix=prefix
+            )
+            raise Conflict("id-ambiguous", detail, hint=phrase("use more characters of the ID, or the name"))
         names = ", ".join(f"{row['id']} ({row['name']})" if row["name"] else row["id"] for row in rows[:_MAX_LISTED])
         listed = phrase("{names} and more", names=names) if len(rows) > _MAX_LISTED else names
         raise Conflict(

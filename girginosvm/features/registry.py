@@ -98,6 +98,7 @@ FEATURES: Final = (
     "administration.cluster_selftest.feature",
     "backup.second_site.feature",
     "vm.order.feature",
+    "tenants.customer_end.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

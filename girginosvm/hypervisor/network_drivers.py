@@ -15,6 +15,7 @@ from girginosvm.core.host.network_types import (
     HostNetworkUsage,
     InterfaceFilter,
     ManagementEndpoints,
+    MeterSpec,
     NetworkDevice,
     ObservedBridge,
     PinViolation,
@@ -77,6 +78,11 @@ class PacketFilter(Protocol):
 
     async def pin_gateways(self, pins: tuple[GatewayPin, ...]) -> tuple[PinViolation, ...]:
         """Let exactly these pins be in force. Returns who has violated them in the last hour."""
+        ...
+
+    async def meter(self, spec: MeterSpec) -> dict[str, tuple[int, int]]:
+        """Let exactly these meters be in force. Returns the bytes that each of the ``gateway_taps`` has received and
+        sent through its gateway. Each of these numbers can begin again at 0, and outlasts its tap and this process."""
         ...
 
     def events(self) -> AsyncIterator[None]:

@@ -17,6 +17,7 @@ REQUESTS = {
         "/v1/arpguard/pins",
         {"bridge": "pub", "macs": ["02-00-00-00-00-0A"], "force": True},
     ),
+    "filter.meter": ("POST", "/v1/plans/metered/traffic", {"volume_gb": 1}),
     "routing.problem": ("POST", "/v1/vpcs", {"name": "a{n}", "cidr": "10.0.0.0/24"}),
     "routing.apply": ("POST", "/v1/networks", {"name": "b{n}", "bridge": "br{n}"}),
     "routing.existing_taps": ("POST", "/v1/networks", {"name": "f{n}", "bridge": "br{n}"}),
@@ -82,6 +83,8 @@ def test_request_completes_after_kill(nodes, point):
     method, path, body = REQUESTS[point.removeprefix("agent/").partition(":")[0]]
     body = body and {name: value.format(n=number) if isinstance(value, str) else value for name, value in body.items()}
     tap = tap_name(node.call("GET", "/v1/vms/web")["id"], 0)
+    if "meter" in point:
+        node.call("POST", "/v1/plans", {"name": "metered", "vcpu": 1, "memory_mb": 64}, key="metered")
     killed = len(node.killed)
     (node.root / "fuse").write_text(point)
     if "repair_taps" in point:

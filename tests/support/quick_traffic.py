@@ -13,7 +13,9 @@ if __name__ == "__main__":
         from girginosvm.features.tenants.usage.meter import TrafficMeter
 
         add = TrafficMeter.add
-        TrafficMeter.add = lambda meter, vm, received, sent: add(meter, vm, received << 20, sent << 20)
+        TrafficMeter.add = lambda meter, new: add(
+            meter, new._replace(received_bytes=new.received_bytes << 20, sent_bytes=new.sent_bytes << 20)
+        )
         reconciler.REPORT_INTERVAL_MS = 0
         reconciler.TrafficReconciler.resync_s = 0.5
     sys.exit(main())

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.access.customer.commands import CreateCustomer, RemoveCustomer
+from girginosvm.features.access.customer.project_commands import CreateProject
 from girginosvm.features.access.quota.commands import SetCustomerQuota, SetQuota
+from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd, EndCustomer
 from girginosvm.features.tenants.usage.commands import (
     AdjustThrottle,
     RemoveTrafficVolume,
     ReportTraffic,
     SetTrafficVolume,
 )
+from girginosvm.features.tenants.usage.traffic import Account
 from girginosvm.features.vm.hardware.disks import AddDisk
 from girginosvm.features.vm.hardware.plan_commands import AddPlan, RemovePlan
 from girginosvm.features.vm.vm.commands import DestroyVm
@@ -41,6 +44,23 @@ def record_usage(log: LogRecorder) -> None:
     settle(log, vm, "gone")
     log.run(RemovePlan(plan="metered"))
     log.run(RemoveCustomer(customer=customer))
+    if log.engine.reader.level > 3:
+        _record_end_of_customer(log)
+
+
+def _record_end_of_customer(log: LogRecorder) -> None:
+    customer = log.run(CreateCustomer(name="leaving", email="ops@leaving.example"))["id"]
+    log.run(AddPlan(name="leaving", vcpu=1, memory_mb=64, disk_gb=2))
+    log.run(SetTrafficVolume(plan="leaving", volume_gb=1, period="order"))
+    vm = create_vm(log.engine, "leaving", project="leaving", plan="leaving", node=NODE)["vm"]
+    settle(log, vm)
+    account = Account(log.engine.now_ms, customer, "leaving", "leaving")
+    log.run(ReportTraffic(node=NODE, vms=((vm, 0, GIB),), accounts=(account,)))
+    log.run(EndCustomer(customer=customer))
+    log.expect_refusal("customer-ending", CreateProject(name="late", customer=customer))
+    settle(log, vm, "gone")
+    log.run(ContinueCustomerEnd(customer=customer, node=NODE))
+    log.run(RemovePlan(plan="leaving"))
 
 
 def _adjust_speed(log: LogRecorder, vm: str) -> None:

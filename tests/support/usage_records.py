@@ -9,6 +9,7 @@ from girginosvm.features.access.customer.commands import CreateCustomer
 from girginosvm.features.access.quota.commands import SetQuota
 from girginosvm.features.access.quota.service import customer_quota
 from girginosvm.features.tenants.usage import present
+from girginosvm.features.tenants.usage.billed import as_billed
 from girginosvm.features.tenants.usage.intervals import OPEN_MS
 from girginosvm.features.tenants.usage.present import Use
 from girginosvm.state.reader import Reader
@@ -38,6 +39,7 @@ def check_usage(reader: Reader) -> None:
     assert not reader.all("SELECT * FROM usage_change")
     intervals = reader.load(Use, "SELECT * FROM usage_interval WHERE until_ms = ?", (OPEN_MS,))
     derived = [use for sql in present.QUERIES.values() for use in reader.load(Use, f"{_ALL_OBJECTS} {sql}")]
+    derived = [as_billed(reader, use) for use in derived] if reader.level > 3 else derived
     assert set(intervals) == set(derived), f"a change was not noticed: {set(intervals) ^ set(derived)}"
     sums: Counter[tuple[str, str, str]] = Counter()
     for use in intervals:
@@ -46,3 +48,9 @@ def check_usage(reader: Reader) -> None:
                 sums[*owner, resource] += amount
     stored = reader.all("SELECT * FROM quota WHERE used <> 0")
     assert {(row["customer"], row["project"], row["resource"]): row["used"] for row in stored} == +sums
+
+
+def billed_now(engine: Engine, customer: str) -> list[Use]:
+    """Return the open intervals of a customer that the lists of usage have."""
+    sql = "SELECT * FROM usage_interval WHERE customer = ? AND until_ms = ? ORDER BY object"
+    return [use for use in engine.reader.load(Use, sql, (customer, OPEN_MS)) if use.is_billed]

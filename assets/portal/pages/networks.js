@@ -16,17 +16,18 @@ function freeRange(vpcs) {
   return ranges.find((range) => vpcs.every((vpc) => vpc.cidr !== range)) ?? "";
 }
 
-const createDialog = (vpcs, offers) =>
+const createDialog = ({ items: vpcs, gateway_offered: hasGateway }, offers) =>
   formDialog({
     title: t("vpc.create.title"),
     fields: [
       nameField(),
       textField(t("vpc.range"), "cidr", { value: freeRange(vpcs) }, t("vpc.range.say")),
       projectField(offers),
-      checkbox(t("vpc.isolate"), { name: "isolated" }),
+      hasGateway ? checkbox(t("vpc.isolate"), { name: "isolated" }) : h("p", { class: "muted" }, t("vpc.no-gateway")),
     ],
     submit: t("create.do"),
-    action: (values) => change("POST", "/v1/vpcs", { ...values, isolated: "isolated" in values }, t("vpc.create.done", values)),
+    action: (values) =>
+      change("POST", "/v1/vpcs", { ...values, isolated: !hasGateway || "isolated" in values }, t("vpc.create.done", values)),
   });
 
 const deleteDialog = (vpc) =>
@@ -47,7 +48,7 @@ function vpcRow(vpc, offers) {
 
 function draw([vpcs, offers]) {
   const hasRoom = vpcs.items.length < vpcs.limit;
-  const create = mayChange() && hasRoom && button([icon("plus"), t("vpc.create")], () => createDialog(vpcs.items, offers), "primary");
+  const create = mayChange() && hasRoom && button([icon("plus"), t("vpc.create")], () => createDialog(vpcs, offers), "primary");
   if (!vpcs.items.length) return emptyState("network", t("vpcs.none"), t("vpcs.say"), create);
   const title = t("vpcs.count", { used: vpcs.items.length, limit: vpcs.limit });
   return card({ title, text: t("vpcs.next"), buttons: create }, rows(vpcs.items.map((vpc) => vpcRow(vpc, offers))));

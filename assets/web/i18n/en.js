@@ -2258,6 +2258,8 @@ export default {
   "backups.tab.deleted": "Deleted",
   "backup.copy": "copy",
   "backup.other-places": "Also at",
+  "op.customer.end": "End the customer {name}",
+  "done.customer.end": "The customer {name} was ended.",
   "op.backup.copy": "Copy backups to {name}",
   "done.backup.copy": "The backups were copied to {name}.",
   "destination-copy": "Copy backups…",

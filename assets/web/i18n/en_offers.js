@@ -55,6 +55,8 @@ export default {
   "offer.kind.network": "Network",
   "offer.kind.destination": "Backup destination",
   "offer.kind.pool": "Storage pool",
+  "offer.kind.service": "Service",
+  "offer.vpc-gateway": "Internet for VPCs",
   "offer-add": "Add offer",
   "offer-add.title": "Add an offer",
   "offer-add.say": "Tenants can read all that an offered image contains.",

@@ -2258,6 +2258,8 @@ export default {
   "backups.tab.deleted": "Silinenler",
   "backup.copy": "kopya",
   "backup.other-places": "Diğer hedefler",
+  "op.customer.end": "Müşteriyi sonlandırma: {name}",
+  "done.customer.end": "{name} müşterisi sonlandırıldı.",
   "op.backup.copy": "Yedek kopyalama: {name}",
   "done.backup.copy": "Yedekler {name} hedefine kopyalandı.",
   "destination-copy": "Yedekleri kopyala…",

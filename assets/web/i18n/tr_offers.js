@@ -55,6 +55,8 @@ export default {
   "offer.kind.network": "Ağ",
   "offer.kind.destination": "Yedekleme hedefi",
   "offer.kind.pool": "Depolama havuzu",
+  "offer.kind.service": "Hizmet",
+  "offer.vpc-gateway": "VPC'ler için internet",
   "offer-add": "Seçenek ekle",
   "offer-add.title": "Müşterilere seçenek ekle",
   "offer-add.say": "Müşteriler, sunulan bir imajın tüm içeriğini okuyabilir.",

@@ -343,6 +343,8 @@ export default {
   "title.pki-damaged": "Düğümün sertifikaları zarar görmüş",
   "title.customer-exists": "Bu adda bir müşteri zaten var",
   "title.customer-in-use": "Müşterinin hâlâ kaynakları var",
+  "title.customer-ending": "Müşteri sonlandırılıyor",
+  "title.restore-unconfirmed": "Merkezin geri yüklenmesi onaylanmadı",
   "title.customer-missing": "Müşteri bulunamadı",
   "title.external-id-taken": "Harici kimlik kullanımda",
   "title.project-default": "Varsayılan projenin müşterisi olamaz",

@@ -35,7 +35,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vm order list": ("name", "project", "extra_addresses", "extra_disk_gb", "extra_traffic_gb", "extra_backups"),
     "quota default show": ("resource", "limit"),
     "quota default set": ("resource", "limit"),
-    "plan traffic list": ("plan", "volume_bytes", "counts", "throttled_mbit_s"),
+    "plan traffic list": ("plan", "volume_bytes", "counts", "throttled_mbit_s", "period"),
     "customer list": ("name", "email", "state", "projects", "vms", "self_service", "external_id", "id"),
     "customer user list": ("email", "role", "state", "second_factor", "last_sign_in_at", "id"),
     "project list": ("name", "customer", "vms", "networks", "retained_disks", "backups", "id"),

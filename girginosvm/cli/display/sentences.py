@@ -281,6 +281,7 @@ _ACCESS: Final[dict[str, str | dict[str, str]]] = {
     "user totp reset": "The second factor of {user} was removed.",
     "user unlock": "The failed sign-ins of {user} were cleared.",
     "customer create": "The customer {name} was created[ with the project {projects}].",
+    "customer end": "The customer {name} was ended.",
     "customer quota": "The limits of {customer} were changed.",
     "customer rm": "The customer {customer} was deleted.",
     "customer set": "The customer {name} was changed.",

@@ -290,3 +290,17 @@ class ManagementEndpoints(msgspec.Struct, frozen=True):
     closes_raft: bool = False
     api_taps: tuple[str, ...] = ()
     api_ports: tuple[int, ...] = ()
+
+
+class SharedSpeed(msgspec.Struct, frozen=True):
+    """The speed that the taps of one VM have together, in each direction."""
+
+    taps: tuple[str, ...]
+    mbit_s: int
+
+
+class MeterSpec(msgspec.Struct, frozen=True):
+    """``gateway_taps`` are in VPCs with a gateway. What passes between them and that gateway is counted."""
+
+    gateway_taps: tuple[str, ...] = ()
+    speeds: tuple[SharedSpeed, ...] = ()

@@ -48,6 +48,7 @@ MESSAGES: Final = {
     "step.restoring": "writing the disks of the backup",
     "step.restore-queued": "waiting until another restore on this node has ended",
     "step.cancelling": "cancelling",
+    "step.customer-ending": "deleting what the customer has; protected objects and unreachable nodes delay this",
     "step.backup-queued": "waiting for a free worker, and until the VM is not being changed",
     "step.copy-queued": "waiting for the earlier copies to this destination",
     "step.copying-backup": "copying a backup of {name}; copied so far: {count}",

@@ -235,7 +235,7 @@ class Executor:
             """The prepared command, or the row of the request that already used this key."""
             if (recorded := _find_recorded(reader, actor, idempotency_key)) is not None:
                 return recorded
-            reader.viewpoint = viewpoint
+            reader.viewpoint, reader.role = viewpoint, actor.role
             rows = (*self._check_precondition(precondition, reader), *sender.authorizing_rows(reader))
             return _PreparedCommand(self._resolve_for(actor, command, reader), reader.log_time_ms, reader.level, rows)
 
@@ -346,6 +346,7 @@ class Executor:
 
     def _resolve_for(self, actor: Actor, request: Any, reader: Reader) -> Any:
         """Return the request with IDs in place of names, if the actor may use these objects."""
+        reader.role = actor.role
         resolved = self._resolve_names(request, reader)
         require_billing_scope(reader, resolved, actor)
         return resolved

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Mapping
 
 import msgspec
@@ -15,6 +16,7 @@ from girginosvm.core.host.network_types import (
     GatewayPin,
     InterfaceFilter,
     ManagementEndpoints,
+    MeterSpec,
     NetworkDevice,
     ObservedBridge,
     PinViolation,
@@ -38,6 +40,8 @@ class FakeFilter:
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
+        self._metered: dict[str, tuple[int, int]] = {}
+        self._metered_ms = time.monotonic_ns() // 10**6
 
     async def observe(self) -> tuple[InterfaceFilter, ...]:
         await self._state.apply_faults("filter.observe")
@@ -68,6 +72,19 @@ class FakeFilter:
             with self._state.edit("guards") as section:
                 section["pins"] = msgspec.to_builtins(pins)
         return msgspec.convert(self._state.section("guards").get("violations", ()), tuple[PinViolation, ...])
+
+    async def meter(self, spec: MeterSpec) -> dict[str, tuple[int, int]]:
+        """A part of the constant load that ``FakeUsage`` gives each tap passes its gateway."""
+        await self._state.apply_faults("filter.meter")
+        if msgspec.convert(self._state.section("guards").get("meters", {}), MeterSpec) != spec:
+            with self._state.edit("guards") as section:
+                section["meters"] = msgspec.to_builtins(spec)
+        taps, now_ms = _existing_taps(self._state) if spec.gateway_taps else (), time.monotonic_ns() // 10**6
+        elapsed_ms, self._metered_ms = now_ms - self._metered_ms, now_ms
+        for tap in (tap for tap in spec.gateway_taps if tap in taps):
+            received, sent = self._metered.get(tap, (0, 0))
+            self._metered[tap] = received + 2 * elapsed_ms, sent + 4 * elapsed_ms
+        return {tap: self._metered.get(tap, (0, 0)) for tap in spec.gateway_taps}
 
     async def events(self) -> AsyncIterator[None]:
         await asyncio.Event().wait()

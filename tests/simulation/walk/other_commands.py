@@ -32,6 +32,7 @@ LEFT_OUT = {
     "the owner of a VM changes nothing on its host; test_suspensions.py suspends customers": {
         *("customer", "SuspendCustomer", "UnsuspendCustomer"),
     },
+    "it only sends deletions, as the walk does itself; see test_customer_end.py": {"customer_end"},
     "it is DeleteDisk at a given time; see test_ownership.py": {"ExpireDisks"},
     "it changes no VM, like RemovePlan followed by AddPlan": {"ChangePlan"},
     "it only records a download": {"backup_files", "RecordExportDownload"},

@@ -55,7 +55,10 @@ function dayTable(days) {
   return h("details", {}, h("summary", {}, t("traffic.days")), h("table", { class: "figures" }, head, h("tbody", {}, days.map(line))));
 }
 
-function trafficCard({ received_bytes: received, sent_bytes: sent, included_bytes: included, counted_bytes: counted, days }) {
+const dayText = (day) => new Date(day).toLocaleDateString(language(), { timeZone: "UTC", dateStyle: "long" });
+
+function trafficCard(traffic) {
+  const { received_bytes: received, sent_bytes: sent, included_bytes: included, counted_bytes: counted, days } = traffic;
   const usedText = included !== null && t("used-of", { used: bytes(counted), limit: bytes(included) });
   return card(
     { title: t("traffic"), text: t("traffic.say") },
@@ -63,6 +66,7 @@ function trafficCard({ received_bytes: received, sent_bytes: sent, included_byte
       [t("series.received_bytes_s"), bytes(received)],
       [t("series.sent_bytes_s"), bytes(sent)],
       [t("traffic.included"), usedText ? [usedText, usageBar(counted, included, usedText)] : t("quota.no-limit")],
+      ...(traffic.included_renews ? [[t("traffic.renews"), dayText(traffic.included_renews)]] : []),
     ]),
     days.length > 0 && dayTable(days),
   );

@@ -13,6 +13,7 @@ import { proposeQuota } from "../usage/quota.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { customersTab, suspensionMarks } from "./customer_frame.js";
 import { SECTIONS } from "./customer_sections.js";
+import { endCustomer } from "./end_dialog.js";
 import { customerSuspensionItem } from "./suspension_dialogs.js";
 
 // The settings of a customer, each with the value that an empty field stands for.
@@ -66,8 +67,9 @@ function remove(customer) {
 const menuOf = (customer) =>
   moreMenu(customer.name, [
     ["customer-change", "customer.change", () => change(customer)],
-    customerSuspensionItem(customer),
+    ...(customer.state === "ending" ? [] : [customerSuspensionItem(customer)]),
     ["customer-delete", "customer.delete", () => remove(customer), true],
+    ["customer-end", "customer.delete", () => endCustomer(customer).catch(showFailure), true],
   ]);
 
 const factsOf = (customer) =>
@@ -80,7 +82,11 @@ const factsOf = (customer) =>
 const customerLine = (customer) =>
   line(
     h("a", { href: pageOf(customer) }, customer.name),
-    [...suspensionMarks(customer.state === "suspended"), customer.self_service ? tag(t("field.customer-self_service")) : []],
+    [
+      ...suspensionMarks(customer.state === "suspended"),
+      customer.state === "ending" ? tag(t("customer.ending")) : [],
+      customer.self_service ? tag(t("field.customer-self_service")) : [],
+    ],
     [factsOf(customer)],
     menuOf(customer),
   );
@@ -90,7 +96,7 @@ export const customersPage = () =>
   customersTab("", () => [
     loadedList({
       path: "/v1/customers?sort=name&limit=1000",
-      tables: ["customer", "project", "vm"],
+      tables: ["customer", "customer_end", "project", "vm"],
       title: t("place.customers"),
       lines: (rows, hasMore) => [...rows.map(customerLine), hasMore ? line(t("customers.more"), [], []) : []].flat(),
       emptyText: t("customer.none"),
@@ -103,7 +109,8 @@ function summaryOf(customer) {
   return [
     factsOf(customer),
     customer.notes ? detail(customer.notes) : [],
-    since ? statusNote("attn", since, customer.suspension_reason) : [],
+    customer.state === "ending" ? statusNote("attn", t("customer.ending"), t("customer.ending.say")) : [],
+    customer.state === "suspended" ? statusNote("attn", since, customer.suspension_reason) : [],
   ].flat();
 }
 
@@ -122,7 +129,7 @@ export function customerPage(reference) {
     body.append(...sections.map((section) => section.element));
   }
   const path = `/v1/customers/${encodeURIComponent(reference)}`;
-  const answer = liveAnswer(path, ["customer", "project", "vm"], show, (problem) => error.show(problem));
+  const answer = liveAnswer(path, ["customer", "customer_end", "project", "vm"], show, (problem) => error.show(problem));
   return {
     element: h("div", { class: "page customer" }, head, body),
     crumbs: () => [

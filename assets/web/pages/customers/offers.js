@@ -24,7 +24,7 @@ async function loadChoices() {
       .filter((row) => !row.project)
       .map(({ name }) => [`${kind}s ${name}`, `${t(`offer.kind.${kind}`)}: ${name}`]),
   );
-  return (await Promise.all(lists)).flat();
+  return [...(await Promise.all(lists)).flat(), ["services vpc-gateway", `${t("offer.kind.service")}: ${t("offer.vpc-gateway")}`]];
 }
 
 function add(choices) {
@@ -42,7 +42,7 @@ function offerLine(offer) {
   const fixed = { [`${offer.kind}s`]: [offer.name], ...(offer.customer && { customer: offer.customer }) };
   const withdraw = () => keyedDialog("RemoveOffers", "offer-rm", offer, { fixed, formOptions: { only: [] } });
   return line(
-    offer.name,
+    offer.kind === "service" ? t("offer.vpc-gateway") : offer.name,
     [tag(t(`offer.kind.${offer.kind}`))],
     [detail(offer.customer || t("offer.all-customers"))],
     changeButton(t("offer-rm"), "offer.change", withdraw, offer.name),

@@ -19,9 +19,10 @@ function periods(title, rows) {
   return h("section", { class: "section" }, head, figures(title, titles, rows.toReversed().map(cells)));
 }
 
-function volumeBar({ month, counted_bytes: counted, volume_bytes: volume }) {
-  const name = periodName(month);
-  return capacity(name, bytes(counted), bytes(volume), capacityBar(counted, volume, 1, name), t("traffic.included"));
+function volumeBar({ month, counted_bytes: counted, volume_bytes: volume, volume_from: from, volume_renews: renews }) {
+  const name = from.endsWith("-01") ? periodName(month) : t("traffic.since", { day: periodName(from) });
+  const text = t("traffic.included", { day: periodName(renews) });
+  return capacity(name, bytes(counted), bytes(volume), capacityBar(counted, volume, 1, name), text);
 }
 
 /** Show the traffic of a VM in `element`, and keep it current. Returns {end()}. */
@@ -29,8 +30,9 @@ export function showTraffic(element, id) {
   const error = errorBox();
   function show(traffic) {
     const speed = traffic.throttled_mbit_s;
+    const until = traffic.volume_renews ? t("traffic.throttled.say", { day: periodName(traffic.volume_renews) }) : "";
     const parts = [
-      speed > 0 && statusNote("attn", t("traffic.throttled", { n: number(speed) }), t("traffic.throttled.say")),
+      speed > 0 && statusNote("attn", t("traffic.throttled", { n: number(speed) }), until),
       traffic.volume_bytes !== null && volumeBar(traffic),
       traffic.months.length > 0 && periods(t("traffic.months"), traffic.months),
       traffic.days.length > 0 && periods(t("traffic.days"), traffic.days),
@@ -42,7 +44,7 @@ export function showTraffic(element, id) {
     element.replaceChildren(error.box);
     error.show(problem);
   }
-  return liveAnswer(`/v1/vms/${encodeURIComponent(id)}/traffic`, ["traffic", "traffic_volume", "vm_option"], show, fail);
+  return liveAnswer(`/v1/vms/${encodeURIComponent(id)}/traffic`, ["traffic", "traffic_volume", "vm_option", "vm_extra"], show, fail);
 }
 
 /** Open the dialog for the volume of a plan. */
@@ -71,6 +73,7 @@ export async function changeVolume({ name }) {
           volume_gb: named("traffic-volume"),
           counts: named("traffic-counts", { choices }),
           throttled_mbit_s: named("traffic-speed"),
+          period: named("traffic-period", { choices: ["month", "order"].map((value) => [value, t(`traffic.period.${value}`)]) }),
         },
       },
       done: () => toast(t("traffic.volume.said", { name })),

@@ -48,6 +48,9 @@ def require_billing_scope(db: Database, request: Request, actor: Actor) -> None:
         raise NotFound("operation-missing", phrase("the role billing sees only its own operations"))
     if (project := _changed_project(db, request)) is not None and customer_of_project(db, project) is None:
         raise Forbidden("permission-missing", phrase("the role billing can use only the projects of customers"))
+    shown = None if isinstance(request, Command) else find_project(db, getattr(request, "project", ""))
+    if shown and shown.customer is None:
+        raise NotFound("project-missing", phrase("the role billing sees only the projects of customers"))
 
 
 def _changed_project(db: Database, request: Request) -> str | None:

@@ -2,6 +2,7 @@
 
 from typing import Annotated, Final
 
+from girginosvm.core.access import Role
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.fields import field
 from girginosvm.features.access.customer.fields import CustomerRef, ProjectRef
@@ -13,7 +14,8 @@ from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 
-_CUSTOMERS: Final = """SELECT *, iif(suspended_at_ms, 'suspended', 'active') AS state,
+_CUSTOMERS: Final = """SELECT *, iif(id IN (SELECT customer FROM customer_end), 'ending',
+  iif(suspended_at_ms, 'suspended', 'active')) AS state,
   (SELECT count(*) FROM project p JOIN vm ON vm.project = p.name WHERE p.customer = customer.id) AS vms FROM customer"""
 _CUSTOMER_COLUMNS: Final = {
     **{name: name for name in ("id", "name", "email", "state", "vms", "external_id", "self_service", "notes")},
@@ -30,11 +32,12 @@ _PROJECT_COLUMNS: Final = {
 
 def describe_customer(db: Database, row: Customer) -> CustomerInfo:
     """Return a customer as the API shows it."""
+    is_ending = db.one("SELECT 1 FROM customer_end WHERE customer = ?", (row.id,))
     return CustomerInfo(
         id=row.id,
         name=row.name,
         email=row.email,
-        state="suspended" if row.is_suspended else "active",
+        state="ending" if is_ending else "suspended" if row.is_suspended else "active",
         projects=tuple(project.name for project in projects_of(db, row.id)),
         vms=db.value(f"SELECT count(*) FROM vm WHERE {OF_CUSTOMER}", (row.id,)),
         external_id=row.external_id,
@@ -116,6 +119,8 @@ class ListProjects(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Projects:
         sql, params = (f"{_PROJECTS} WHERE p.customer = ?", (self.customer,)) if self.customer else (_PROJECTS, ())
+        if reader.role is Role.BILLING and not self.customer:
+            sql += " WHERE p.customer IS NOT NULL"
         rows, cursor = load_page(Project, reader, sql, _PROJECT_COLUMNS, self, sql_params=params)
         return Projects([describe_project(reader, row) for row in rows], cursor, reader.applied_index)
 

@@ -4,7 +4,7 @@ import msgspec
 
 
 class CustomerInfo(msgspec.Struct, frozen=True, kw_only=True):
-    """``state``: `active` or `suspended`. ``projects``: their names. ``vms``: their number in all of them.
+    """``state``: `active`, `suspended` or `ending`. ``projects``: their names. ``vms``: their number in all of them.
     ``self_service``: its tenants may create and delete VMs."""
 
     id: str

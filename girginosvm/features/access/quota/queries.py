@@ -4,6 +4,7 @@ from typing import Annotated, Final, Literal
 
 import msgspec
 
+from girginosvm.core.access import Role
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import field
@@ -120,7 +121,8 @@ class ListQuotas(ListQuery, frozen=True, kw_only=True):
     """Resources without a limit are left out."""
 
     def fetch(self, reader: Reader) -> QuotaLimits:
-        rows, cursor = fetch_page(reader, _LIMITS, _COLUMNS, self)
+        sql = f"{_LIMITS} AND c.id IS NOT NULL" if reader.role is Role.BILLING else _LIMITS
+        rows, cursor = fetch_page(reader, sql, _COLUMNS, self)
         items = [
             msgspec.convert(row | {"limit": row["maximum"], "unit": unit_of(row["resource"])}, QuotaLimit)
             for row in rows

@@ -153,11 +153,16 @@ def choose_node(db: Database, backup: StoredBackup) -> str:
 
 def hold_backup(tx: Tx, backup: str, operation: str) -> None:
     """Keep a backup from being deleted, and its repository from being pruned, until an operation has ended."""
+    forget_ended_holds(tx)
+    tx.execute("INSERT OR IGNORE INTO backup_use VALUES (?, ?)", (backup, operation))
+
+
+def forget_ended_holds(tx: Tx) -> None:
+    """Delete the holds of operations that have ended. They have no effect any more."""
     tx.execute(
         "DELETE FROM backup_use WHERE NOT EXISTS "
         "(SELECT 1 FROM operation o WHERE o.id = backup_use.operation AND o.state = 'running')"
     )
-    tx.execute("INSERT OR IGNORE INTO backup_use VALUES (?, ?)", (backup, operation))
 
 
 def hold_places(tx: Tx, backup: str, operation: str) -> None:
@@ -218,6 +223,14 @@ def remove_backup(tx: Tx, backup: str) -> BackupStarted:
     else:
         started = start_deletion(tx, row)
     return started
+
+
+def end_protection(tx: Tx, backup: str) -> None:
+    """End the protection of a backup, if it has one, and log that."""
+    if tx.execute("UPDATE vm_backup SET protected = 0 WHERE id = ? AND protected", (backup,)):
+        row = get_backup(tx, backup)
+        text = event_text("vm.backup-unprotected", backup=backup, name=row.vm_name)
+        tx.event("vm.backup-unprotected", "vm", row.vm, text, backup=backup)
 
 
 def _finished_deletion(tx: Tx, row: StoredBackup) -> BackupStarted:

@@ -47,15 +47,15 @@ def log_request(tx: Tx, operation: str, kind: str, name: str) -> None:
         tx.fallback_event(f"{kind}-asked", _event_subject(request), event_text(f"{kind}-asked", name=name))
 
 
-def attribute_events(tx: Tx, operation: str) -> None:
+def attribute_events(tx: Tx, operation: str, subject: Subject | None = None) -> None:
     """Let the events of a node's report name the user who requested the operation, if they are about its object.
 
-    A user who ends the operation of another one keeps their own name.
+    ``subject`` names another object instead. A user who ends the operation of another one keeps their own name.
     """
     request = _load(tx, operation) if tx.actor.is_node else None
     if request is not None:
         requester = Requester(request.actor_id, request.actor, request.address, request.why)
-        tx.events.attribute(_event_subject(request), requester)
+        tx.events.attribute(subject or _event_subject(request), requester)
 
 
 def _load(tx: Tx, operation: str) -> _Request | None:

@@ -182,6 +182,11 @@ def record_decision(tx: Tx, row: WatchedVm, facts: FailoverFacts, decision: Deci
     )
 
 
+def forget_decisions(tx: Tx, vm: str) -> None:
+    """Take a VM that no longer exists out of the history of decisions."""
+    tx.execute("DELETE FROM ha_decision WHERE vm = ?", (vm,))
+
+
 def count_failover(tx: Tx, row: WatchedVm, policy: Policy) -> None:
     """Put a VM on hold if the failover that was just recorded is one too many."""
     count = recent_failovers(tx, row, tx.log_time_ms)

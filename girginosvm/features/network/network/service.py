@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted, field_error
-from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.network.network import expected_leases, legacy, released, reservations
@@ -404,3 +404,10 @@ def _check_free(tx: Reader | Tx, network: Network, number: ipaddress.IPv4Address
                 "{number} is already assigned to VM {taken} ({id})", number=number, taken=taken["name"], id=taken["id"]
             ),
         )
+
+
+def give_to_project(tx: Tx, network: str, project: str) -> None:
+    """Reserve a network for another project, and log that. The VMs that use it keep their interfaces."""
+    tx.execute("UPDATE network SET project = ? WHERE id = ?", (project, network))
+    name = tx.value("SELECT name FROM network WHERE id = ?", (network,))
+    tx.event("network.changed", "network", network, event_text("network.changed", name=name), project=project)

@@ -52,6 +52,19 @@ def inherit_from_vm(tx: Tx, disk: str, vm: str) -> None:
     if row is not None:
         sql = "UPDATE disk_kept SET project = ?, purge_at_ms = ? WHERE id = ?"
         tx.execute(sql, (row["project"], row["purge_at_ms"], disk))
+    _record_origin(tx, disk, vm)
+
+
+@since(level=4)
+def _record_origin(tx: Tx, disk: str, vm: str) -> None:
+    """Keep the external ID of a disk's VM for the bill. A standby node retains its copy after the VM's row is gone."""
+    external_id = tx.value(
+        "SELECT coalesce((SELECT external_id FROM vm WHERE id = ?1), "
+        "(SELECT external_id FROM usage_interval WHERE object = ?1 ORDER BY until_ms DESC LIMIT 1))",
+        (vm,),
+    )
+    if external_id:
+        tx.insert("disk_origin", disk=disk, external_id=external_id)
 
 
 @since(level=3, before=legacy.no_expired_disks)

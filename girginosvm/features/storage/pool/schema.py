@@ -126,4 +126,15 @@ CREATE INDEX vm_deletion_time ON vm_deletion (at_ms);
     ),
     # For the list of all disks, whose pages are in the order of the names of their VMs.
     SchemaChange(11, "CREATE INDEX disk_kept_vm_name ON disk_kept (vm_name, id);\n", level=3),
+    # The external ID that the VM of a retained disk had.
+    SchemaChange(
+        12,
+        """
+CREATE TABLE disk_origin (disk TEXT PRIMARY KEY, external_id TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER disk_origin_forgotten AFTER DELETE ON disk_kept BEGIN
+  DELETE FROM disk_origin WHERE disk = old.id;
+END;
+""",
+        level=4,
+    ),
 )

@@ -29,7 +29,7 @@ from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
 from girginosvm.features.network.network.vpc import CreateVpc, RemoveVpc
 from girginosvm.features.tenants.self_service import limits, ownership, sold
 from girginosvm.features.tenants.self_service.errors import provider_only
-from girginosvm.features.tenants.self_service.offer_service import OfferKind, is_offered
+from girginosvm.features.tenants.self_service.offer_service import OfferKind, is_offered, offers_gateways
 from girginosvm.features.tenants.tenant.credentials import read_only_error
 from girginosvm.features.tenants.tenant.second_factor_commands import CountTenantCode
 from girginosvm.features.tenants.tenant.session_commands import OpenTenantSession
@@ -221,6 +221,10 @@ def _check_restore(tx: Tx, customer: Customer, command: RestoreBackup) -> None:
 
 def _check_new_vpc(tx: Tx, customer: Customer, command: CreateVpc) -> None:
     _require_project(tx, customer, command.project)
+    if not (command.isolated or offers_gateways(tx, customer.id)):
+        raise Forbidden(
+            "provider-only", phrase("your provider offers only VPCs without internet; create an isolated one")
+        )
     limit = limits.vpc_limit(tx, customer.id)
     if len(ownership.vpcs_of(tx, customer.id)) >= limit:
         raise ResourceExhausted("quota-exceeded", phrase("you can have {limit} VPCs; delete one first", limit=limit))

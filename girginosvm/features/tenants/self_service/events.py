@@ -39,12 +39,13 @@ UNCHANGED_KINDS: Final = (
     "vm.stop-asked",
     "vm.suspended",
     "vm.throttled",
+    "vm.traffic-low",
     "vm.unsuspended",
     "vm.unthrottled",
 )
 SHOWN_VALUES: Final = frozenset(
     ("name", "address", "backup", "host", "image", "mac", "mbit_s", "number", "numbers", "size", "snapshot", "user")
-)
+) | frozenset(("used", "volume", "renews"))
 # The operators' texts of these kinds have a reason of the host, a destination or a setting that tenants do not know.
 _OWN_TEXTS: Final = {
     "vm.backed-up": phrase("VM {name} was backed up", name=""),

@@ -66,12 +66,14 @@ async def _show_traffic(call: TenantCall, request: ShowOwnTraffic) -> Traffic:
         received_bytes=traffic.received_bytes,
         sent_bytes=traffic.sent_bytes,
         included_bytes=traffic.volume_bytes,
+        included_from=traffic.volume_from,
+        included_renews=traffic.volume_renews,
         counted_bytes=traffic.counted_bytes,
         throttled_mbit_s=traffic.throttled_mbit_s,
         days=[
             TrafficDay(day.period, day.received_bytes, day.sent_bytes)
             for day in traffic.days
-            if day.period.startswith(traffic.month)
+            if day.period >= min(traffic.month, traffic.volume_from or traffic.month)
         ],
     )
 

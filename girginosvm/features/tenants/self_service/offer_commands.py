@@ -13,7 +13,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import get_customer
 from girginosvm.features.network.network.records import get_network
 from girginosvm.features.storage.image.ownership import require_usable_by
-from girginosvm.features.tenants.self_service.offer_service import KINDS, OfferKind, name_of
+from girginosvm.features.tenants.self_service.offer_service import KINDS, OfferKind, Service, name_of
 from girginosvm.state.tx import Tx
 
 _MAX_OBJECTS: Final = 200
@@ -34,11 +34,17 @@ class _OfferCommand(Command, frozen=True, kw_only=True):
     pools: Annotated[
         _Names, field("The storage pool for tenants' new VMs.", resource="pool", flag="pool", separated=True)
     ] = ()
+    services: Annotated[
+        tuple[Service, ...],
+        field("vpc-gateway: tenants' VPCs may lead to the internet.", flag="service", max_length=1, since=2),
+    ] = ()
     customer: Annotated[str, field("The customer; empty: all customers.", resource="customer", max_length=63)] = ""
 
     def validate(self) -> None:
         if not any(getattr(self, f"{kind}s") for kind in KINDS):
-            raise Invalid("body-invalid", phrase("name at least one plan, image, network, destination or pool"))
+            raise Invalid(
+                "body-invalid", phrase("name at least one plan, image, network, destination, pool or service")
+            )
 
     def objects(self, tx: Tx) -> Iterator[tuple[OfferKind, str, str]]:
         """Yield kind, ID and name of each object. Raises NotFound if one was deleted meanwhile."""
@@ -62,10 +68,10 @@ class _OfferCommand(Command, frozen=True, kw_only=True):
     "POST /v1/offers",
     cli="offer add",
     permission="offer.change",
-    summary="Let tenants choose plans, images, networks, a backup destination or a pool",
+    summary="Let tenants choose plans, images, networks, a backup destination, a pool or a service",
     audit="add offers",
     response=dict[str, int],
-    levels=(3,),
+    levels=(3, 4),
     examples=(
         "girginosvm offer add --plan small,large --image almalinux-10 --network pub-eu",
         "girginosvm offer add --destination s3-prod --pool fast --customer acme",
@@ -98,7 +104,7 @@ class AddOffers(_OfferCommand, frozen=True, kw_only=True):
     summary="Withdraw offers",
     audit="withdraw offers",
     response=dict[str, int],
-    levels=(3,),
+    levels=(3, 4),
     examples=("girginosvm offer rm --image debian-12",),
 )
 class RemoveOffers(_OfferCommand, frozen=True, kw_only=True):

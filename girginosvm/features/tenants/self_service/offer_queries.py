@@ -20,7 +20,7 @@ WHERE ?1 = '' OR offer.customer IN ('', ?1)"""
 
 
 class Offer(msgspec.Struct, frozen=True, kw_only=True):
-    """A plan, image, network, backup destination or pool for tenants. ``customer`` is empty for all customers."""
+    """A plan, image, network, backup destination, pool or service. ``customer`` is empty for all customers."""
 
     id: str
     kind: OfferKind

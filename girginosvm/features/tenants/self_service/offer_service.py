@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from typing import Final, Literal, get_args
 
+from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.state.records import Database
 
-# Each kind is also the name of the table of its objects. The ID of a plan is its name.
-OfferKind = Literal["plan", "image", "network", "destination", "pool"]
+# Each kind is also the name of the table of its objects. The ID of a plan is its name. Services have no table.
+OfferKind = Literal["plan", "image", "network", "destination", "pool", "service"]
+Service = Literal["vpc-gateway"]
 KINDS: Final[tuple[OfferKind, ...]] = get_args(OfferKind)
 
 
@@ -25,5 +27,12 @@ def is_offered(db: Database, kind: OfferKind, object_id: str, customer: str) -> 
 
 def name_of(db: Database, kind: OfferKind, object_id: str) -> str | None:
     """Return the name of an object that can be offered, or None if it does not exist."""
+    if kind == "service":
+        return object_id
     name: str | None = db.value(f"SELECT name FROM {kind} WHERE {'name' if kind == 'plan' else 'id'} = ?", (object_id,))
     return name
+
+
+def offers_gateways(db: Database, customer: str) -> bool:
+    """Return whether the tenants of this customer may create VPCs with a way to the internet."""
+    return not has_strict_contracts(db) or is_offered(db, "service", "vpc-gateway", customer)

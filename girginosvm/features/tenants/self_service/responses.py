@@ -222,10 +222,11 @@ class Vpc(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Vpcs(msgspec.Struct, frozen=True):
-    """The VPCs of the customer, by name, and how many it may have."""
+    """The VPCs of the customer, by name, and how many it may have. New ones need ``gateway_offered`` or `isolated`."""
 
     items: list[Vpc]
     limit: int
+    gateway_offered: bool
 
 
 class ReverseName(msgspec.Struct, frozen=True):
@@ -307,12 +308,15 @@ class TrafficDay(msgspec.Struct, frozen=True):
 
 class Traffic(msgspec.Struct, frozen=True, kw_only=True):
     """The bytes of a VM in the present month (UTC). ``included_bytes``: the volume of its plan; null: no limit.
-    ``counted_bytes``: the part that counts towards it. ``throttled_mbit_s``: its speed beyond that; 0: not limited."""
+    ``counted_bytes``: the part that counts towards it. ``throttled_mbit_s``: its speed beyond that; 0: not limited.
+    The volume applies from the day ``included_from`` to the day before ``included_renews``."""
 
     month: str
     received_bytes: int
     sent_bytes: int
     included_bytes: int | None
+    included_from: str | None
+    included_renews: str | None
     counted_bytes: int
     throttled_mbit_s: int
     days: list[TrafficDay]

@@ -1,5 +1,6 @@
 """Commands that set the monthly traffic of plans, and the reports of nodes about traffic."""
 
+from itertools import chain, repeat
 from typing import Annotated, Final
 
 import msgspec
@@ -31,12 +32,12 @@ _Bytes = Annotated[int, msgspec.Meta(ge=0, le=2**50)]
     summary="Set the monthly traffic that a plan includes",
     audit="set the traffic of plan {plan}",
     response=traffic.TrafficVolume,
-    levels=(3,),
+    levels=(3, 4),
     examples=("girginosvm plan traffic set small --volume 2TiB --throttled-mbit-s 10",),
 )
 class SetTrafficVolume(Command, frozen=True, kw_only=True):
     """It applies to each VM of the plan, also to existing ones. A VM that has exceeded it is slowed down until the
-    month ends in UTC. Traffic in VPCs does not count."""
+    month ends in UTC. Traffic inside a VPC does not count; that through its gateway does."""
 
     plan: PlanRef
     volume_gb: Annotated[int, field("Traffic for each VM and month.", ge=1, le=2**26, flag="volume", unit="GiB")]
@@ -44,6 +45,9 @@ class SetTrafficVolume(Command, frozen=True, kw_only=True):
     throttled_mbit_s: Annotated[
         int, field("Mbit per second beyond the volume; 0: the speed stays the same.", ge=0, le=30_000)
     ] = 0
+    period: Annotated[
+        traffic.Period, field("When a month begins: on the first, or on the day of the VM's order.", since=2)
+    ] = "month"
 
     def apply(self, tx: Tx) -> traffic.TrafficVolume:
         volume = traffic.TrafficVolume(
@@ -51,9 +55,10 @@ class SetTrafficVolume(Command, frozen=True, kw_only=True):
             volume_bytes=self.volume_gb * GIB,
             counts=self.counts,
             throttled_mbit_s=self.throttled_mbit_s,
+            period=self.period,
         )
         tx.execute("DELETE FROM traffic_volume WHERE plan = ?", (self.plan,))
-        tx.insert("traffic_volume", created_index=tx.index, **msgspec.structs.asdict(volume))
+        tx.insert("traffic_volume", created_index=tx.index, **msgspec.to_builtins(volume))  # without defaults
         text = event_text("plan.traffic-set", name=self.plan, volume=format_size(volume.volume_bytes))
         tx.event("plan.traffic-set", "plan", self.plan, text, counts=self.counts, mbit_s=self.throttled_mbit_s)
         return volume
@@ -86,7 +91,7 @@ class RemoveTrafficVolume(Command, frozen=True, kw_only=True):
     summary="Report the traffic of VMs",
     audit="report the traffic of VMs on node {node}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class ReportTraffic(Command, frozen=True, kw_only=True):
     """The bytes are those since the node's last report. A VM may have moved away or been deleted meanwhile."""
@@ -96,11 +101,20 @@ class ReportTraffic(Command, frozen=True, kw_only=True):
         tuple[tuple[Annotated[str, msgspec.Meta(max_length=64)], _Bytes, _Bytes], ...],
         field("The ID of each VM, and the bytes that it has received and sent.", max_length=MAX_VMS_IN_REPORT),
     ]
+    accounts: Annotated[
+        tuple[traffic.Account | None, ...],
+        field(
+            "For each of them: the day, owner and plan when they were counted.", max_length=MAX_VMS_IN_REPORT, since=2
+        ),
+    ] = ()
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        for vm, received_bytes, sent_bytes in self.vms:
-            traffic.add_traffic(tx, vm, received_bytes, sent_bytes)
+        for (vm, received_bytes, sent_bytes), account in zip(
+            self.vms, chain(self.accounts, repeat(None)), strict=False
+        ):
+            traffic.add_traffic(tx, vm, received_bytes, sent_bytes, account)
+            traffic.warn_of_volume(tx, vm)
         traffic.tidy(tx, limit=MAX_VMS_IN_REPORT)
         return {"node": self.node}
 

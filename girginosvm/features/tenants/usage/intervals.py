@@ -10,12 +10,13 @@ import msgspec
 from girginosvm.core.action import Command
 from girginosvm.features.access.quota import service as quotas
 from girginosvm.features.access.quota.records import Owner, Resource
-from girginosvm.features.tenants.usage import admission
-from girginosvm.features.tenants.usage.present import Use, use_of_changed
+from girginosvm.features.tenants.usage import admission, present
+from girginosvm.features.tenants.usage.billed import use_of_changed
+from girginosvm.features.tenants.usage.present import Use
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-OPEN_MS: Final = 253_402_300_800_000  # the end of an interval that has not ended
+OPEN_MS: Final = present.OPEN_MS
 DAY_MS: Final = 86_400_000
 RETENTION_MS: Final = 400 * DAY_MS
 

@@ -6,6 +6,7 @@ from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
 from girginosvm.core.host.vm_types import Counters
+from girginosvm.features.tenants.usage.traffic import Account
 
 _FORGET_AFTER_MS: Final = 3_600_000
 
@@ -14,6 +15,16 @@ class _Reading(NamedTuple):
     received_bytes: int
     sent_bytes: int
     at_ms: int
+    account: Account | None
+
+
+class Traffic(NamedTuple):
+    """Bytes that wait for a report. ``account`` is None if the VM was not billed when they were counted."""
+
+    vm: str
+    received_bytes: int
+    sent_bytes: int
+    account: Account | None
 
 
 class TrafficMeter:
@@ -25,30 +36,39 @@ class TrafficMeter:
 
     def __init__(self) -> None:
         self._last: dict[tuple[str, str], _Reading] = {}
-        self._unreported: dict[str, tuple[int, int]] = {}
+        self._unreported: dict[tuple[str, Account | None], tuple[int, int]] = {}
 
-    def observe(self, counters: Mapping[str, Counters], free_taps: Container[str], now_ms: int) -> None:
+    def observe(
+        self, counters: Mapping[str, Counters], free_taps: Container[str], now_ms: int, accounts: Mapping[str, Account]
+    ) -> None:
         """Add what has passed the interfaces since their last reading, except for those in ``free_taps``.
 
+        The bytes go to the account of that earlier reading; to none if the VM has got another customer in between.
         A VM may be missing in a reading while it runs, so its last reading stays for a while.
         """
         self._last = {key: last for key, last in self._last.items() if now_ms - last.at_ms < _FORGET_AFTER_MS}
         for vm, values in counters.items():
+            account = accounts.get(vm)
             for tap, received, sent in values.interfaces:
-                last, self._last[vm, tap] = self._last.get((vm, tap)), _Reading(received, sent, now_ms)
-                if last is None or tap in free_taps:
+                last, self._last[vm, tap] = self._last.get((vm, tap)), _Reading(received, sent, now_ms, account)
+                if last is None or tap in free_taps or _has_changed_hands(last.account, account):
                     continue
                 if received < last.received_bytes or sent < last.sent_bytes:  # the VM was started again
-                    self.add(vm, received, sent)
+                    self.add(Traffic(vm, received, sent, last.account))
                 else:
-                    self.add(vm, received - last.received_bytes, sent - last.sent_bytes)
+                    self.add(Traffic(vm, received - last.received_bytes, sent - last.sent_bytes, last.account))
 
-    def add(self, vm: str, received_bytes: int, sent_bytes: int) -> None:
+    def add(self, traffic: Traffic) -> None:
         """Add bytes to those that wait for a report."""
-        if received_bytes or sent_bytes:
-            received, sent = self._unreported.get(vm, (0, 0))
-            self._unreported[vm] = (received + received_bytes, sent + sent_bytes)
+        if traffic.received_bytes or traffic.sent_bytes:
+            key = traffic.vm, traffic.account
+            received, sent = self._unreported.get(key, (0, 0))
+            self._unreported[key] = (received + traffic.received_bytes, sent + traffic.sent_bytes)
 
-    def take(self, limit: int) -> tuple[tuple[str, int, int], ...]:
-        """Remove and return the ID and the received and sent bytes of at most ``limit`` VMs."""
-        return tuple((vm, *self._unreported.pop(vm)) for vm in list(self._unreported)[:limit])
+    def take(self, limit: int) -> tuple[Traffic, ...]:
+        """Remove and return at most ``limit`` sums, each of one VM and account."""
+        return tuple(Traffic(key[0], *self._unreported.pop(key), key[1]) for key in list(self._unreported)[:limit])
+
+
+def _has_changed_hands(before: Account | None, now: Account | None) -> bool:
+    return before is not None and now is not None and before.customer != now.customer

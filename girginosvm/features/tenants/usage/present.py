@@ -2,6 +2,8 @@
 
 Work that has been requested counts from the request on. Otherwise many requests could pass a quota before the first one
 is done. A table that these queries read needs triggers in ``schema.py``.
+
+What a customer cannot use or end still counts for its quota, but is not billed: its kind begins with ``UNBILLED``.
 """
 
 from __future__ import annotations
@@ -12,12 +14,15 @@ from girginosvm.features.access.quota.records import Resource
 from girginosvm.state.records import Database, Record
 
 Kind = Literal["vm", "disk", "backup", "vpc"]
+UNBILLED: Final = "unbilled "
+IS_BILLED: Final = f"kind NOT GLOB '{UNBILLED}*'"
+OPEN_MS: Final = 253_402_300_800_000  # the end of an interval that has not ended
 
 
 class Use(Record, frozen=True, kw_only=True):
     """What one object uses, and whom it belongs to. ``name`` is that of its VM, or of the VPC."""
 
-    kind: Kind
+    kind: str  # a ``Kind``, perhaps after ``UNBILLED``
     object: str
     name: str
     project: str
@@ -33,17 +38,23 @@ class Use(Record, frozen=True, kw_only=True):
     snapshot_bytes: int = 0
     backup_bytes: int = 0
 
+    @property
+    def is_billed(self) -> bool:
+        """Whether the lists of usage have it."""
+        return not self.kind.startswith(UNBILLED)
+
     def amounts(self) -> dict[Resource, int]:
         """Return what counts towards the quotas."""
+        kind = self.kind.removeprefix(UNBILLED)
         return {
-            "vms": int(self.kind == "vm"),
+            "vms": int(kind == "vm"),
             "vcpu": self.vcpu,
             "memory": self.memory_bytes,
             "disk": self.disk_bytes + self.snapshot_bytes,
             "addresses": self.addresses,
             "snapshots": self.snapshots,
-            "backups": int(self.kind == "backup"),
-            "vpcs": int(self.kind == "vpc"),
+            "backups": int(kind == "backup"),
+            "vpcs": int(kind == "vpc"),
         }
 
 
@@ -107,7 +118,7 @@ QUERIES: Final = {
 }
 
 
-def use_of_changed(db: Database) -> dict[str, Use]:
+def measure_changed(db: Database) -> dict[str, Use]:
     """Return the use of the objects in ``usage_change``, by their IDs. One that no longer counts is left out."""
     kinds = db.column("SELECT DISTINCT kind FROM usage_change ORDER BY kind")
     return {use.object: use for kind in kinds for use in db.load(Use, QUERIES[kind])}

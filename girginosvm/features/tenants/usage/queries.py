@@ -14,6 +14,7 @@ from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.usage import traffic
 from girginosvm.features.tenants.usage.intervals import DAY_MS
 from girginosvm.features.tenants.usage.periods import Period, parse_period, present_time_ms
+from girginosvm.features.tenants.usage.present import IS_BILLED
 from girginosvm.features.tenants.usage.responses import (
     TrafficVolumes,
     UsageInterval,
@@ -50,7 +51,8 @@ _CUSTOMER: Final = """u.customer AS customer_id,
 # The parameters are the beginning and the end of the period, and the owner.
 _INTERVALS: Final = f"""SELECT object || '/' || from_ms AS id, from_ms AS created_index, kind, object, name,
   external_id, project, plan, {_CUSTOMER}, {", ".join(_SIZE_FIELDS)}, backup_bytes, max(from_ms, ?1) AS since_ms,
-  min(until_ms, ?2) AS end_ms FROM usage_interval u WHERE until_ms > ?1 AND from_ms < ?2 AND ?1 < ?2 AND {{owner}}"""
+  min(until_ms, ?2) AS end_ms FROM usage_interval u WHERE until_ms > ?1 AND from_ms < ?2 AND ?1 < ?2
+  AND {IS_BILLED} AND {{owner}}"""
 _SUMS: Final = ", ".join(f"round(total({amount} * ms) / {_HOUR_MS}, 4) AS {name}" for name, amount in _HOURS.items())
 _AMOUNTS: Final = "running, vcpu, memory_bytes, disk_bytes, addresses, snapshot_bytes, backup_bytes"
 # Kind, name and external ID are the last ones that the object had with that customer.
@@ -61,12 +63,12 @@ _TOTALS: Final = f"""SELECT u.object || '/' || u.customer || '/' || u.project ||
     sum(received_bytes) AS received_bytes, sum(sent_bytes) AS sent_bytes FROM (
     SELECT object, customer, project, plan, from_ms AS first_ms, min(until_ms, ?2) - max(from_ms, ?1) AS ms, {_AMOUNTS},
       0 AS received_bytes, 0 AS sent_bytes
-    FROM usage_interval u WHERE until_ms > ?1 AND from_ms < ?2 AND ?1 < ?2 AND {{owner}}
+    FROM usage_interval u WHERE until_ms > ?1 AND from_ms < ?2 AND ?1 < ?2 AND {IS_BILLED} AND {{owner}}
     UNION ALL SELECT vm, customer, project, plan, from_ms + {DAY_MS}, 0, 0, 0, 0, 0, 0, 0, 0, received_bytes,
       sent_bytes FROM traffic u WHERE is_month IN (0, 1) AND from_ms >= ?1 AND from_ms < ?2 AND {{owner}}
   ) GROUP BY object, customer, project, plan) u
   JOIN usage_interval last ON last.object = u.object AND last.until_ms =
-    (SELECT max(until_ms) FROM usage_interval WHERE object = u.object AND +customer = u.customer)"""
+    (SELECT max(until_ms) FROM usage_interval WHERE object = u.object AND +customer = u.customer AND {IS_BILLED})"""
 
 
 class _UsageQuery(ListQuery, frozen=True, kw_only=True, rename={"start": "from", "end": "to"}):
@@ -144,7 +146,7 @@ class ListUsageIntervals(_UsageQuery, frozen=True, kw_only=True):
     examples=("girginosvm vm traffic web01",),
 )
 class ShowTraffic(Query, frozen=True, kw_only=True):
-    """Nodes report it every 15 minutes. Traffic in VPCs does not count. Days and months are those of UTC."""
+    """Nodes report it every 15 minutes. Traffic inside a VPC does not count. Days and months are those of UTC."""
 
     etag_rows = (("traffic", "vm"), ("vm_option", "vm"))
 
@@ -165,7 +167,7 @@ class ListTrafficVolumes(ListQuery, frozen=True, kw_only=True):
     """Plans with unlimited traffic are left out."""
 
     def fetch(self, reader: Reader) -> TrafficVolumes:
-        columns = {name: name for name in traffic.TrafficVolume.__struct_fields__}
+        columns = {name: name for name in traffic.TrafficVolume.__struct_fields__ if name != "period"}
         rows, cursor = load_page(
             traffic.TrafficVolume, reader, "SELECT plan AS id, * FROM traffic_volume", columns, self
         )

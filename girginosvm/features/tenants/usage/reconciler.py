@@ -12,14 +12,13 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.large_inputs import compute
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.tenants.usage.commands import MAX_VMS_IN_REPORT, AdjustThrottle, ReportTraffic
+from girginosvm.features.tenants.usage.interfaces import Metering, load_metering, with_gateways
 from girginosvm.features.tenants.usage.meter import TrafficMeter
 from girginosvm.features.tenants.usage.traffic import due_speed_mbit_s
 from girginosvm.features.vm.vm.options import decode_options
 from girginosvm.state.reader import Reader
 
 REPORT_INTERVAL_MS: Final = 15 * 60_000
-_VPC_TAPS: Final = """SELECT tap FROM vm CROSS JOIN vm_nic ON vm_nic.vm = vm.id
-  JOIN network ON network.id = vm_nic.network WHERE vm.node = ? AND network.kind = 'vpc'"""
 # The idle VMs of a node whose plan has a volume, or that are slowed down.
 _METERED_VMS: Final = f"""SELECT id, options FROM vm CROSS JOIN vm_option ON vm_option.vm = vm.id
   WHERE node = ? AND doomed = '' AND id NOT IN ({activity.vms_with(activity.TASK)})
@@ -30,7 +29,7 @@ class TrafficReconciler:
     """Reads the counters twice a minute, since they are lost when a VM stops or moves, and reports every 15 minutes."""
 
     name = "usage"
-    watched_tables = ("traffic_volume",)
+    watched_tables = ("traffic_volume", "vm_extra")
     resync_s = 30.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -41,13 +40,16 @@ class TrafficReconciler:
 
     async def reconcile(self, queue: WorkQueue) -> None:
         """Read the counters, report if it is time, and adjust the speeds."""
-        free_taps = await self._context.read(self._free_taps)
-        if free_taps is None:
+        metering = await self._context.read(self._metering)
+        if metering is None:
             return
-        now_ms = self._context.clock.monotonic_ms()
+        now_ms, at_gateways = self._context.clock.monotonic_ms(), {}
+        with queue.isolate("gateways"):
+            at_gateways = await self._context.host.filter.meter(metering.spec)
         with queue.isolate("counters"):
-            counters = await self._context.host.usage.read()
-            await compute(len(counters), partial(self._meter.observe, counters, free_taps, now_ms))
+            counters = with_gateways(await self._context.host.usage.read(), metering.vpc_taps, at_gateways)
+            observe = partial(self._meter.observe, counters, metering.vpc_taps, now_ms, metering.accounts)
+            await compute(len(counters), observe)
         if now_ms - self._reported_ms >= REPORT_INTERVAL_MS:
             await self._report()
             self._reported_ms = now_ms
@@ -65,17 +67,19 @@ class TrafficReconciler:
 
     async def _report(self) -> None:
         """Send the bytes in batches. One whose outcome is unknown is not sent again."""
-        while vms := self._meter.take(MAX_VMS_IN_REPORT):
+        while sums := self._meter.take(MAX_VMS_IN_REPORT):
+            vms, accounts = tuple(each[:3] for each in sums), tuple(each.account for each in sums)
             try:
-                await self._context.propose(ReportTraffic(node=self._context.node, vms=vms))
+                await self._context.propose(ReportTraffic(node=self._context.node, vms=vms, accounts=accounts))
             except (NoQuorum, Unavailable):  # it is certain that the log does not have it
-                for vm in vms:
-                    self._meter.add(*vm)
+                for each in sums:
+                    self._meter.add(each)
                 raise
 
-    def _free_taps(self, reader: Reader) -> set[str] | None:
-        """Return the interfaces whose traffic does not count, or None if the cluster records no traffic yet."""
-        return set(reader.column(_VPC_TAPS, (self._context.node,))) if reader.has_table("traffic") else None
+    def _metering(self, reader: Reader) -> Metering | None:
+        """Return None if the cluster records no traffic yet."""
+        now_ms = self._context.log_clock.now_ms(reader.log_time_ms)
+        return load_metering(reader, self._context.node, now_ms) if reader.has_table("traffic") else None
 
     def _wrong_speeds(self, reader: Reader) -> list[tuple[str, int]]:
         now_ms = self._context.log_clock.now_ms(reader.log_time_ms)

@@ -98,8 +98,25 @@ _EXISTING: Final = """INSERT INTO usage_change SELECT 'vm', id FROM vm UNION SEL
   UNION SELECT 'backup', id FROM vm_backup WHERE policy = '' UNION SELECT 'vpc', id FROM network WHERE kind = 'vpc';
 """
 
+# ``traffic_warning`` has the beginning of the last period in which a VM has nearly used up its volume.
+_LEVEL_4: Final = """
+ALTER TABLE traffic_volume ADD COLUMN period TEXT NOT NULL DEFAULT 'month';
+CREATE TABLE traffic_warning (vm TEXT PRIMARY KEY, from_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER usage_external_id_changed AFTER UPDATE OF external_id ON vm WHEN new.external_id <> old.external_id BEGIN
+  INSERT INTO usage_change SELECT 'backup', id FROM vm_backup WHERE vm = new.id AND policy = '' ON CONFLICT DO NOTHING;
+END;
+""" + _trigger(
+    "creation_reported",
+    "INSERT ON vm_found",
+    "vm",
+    "new.vm",
+    "new.generation = 0 AND new.problem_code <> '' OR EXISTS (SELECT 1 FROM usage_interval\n"
+    "  WHERE object = new.vm AND until_ms = 253402300800000 AND kind <> 'vm')",
+)
+
 CHANGES: Final = (
     SchemaChange(1, _TABLES + "".join(_TRIGGERS) + _EXISTING, level=3),
     # A change of the network feature creates the table of leases anew, which drops its triggers.
     SchemaChange(2, _watch("lease", "vm", "vm", columns="vm").replace("TRIGGER", "TRIGGER IF NOT EXISTS"), level=3),
+    SchemaChange(3, _LEVEL_4, level=4),
 )

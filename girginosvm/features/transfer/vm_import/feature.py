@@ -2,6 +2,7 @@
 
 from typing import Any, Final
 
+from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.transfer.vm_import import commands, queries, reports, requests, schema
 
@@ -39,6 +40,11 @@ MANIFEST: Final = Feature(
         reports.ReportImport,
     ),
     schema=schema.CHANGES,
+    holdings=(
+        Holding(
+            "ended_import", project=Delete(where="project_name = (SELECT name FROM project WHERE id = ?1)", level=4)
+        ),
+    ),
     handlers=_handlers,
     reconcilers=_reconcilers,
     event_messages={

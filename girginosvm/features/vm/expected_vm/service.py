@@ -128,3 +128,8 @@ def forget(tx: Tx, vm: str) -> None:
     sql = "UPDATE expected_vm SET state = 'missing' WHERE vm = ? AND state = 'restored' AND NOT is_new"
     if not tx.execute(sql, (vm,)):
         tx.execute("DELETE FROM expected_vm WHERE vm = ?", (vm,))
+
+
+def forget_missing(tx: Tx, project: str) -> None:
+    """Stop waiting for the missing VMs of a project that is deleted. The restore has to be confirmed."""
+    tx.execute("DELETE FROM expected_vm WHERE project = ? AND state = 'missing'", (project,))

@@ -246,12 +246,12 @@ def find_id(reader: Reader, text: str) -> str | None:
         return find_by_external_id(reader, text.removeprefix("external:"))
     project, slash, name = text.rpartition("/")
     where = "project = ? AND name = ?" if slash else "name = ?"
+    where += f" AND {IS_OF_CUSTOMER}" if reader.role is Role.BILLING else ""  # it sees no other VMs
     sql = (
         f"SELECT id, project, {IS_OF_CUSTOMER} AS is_sold FROM vm WHERE {where} ORDER BY is_sold, project, id LIMIT 10"
     )
     rows = reader.all(sql, (project, name) if slash else (name,))
-    if reader.role is not Role.BILLING:  # which has no VMs of its own
-        rows = [row for row in rows if not row["is_sold"]] or rows
+    rows = [row for row in rows if not row["is_sold"]] or rows
     if len(rows) > 1:
         names = ", ".join(f"{row['project']}/{name}" for row in rows)
         raise Conflict(

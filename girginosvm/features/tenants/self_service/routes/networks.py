@@ -16,6 +16,7 @@ from girginosvm.features.network.ipam.reverse_dns_service import names_of
 from girginosvm.features.network.network.records import Network, get_network
 from girginosvm.features.network.network.vpc import CreateVpc, RemoveVpc
 from girginosvm.features.tenants.self_service import limits, ownership, responses
+from girginosvm.features.tenants.self_service.offer_service import offers_gateways
 from girginosvm.features.tenants.self_service.routes.common import OwnProject, OwnVm, first_project, vm_change
 from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.vm.vm.records import nics_of
@@ -62,7 +63,8 @@ class ListOwnVpcs(TenantQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader, tenant: Tenant) -> responses.Vpcs:
         items = [_describe(reader, vpc, tenant.customer) for vpc in ownership.vpcs_of(reader, tenant.customer)]
-        return responses.Vpcs(sorted(items, key=lambda vpc: vpc.name), limits.vpc_limit(reader, tenant.customer))
+        limit, has_offer = limits.vpc_limit(reader, tenant.customer), offers_gateways(reader, tenant.customer)
+        return responses.Vpcs(sorted(items, key=lambda vpc: vpc.name), limit, has_offer)
 
 
 @tenant_action("POST /v1/vpcs", role=TenantRole.MEMBER, summary="Create a VPC", response=responses.Vpc, status=201)

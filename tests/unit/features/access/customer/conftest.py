@@ -8,7 +8,8 @@ from tests.support.customer_cluster import CustomerCluster
 
 
 @pytest.fixture
-def cluster() -> Iterator[CustomerCluster]:
-    cluster = CustomerCluster()
+def cluster(request: pytest.FixtureRequest) -> Iterator[CustomerCluster]:
+    """It is at feature level 3, unless a test names another one as its parameter."""
+    cluster = CustomerCluster(level=getattr(request, "param", 3))
     yield cluster
     cluster.engine.close()

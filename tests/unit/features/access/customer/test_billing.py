@@ -15,7 +15,9 @@ from girginosvm.daemon.secrets import Keyring
 from girginosvm.features.access.auth.token_commands import RecordToken
 from girginosvm.features.access.customer.billing import is_open_to_billing
 from girginosvm.features.access.customer.project_commands import ChangeProject, RemoveProject
+from girginosvm.features.access.customer.queries import ListProjects, ShowProject
 from girginosvm.features.access.quota.commands import SetQuota
+from girginosvm.features.access.quota.queries import ListQuotas, ShowQuota
 from girginosvm.features.cluster.operation.queries import ListOperations, ShowOperation
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.tenants.suspension.commands import SuspendVm
@@ -27,6 +29,7 @@ from girginosvm.http.backend import Caller
 from girginosvm.http.credentials import _as_viewer
 from girginosvm.state.reader import ReaderPool
 from tests.support.customer_cluster import CustomerCluster
+from tests.support.feature_engine import ADMIN
 
 BILLING = Actor("token", "t1", "invoices", Role.BILLING)
 # The paths that begin with one of these are open as a whole. Of the others, only these routes are.
@@ -77,6 +80,30 @@ async def test_reads_show_only_vms_of_customers_and_own_operations(
             await executor.query(query, BILLING)
     with pytest.raises(Forbidden):
         await executor.query(ListOperations(), BILLING)
+
+
+@pytest.mark.parametrize("cluster", [REGISTRY.level], indirect=True)
+async def test_role_learns_nothing_of_the_operators_projects_and_vms(
+    cluster: CustomerCluster, executor: Executor
+) -> None:
+    cluster.add_vm("web", "secret", external_id="7")
+    own = cluster.add_vm("web")
+    cluster.run(SetQuota(project=cluster.id("project", "secret"), vms=5))
+    for query in (ListProjects(), ListQuotas()):
+        assert "secret" in str((await executor.query(query, ADMIN)).value)
+        assert "secret" not in str((await executor.query(query, BILLING)).value)
+    for shown in (ShowProject(project="secret"), ShowQuota(project="secret"), ListUsage(project="secret")):
+        with pytest.raises(NotFound):
+            await executor.query(shown, BILLING)
+    assert (await executor.execute(SuspendVm(vm="web"), BILLING)).value["vm"] == own
+    cluster.add_vm("web", "beta")
+    for command, code in (
+        (SuspendVm(vm="web"), "vm-ambiguous"),
+        (cluster.creation("new", external_id="7"), "external-id-taken"),
+    ):
+        with pytest.raises(Problem) as caught:
+            await executor.execute(command, BILLING)
+        assert (caught.value.code, "secret" in str(caught.value.body())) == (code, False)
 
 
 def test_commands_reach_nothing_of_the_operator_when_they_are_applied(cluster: CustomerCluster) -> None:

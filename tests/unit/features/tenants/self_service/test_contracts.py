@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.access.customer.commands import RemoveCustomer
+from girginosvm.features.backup.deleted.commands import SetDeletionRules
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks, RestoreBackup
 from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.tenants.customer_end.commands import EndCustomer
 from girginosvm.features.tenants.self_service.offer_commands import AddOffers
 from girginosvm.features.tenants.usage.intervals import OPEN_MS
 from girginosvm.features.vm.hardware.commands import ChangeVm
@@ -70,11 +71,17 @@ def billed(hosting: Hosting, customer: str) -> list[dict[str, Any]]:
     return hosting.engine.rows("SELECT * FROM usage_interval WHERE customer = ? AND until_ms = ?", customer, OPEN_MS)
 
 
-@pytest.mark.xfail(reason="every tenant can create a VPC with a way out that nobody has offered", raises=AssertionError)
 async def test_vpc_of_a_tenant_has_no_gateway_unless_one_is_offered(hosting: Hosting) -> None:
     owner = add_client(hosting, "client")
-    answer = await owner.send("POST", "/v1/vpcs", {"name": "out", "cidr": "10.9.0.0/24"})
-    assert answer.code or answer.json["isolated"]
+    body = {"name": "out", "cidr": "10.9.0.0/24"}
+    hosting.run(AddOffers(services=("vpc-gateway",), customer=hosting.acme))
+    assert [(await each.send("GET", "/v1/vpcs")).json["gateway_offered"] for each in (owner, hosting.ada)] == [
+        False,
+        True,
+    ]
+    assert (await owner.send("POST", "/v1/vpcs", body)).code == "provider-only"
+    assert (await owner.send("POST", "/v1/vpcs", body | {"isolated": True})).json["isolated"]
+    assert not (await hosting.ada.send("POST", "/v1/vpcs", body)).json["isolated"]
 
 
 async def test_snapshots_of_one_small_vm_leave_room_for_the_next_order(hosting: Hosting) -> None:
@@ -136,16 +143,14 @@ async def test_tenant_does_not_resize_a_vm_that_is_sold_at_a_fixed_price(hosting
     assert (await hosting.get(f"/v1/vms/{vm}"))["plan"] == "acme-plan"
 
 
-@pytest.mark.xfail(reason="a billing system cannot end the backups and VPCs of a customer", raises=AssertionError)
 async def test_billing_system_ends_a_customer_who_has_a_backup_and_a_vpc(hosting: Hosting) -> None:
-    """No request ends a customer with its data yet. The one that does will take the place of ``RemoveCustomer``."""
     hosting.run(DestroyVm(vm=hosting.vm, force=True, purge=True), actor=BILLING)
     hosting.report(hosting.vm, "gone")
-    refusal = hosting.refusal(RemoveCustomer(customer=hosting.acme), actor=BILLING)
+    hosting.run(SetDeletionRules(keep="7d"))
+    refusal = hosting.refusal(EndCustomer(customer=hosting.acme), actor=BILLING)
     assert (refusal, [row["kind"] for row in billed(hosting, hosting.acme)]) == ("", [])
 
 
-@pytest.mark.xfail(reason="a VM whose disks are to be kept is billed until its node deletes it", raises=AssertionError)
 async def test_cancelled_vm_on_an_unreachable_node_is_no_longer_billed_as_running(hosting: Hosting) -> None:
     add_node(hosting.engine, "n2")
     hosting.run(ReportReachability(node=NODE, away=True), node="n2")

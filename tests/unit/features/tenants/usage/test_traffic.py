@@ -52,8 +52,8 @@ def reading(vm: str = "vm", **sent_by_tap: int) -> dict[str, Counters]:
 def test_meter_counts_no_byte_twice(readings: list[dict[str, Counters]], sent: int) -> None:
     meter = TrafficMeter()
     for counters in readings:
-        meter.observe(counters, (), 0)
-    assert (meter.take(10), meter.take(10)) == ((("vm", 0, sent),), ())
+        meter.observe(counters, (), 0, {})
+    assert (meter.take(10), meter.take(10)) == ((("vm", 0, sent, None),), ())
 
 
 def traffic(engine: Engine, vm: str) -> VmTraffic:
@@ -181,9 +181,8 @@ async def test_guest_is_slowed_down_beyond_the_volume_of_its_plan(engine: Engine
         await wait_for_speed(200, 0)
 
 
-@pytest.mark.xfail(reason="nothing counts what leaves a VPC through its gateway", raises=AssertionError)
 async def test_traffic_through_the_gateway_of_a_vpc_is_counted(engine: Engine, tmp_path: Path) -> None:
-    """Every guest of the fake host sends all the time. If the gateway gets counters, that host has to fill them."""
+    """Every guest of the fake host sends all the time."""
     create_cluster(engine)
     vpc = engine.run(CreateVpc(name="inner", cidr="10.9.0.0/24", isolated=False))["network"]
     outside, inside = create_vm(engine, "outside")["vm"], create_vm(engine, "inside", network=vpc)["vm"]

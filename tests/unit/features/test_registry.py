@@ -243,6 +243,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "usage",
             "cluster_selftest",
             "second-site",
+            "customer_end",
         ],
     ]
 

@@ -123,7 +123,7 @@ def refuse_additions(tx: Tx, command: Command) -> None:
 
     A node only reports what was the customer's before, such as a backup that it has just completed.
     """
-    name = tx.value("SELECT name FROM customer_end_check JOIN customer ON id = customer ORDER BY id")
+    name = tx.value("SELECT name FROM customer_end_check JOIN customer USING (id) ORDER BY id")
     tx.execute("DELETE FROM customer_end_check WHERE true")
     if name and not tx.actor.is_node and tx.actor.kind != "system":
         raise Conflict(

@@ -61,6 +61,8 @@ class CustomerEnd(msgspec.Struct, frozen=True, kw_only=True):
 class PreviewCustomerEnd(Query, frozen=True, kw_only=True):
     """`customer end --dry-run` shows it, also while the customer is being ended."""
 
+    etag_rows = (("customer", "id"), ("project", "customer"))
+
     customer: CustomerRef
     include_protected: IncludeProtected = False
 

@@ -31,7 +31,7 @@ _TABLES: Final = """
 CREATE TABLE customer_end (
   customer TEXT PRIMARY KEY, created_index INTEGER NOT NULL, includes_protected INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
-CREATE TABLE customer_end_check (customer TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE customer_end_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 """
 _TRIGGERS: Final = (
     _remeasure("begun", "INSERT", "new"),

@@ -20,7 +20,7 @@ from girginosvm.features.access.customer.vm_external_ids import require_free_ext
 from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.features.access.quota.service import is_held_by_quotas
 from girginosvm.features.tenants.self_service.offer_service import is_offered
-from girginosvm.features.tenants.usage.present import Use
+from girginosvm.features.tenants.usage.present import UNBILLED, Use
 from girginosvm.features.vm.order import locations
 from girginosvm.features.vm.order.service import included
 from girginosvm.features.vm.vm.records import Vm, disks_of
@@ -42,7 +42,7 @@ def check_changes(tx: Tx, command: Command, before: Mapping[str, Use], changed: 
     What no quota refuses is not refused here either: reports of nodes, joins, failovers and recoveries.
     """
     for use in changed if is_held_by_quotas(type(command)) else ():
-        if use.kind == "vm" and _grows(before.get(use.object), use):
+        if use.kind.removeprefix(UNBILLED) == "vm" and _grows(before.get(use.object), use):
             admit(tx, get_vm(tx, use.object), before.get(use.object), use)
 
 

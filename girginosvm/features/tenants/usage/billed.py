@@ -66,7 +66,7 @@ def _corrected(db: Database, use: Use) -> Use:
 def _corrected_vm(db: Database, use: Use) -> Use:
     (facts,) = db.load(_VmFacts, _VM_FACTS, (use.object,))
     if facts.is_cancelled:  # its disks are billed again when they are retained
-        return _unbilled(replace(use, running=False, vcpu=0, memory_bytes=0))
+        return _unbilled(use)
     if facts.has_failed and not use.running:
         return _unbilled(use)
     return use if facts.former_plan is None else replace(use, plan=facts.former_plan)

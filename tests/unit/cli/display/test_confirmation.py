@@ -187,6 +187,7 @@ def test_every_destructive_command_has_preview(
         "/v1/center/certificate",
         "/v1/portal",
         "/v1/customers/x",
+        "/v1/customers/x/end",
         "/v1/customers/x/users/x",
         "/v1/projects/x",
         "/v1/users/x",

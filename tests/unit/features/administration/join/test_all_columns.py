@@ -29,6 +29,7 @@ from tests.support.node_records import create_cluster, create_vm
 TABLES_LEFT_OUT = {
     "the node reports it again": {"vm_restart", "firewall_found", "replica_found", "announcement", "vm_uefi"},
     "it is history, which stays in the archive": {"batch_result", "ha_decision", "lease_history", "connection_reset"},
+    "the traffic that it is about stays in the archive": {"traffic_warning"},
     "it concerns other nodes of the old cluster": {
         "vm_home",
         "vm_handover",

@@ -79,6 +79,7 @@ from girginosvm.features.storage.image.iso_files import ReportIsoFile
 from girginosvm.features.storage.pool.acceptance import ReportAcceptance
 from girginosvm.features.storage.pool.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.storage.pool.expiry import ExpireDisks
+from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd
 from girginosvm.features.tenants.usage.commands import AdjustThrottle, ReportTraffic
 from girginosvm.features.transfer.adopted_conversion.reports import AdoptedHardware, BookConversion, CommitConversion
 from girginosvm.features.transfer.vm_import.reports import ReportImport
@@ -173,6 +174,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportFindings": lambda: ReportFindings(node=NODE),
     "ReportStorageHealth": lambda: ReportStorageHealth(node=NODE, parts=()),
     "ReportTraffic": lambda: ReportTraffic(node=NODE, vms=()),
+    "ContinueCustomerEnd": lambda: ContinueCustomerEnd(customer="c", node=NODE),
     "AdjustThrottle": lambda: AdjustThrottle(vm="v", node=NODE),
     "ReportLostUplinks": lambda: ReportLostUplinks(node=NODE, bridges=()),
     "MoveAfterLostDevice": lambda: MoveAfterLostDevice(vm="v", node=NODE, generation=1),

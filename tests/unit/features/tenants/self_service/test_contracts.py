@@ -12,7 +12,6 @@ from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks, 
 from girginosvm.features.cluster.node.commands import ReportReachability
 from girginosvm.features.tenants.customer_end.commands import EndCustomer
 from girginosvm.features.tenants.self_service.offer_commands import AddOffers
-from girginosvm.features.tenants.usage.intervals import OPEN_MS
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.disks import AddDisk, GrowDisk
 from girginosvm.features.vm.hardware.plan_commands import AddPlan
@@ -21,6 +20,7 @@ from tests.support.feature_engine import NODE
 from tests.support.node_records import add_node, add_pool
 from tests.support.self_service import BILLING, Hosting
 from tests.support.tenant_api import TenantClient
+from tests.support.usage_records import billed_now
 
 
 @pytest.fixture
@@ -64,11 +64,6 @@ def enlarge(hosting: Hosting, vm: str) -> None:
     for command in (ChangeVm(vm=vm, plan="large"), GrowDisk(vm=vm, size_gb=4)):
         hosting.run(command, actor=BILLING)
         finish_work(hosting, vm)
-
-
-def billed(hosting: Hosting, customer: str) -> list[dict[str, Any]]:
-    """Return the usage intervals of a customer that are still open."""
-    return hosting.engine.rows("SELECT * FROM usage_interval WHERE customer = ? AND until_ms = ?", customer, OPEN_MS)
 
 
 async def test_vpc_of_a_tenant_has_no_gateway_unless_one_is_offered(hosting: Hosting) -> None:
@@ -148,11 +143,11 @@ async def test_billing_system_ends_a_customer_who_has_a_backup_and_a_vpc(hosting
     hosting.report(hosting.vm, "gone")
     hosting.run(SetDeletionRules(keep="7d"))
     refusal = hosting.refusal(EndCustomer(customer=hosting.acme), actor=BILLING)
-    assert (refusal, [row["kind"] for row in billed(hosting, hosting.acme)]) == ("", [])
+    assert (refusal, billed_now(hosting.engine, hosting.acme)) == ("", [])
 
 
 async def test_cancelled_vm_on_an_unreachable_node_is_no_longer_billed_as_running(hosting: Hosting) -> None:
     add_node(hosting.engine, "n2")
     hosting.run(ReportReachability(node=NODE, away=True), node="n2")
     hosting.run(DestroyVm(vm=hosting.vm, force=True, purge_after="7d"), actor=BILLING, node="n2")
-    assert [row["name"] for row in billed(hosting, hosting.acme) if row["running"] or row["vcpu"]] == []
+    assert [use.name for use in billed_now(hosting.engine, hosting.acme) if use.kind == "vm"] == []

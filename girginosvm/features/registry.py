@@ -99,6 +99,7 @@ FEATURES: Final = (
     "backup.second_site.feature",
     "vm.order.feature",
     "tenants.customer_end.feature",
+    "tenants.availability.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

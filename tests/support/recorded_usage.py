@@ -7,6 +7,7 @@ from girginosvm.features.access.customer.commands import CreateCustomer, RemoveC
 from girginosvm.features.access.customer.project_commands import CreateProject
 from girginosvm.features.access.quota.commands import SetCustomerQuota, SetQuota
 from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd, EndCustomer
+from girginosvm.features.tenants.availability.gaps import ReportAbsence
 from girginosvm.features.tenants.usage.commands import (
     AdjustThrottle,
     RemoveTrafficVolume,
@@ -40,6 +41,8 @@ def record_usage(log: LogRecorder) -> None:
     _adjust_speed(log, vm)
     log.run(RemoveTrafficVolume(plan="metered"))
     _adjust_speed(log, vm)
+    if log.engine.reader.level >= 4:
+        log.run(ReportAbsence(node=NODE, since_ms=log.engine.now_ms - 5, has_booted=True))
     log.run(DestroyVm(vm=vm, force=True, purge=True))
     settle(log, vm, "gone")
     log.run(RemovePlan(plan="metered"))

@@ -7,6 +7,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+_AVAILABILITY: Final = (
+    *("month", "until", "available_percent", "up_s", "failure_s", "maintenance_s", "unknown_s", "user_s"),
+    *("suspension_s", "guest_s", "left_out"),
+)
 FIELDS: Final[dict[str, tuple[str, ...]]] = {
     "vm show": (
         *("name", "project", "customer", "state", "frozen_since", "state_reason", "desired", "problem", "pending"),
@@ -31,6 +35,8 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("kind", "subject_name", "state", "step", "progress", "transfer", "problem", "node", "actor", "why"),
         *("created_at", "finished_at", "id"),
     ),
+    "vm availability": (*_AVAILABILITY, "interruptions"),
+    "customer availability": (*_AVAILABILITY, "vms", "interruptions"),
     "quorum": (
         *("quorum", "says", "vms_say", "node", "leader", "voters", "voters_reached", "may_fail"),
         *("members", "by_hand"),
@@ -44,6 +50,9 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
 NESTED_FIELDS: Final[dict[tuple[str, str], tuple[str, ...]]] = {
     ("vm show", "disks"): ("number", "size_gb", "pool", "image", "format", "backup", "path"),
     ("vm show", "nics"): ("number", "network", "address", "address6", "secondary_addresses", "mac", "bridge"),
+    ("vm availability", "interruptions"): ("since", "until", "duration_s", "cause", "reason", "node"),
+    ("customer availability", "vms"): ("name", "available_percent", "maintenance_s", "failure_s", "unknown_s"),
+    ("customer availability", "interruptions"): ("name", "since", "until", "duration_s", "cause", "reason", "node"),
     ("vm show", "operations"): ("kind", "state", "created_at", "actor", "problem", "id"),
 }
 _MAX_OPERATIONS: Final = 5

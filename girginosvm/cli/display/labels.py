@@ -92,6 +92,7 @@ LABELS: Final = {
     "gateway6": "IPv6 gateway",
     "generation": "Revision",
     "gone": "Lost nodes",
+    "guest_s": "Stopped by the guest",
     "has_ca_cert": "Own CA certificate",
     "head": "Last hash",
     "heard": "Up to date",
@@ -139,6 +140,8 @@ LABELS: Final = {
     "subject_name": "Object",
     "text": "Description",
     "throttled_mbit_s": "Throttled to",
+    "up_s": "Running",
+    "user_s": "Stopped by the user",
     "valid_s": "Valid for",
     "vcpu": "vCPUs",
     "verdict": "Result",
@@ -157,7 +160,8 @@ _INTERNAL: Final = frozenset(
 )
 # Fields whose "no" or 0 is an answer that the reader has asked for.
 _ALWAYS_SHOWN: Final = frozenset(
-    {"armed", "complete", "confirmed", "enabled", "possible", "passes", "quorum", "reported", "signed", "spare_vote"}
+    {"available_percent"}
+    | {"armed", "complete", "confirmed", "enabled", "possible", "passes", "quorum", "reported", "signed", "spare_vote"}
     | {"would_fail_over", "vm_exists", "ours", "may_fail", "free", "free_units", "free_bytes", "protected_vms"}
     | {"vms_down", "failovers", "event_days", "operation_days", "received_bytes", "sent_bytes", *OFF_AT_ZERO}
 )

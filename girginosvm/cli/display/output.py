@@ -76,6 +76,8 @@ class Console:
         form = invocation.options._format or "table"
         is_update = invocation.is_table and invocation.command["name"].startswith("update ") and "level" in value
         shown = _shorten_update(value) if is_update else value
+        if form == "csv" and invocation.command["name"].endswith(" availability"):
+            shown = {"items": value["interruptions"]}
         if self.has_reader(invocation):
             from girginosvm.cli.display.terminal_view import write_result  # for terminals only
 

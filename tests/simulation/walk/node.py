@@ -23,7 +23,7 @@ from tests.support.stand_in_workers import StandInWorkers
 _RESTART_S = 2
 
 # Reconcilers that only measure the host or a destination, and use their files.
-_LEFT_OUT = ("destination_space", "iso_files", "metrics", "storage_health", "usage")
+_LEFT_OUT = ("availability", "destination_space", "iso_files", "metrics", "storage_health", "usage")
 
 
 class Node:

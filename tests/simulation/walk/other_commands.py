@@ -61,6 +61,7 @@ LEFT_OUT = {
     "alerts only tell of what is in the database": {"alert"},
     "it only refuses commands; the walk checks the use that it counts": {"quota"},
     "no walk lasts the 15 minutes until a report of traffic; see test_traffic.py": {"usage"},
+    "it only records when a node was away; see test_hosting_year.py": {"availability"},
     "it sends the commands of the walk for VMs of its own; see test_selftest.py": {"cluster_selftest"},
     "it only reports the health of disks": {"storage_health"},
     "they only allow or refuse commands that the walk sends as well": {"module", "offer"},

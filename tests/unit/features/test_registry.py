@@ -244,6 +244,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "cluster_selftest",
             "second-site",
             "customer_end",
+            "availability",
         ],
     ]
 

@@ -80,6 +80,7 @@ from girginosvm.features.storage.pool.acceptance import ReportAcceptance
 from girginosvm.features.storage.pool.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.storage.pool.expiry import ExpireDisks
 from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd
+from girginosvm.features.tenants.availability.gaps import ReportAbsence
 from girginosvm.features.tenants.usage.commands import AdjustThrottle, ReportTraffic
 from girginosvm.features.transfer.adopted_conversion.reports import AdoptedHardware, BookConversion, CommitConversion
 from girginosvm.features.transfer.vm_import.reports import ReportImport
@@ -239,6 +240,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportDeadAfter": lambda: ReportDeadAfter(node=NODE, dead_after_ms=0),
     "ReportNetworkGap": lambda: ReportNetworkGap(node=NODE, silent_node="n2", gap_ms=500),
     "ReportQuorumLoss": lambda: ReportQuorumLoss(node=NODE, since_ms=0, now_ms=60_000, term_began_ms=0),
+    "ReportAbsence": lambda: ReportAbsence(node=NODE, since_ms=1),
     "ForgetNetworkGaps": lambda: ForgetNetworkGaps(node=NODE),
     "CreateSelftestVm": lambda: selftest.CreateSelftestVm(run="r", node=NODE, target=NODE, pool="p", network="n"),
     "RestoreSelftestBackup": lambda: selftest.RestoreSelftestBackup(run="r", node=NODE, target=NODE, backup="b"),

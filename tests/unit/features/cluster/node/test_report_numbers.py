@@ -66,6 +66,7 @@ UNNUMBERED = {
     "ReportDeadAfter",  # is repeated until the database has it
     "ReportNetworkGap",  # the longest one counts
     "ReportQuorumLoss",  # only the first one counts
+    "ReportAbsence",  # only adds a time of which nothing is known
     "ReportGuestProbe",  # is repeated until the database has it
     "ReportUefiVariables",  # has a generation, and is repeated until the database has it
     "ReportTpm",  # has a generation, and is repeated until the database has it

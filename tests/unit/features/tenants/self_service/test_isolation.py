@@ -32,6 +32,7 @@ CASES: dict[str, dict[str, Any]] = {
     "GET /v1/vms/{vm}/console": VM,
     "GET /v1/vms/{vm}/metrics": VM,
     "GET /v1/vms/{vm}/traffic": VM,
+    "GET /v1/vms/{vm}/availability": VM,
     "POST /v1/vms/{vm}/rebuild": VM | {"image": "$image", "confirm": True},
     "POST /v1/vms/{vm}/password": VM | {"password": "a new password"},
     "POST /v1/vms/{vm}/ssh-keys": VM | {"ssh_keys": SSH_KEY},
@@ -59,6 +60,7 @@ CASES: dict[str, dict[str, Any]] = {
     "DELETE /v1/vms/{vm}/vpcs/{vpc}": VM | {"vpc": "$vpc"},
     "GET /v1/offers": {},
     "GET /v1/quota": {},
+    "GET /v1/availability": {},
     "GET /v1/operations": VM,
     "GET /v1/operations/{operation}": {"operation": "$operation"},
     "GET /v1/events": VM,
@@ -85,6 +87,7 @@ CASES: dict[str, dict[str, Any]] = {
 }
 # Fields that name no existing object. Tests below cover the names of new objects, cursors, filters and rules.
 PLAIN_FIELDS = {
+    "month",
     *("cidr", "code", "confirm", "current", "cursor", "days", "default_in", "default_out", "email", "fields", "filter"),
     *("force", "isolated", "kind", "limit", "name", "new", "note", "password", "range", "revision", "role", "rules"),
     *("sort", "ssh_keys", "user_data"),

@@ -1,0 +1,75 @@
+"""The tables of availability, and the triggers that note which VMs and nodes a command has changed."""
+
+from typing import Final
+
+from girginosvm.core.registry import Backfill, SchemaChange
+
+# ``availability_change`` is empty between two commands. An open interval or gap ends in the year 10000 (``OPEN_MS``).
+# A gap without a node concerns all VMs.
+_TABLES: Final = """
+CREATE TABLE availability_change (kind TEXT NOT NULL, id TEXT NOT NULL, PRIMARY KEY (kind, id)) STRICT, WITHOUT ROWID;
+CREATE TABLE availability_interval (
+  vm TEXT NOT NULL, until_ms INTEGER NOT NULL, from_ms INTEGER NOT NULL, customer TEXT NOT NULL, node TEXT NOT NULL,
+  reason TEXT NOT NULL, is_starting INTEGER NOT NULL, stop_reason TEXT NOT NULL, PRIMARY KEY (vm, until_ms)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX availability_interval_customer ON availability_interval (customer, until_ms);
+CREATE INDEX availability_interval_end ON availability_interval (until_ms);
+CREATE TABLE availability_gap (
+  node TEXT NOT NULL, until_ms INTEGER NOT NULL, from_ms INTEGER NOT NULL, reason TEXT NOT NULL,
+  PRIMARY KEY (node, until_ms)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX availability_gap_end ON availability_gap (until_ms);
+"""
+
+
+def _trigger(name: str, event: str, changed: str, condition: str = "true") -> str:
+    return f"""CREATE TRIGGER availability_{name} AFTER {event} WHEN {condition} BEGIN
+  INSERT INTO availability_change {changed} ON CONFLICT DO NOTHING;
+END;
+"""
+
+
+def _watch(table: str, columns: str = "", changed: str = "VALUES ('vm', {row}.vm)", condition: str = "true") -> str:
+    """Return the triggers for new and deleted rows of a table, and for changes of ``columns``.
+
+    ``changed`` selects the rows for ``availability_change``. In it, ``{row}`` stands for the row of the table.
+    """
+    new, old = changed.format(row="new"), changed.format(row="old")
+    sql = _trigger(f"{table}_added", f"INSERT ON {table}", new, condition)
+    sql += _trigger(f"{table}_deleted", f"DELETE ON {table}", old, condition)
+    return sql + (_trigger(f"{table}_changed", f"UPDATE OF {columns} ON {table}", new, condition) if columns else "")
+
+
+_ON_BRIDGE: Final = """SELECT 'vm', n.vm FROM network CROSS JOIN vm_nic n ON n.network = network.id
+    CROSS JOIN vm ON vm.id = n.vm WHERE network.bridge = {row}.bridge AND vm.node = {row}.node"""
+_TRIGGERS: Final = (
+    _watch("vm", "node, project, generation, power, doomed", "VALUES ('vm', {row}.id)"),
+    _watch("vm_found", "state, reason"),
+    _watch("vm_task"),
+    _watch("vm_suspension"),
+    _watch("guest_probe", "state"),
+    _watch("ha_decision", "opened_at_ms"),
+    _watch("replica"),
+    _watch("expected_vm", "state, was_deleted, is_held"),
+    _watch("project", "customer", "SELECT 'vm', id FROM vm WHERE project = {row}.name"),
+    _watch("lost_uplink", changed=_ON_BRIDGE),
+    _watch("vm_nic", "network", condition="EXISTS (SELECT 1 FROM lost_uplink)"),
+    _trigger("node_away", "INSERT ON node_away", "VALUES ('node', new.node)"),
+    _trigger(
+        "restore_confirmed",
+        "UPDATE OF confirmed_at_ms ON cluster_restore",
+        "SELECT 'vm', vm FROM expected_vm WHERE state = 'missing'",
+    ),
+    """CREATE TRIGGER availability_center_restored AFTER INSERT ON cluster_restore BEGIN
+  INSERT INTO availability_gap VALUES ('', new.restored_at_ms, new.backup_at_ms, 'restore') ON CONFLICT DO NOTHING;
+END;
+""",
+)
+_UNREACHABLE: Final = """INSERT INTO availability_change
+  SELECT 'node', id FROM node WHERE EXISTS (SELECT 1 FROM node_away WHERE node = node.id);
+"""
+_EXISTING: Final = "INSERT OR IGNORE INTO availability_change SELECT 'vm', id FROM vm WHERE id BETWEEN ?1 AND ?2"
+
+CHANGES: Final = (
+    SchemaChange(1, _TABLES + "".join(_TRIGGERS) + _UNREACHABLE, level=4, backfill=Backfill("vm", "id", _EXISTING)),
+)

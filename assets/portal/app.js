@@ -10,6 +10,7 @@ import { poll } from "./live.js";
 import { accountPage } from "./pages/account/account.js";
 import { confirmIdentity } from "./pages/account/confirmation.js";
 import { activityPage } from "./pages/activity.js";
+import { availabilityPage } from "./pages/availability.js";
 import { backupsPage } from "./pages/backups.js";
 import { createPage } from "./pages/create.js";
 import { networksPage } from "./pages/networks.js";
@@ -44,6 +45,7 @@ function suspensionNote() {
 
 function content(name, parts) {
   if (name === "create") return createPage();
+  if (name === "availability") return availabilityPage();
   if (Object.hasOwn(PLACES, name)) return PLACES[name].draw(...parts);
   return [h("h1", {}, t("not-found")), emptyState("search", t("not-found.title"), t("not-found.say"), linkButton(t("vms.all"), to("vms")))];
 }
@@ -56,7 +58,7 @@ function frame(name, parts) {
     { class: "top" },
     skip,
     h("a", { class: "brand", href: to("vms") }, brandMark()),
-    navigation(name === "create" ? "vms" : name),
+    navigation({ create: "vms", availability: "activity" }[name] ?? name),
     h("div", { class: "tools" }, h("span", { class: "clip" }, currentUser().customer), languageAndTheme()),
   );
   // A suspension changes what each page offers, and another tab may have signed another user in.

@@ -17,7 +17,7 @@ from tests.architecture.test_wording import WRONG_TURKISH
 ASSETS = Path(__file__).resolve().parents[2] / "assets"
 _IMPORT = re.compile(r'(?:\bfrom |\bimport\()"(\.[^"]+)"')
 # Shared scripts have these in functions that only the panel calls.
-_PANEL_ONLY = {"batch.failed", "rule.origin.group", "unit.h-min", "unit.min-s", "unit.s"}
+_PANEL_ONLY = {"batch.failed", "rule.origin.group"}
 
 
 def catalogue(language: str) -> dict[str, str]:

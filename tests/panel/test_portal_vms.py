@@ -45,7 +45,7 @@ PLANS = {"small": (1, 256, 1), "medium": (2, 512, 2), "large": (4, 1024, 4)}
 OTHER_LOOKS = [
     pytest.param(look, marks=pytest.mark.soak) for look in ((1440, "dark", "tr-TR"), (390, "light", "en-US"))
 ]
-TABS = ("console", "graphs", "network", "firewall", "snapshots", "backups", "manage", "activity")
+TABS = ("console", "graphs", "network", "firewall", "snapshots", "backups", "manage", "availability", "activity")
 
 
 @pytest.fixture(scope="module")
@@ -357,8 +357,9 @@ def test_every_page_is_accessible_and_shows_text_as_text(
     customer, vm = busy_customer
     page, faults = visits.enter(customer, look=look), []
     drawn = {"graphs": ".graphs canvas", "console": "iframe", "snapshots": f"text={MARKUP}"}
+    drawn["availability"] = ".availability .facts"
     drawn["firewall"] = drawn["snapshots"]
-    places = ("vms", "create", "backups", "networks", "activity", "quota", "account/tokens", "nowhere")
+    places = ("vms", "create", "backups", "networks", "activity", "availability", "quota", "account/tokens", "nowhere")
     for address in (*places, *(f"vms/{vm}/{tab}" for tab in ("overview", *TABS))):
         visit(page, address)
         name = address.replace(f"s/{vm}", "").replace("/", "-")

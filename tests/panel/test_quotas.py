@@ -100,6 +100,22 @@ def test_volume_of_a_plan_appears_at_its_vm(open_panel: OpenPanel, node: Node) -
 
 
 @pytest.mark.parametrize("look", LOOK_PARAMS)
+def test_availability_is_shown_and_saved(open_panel: OpenPanel, node: Node, look: tuple[int, str, str]) -> None:
+    for request in ("stop", "start"):
+        run_operation(node, "POST", f"/v1/vms/web/{request}", {})
+    statement = node.call("GET", "/v1/vms/web/availability")
+    for name, address in (("vm", f"machines/{statement['vms'][0]['vm']}/availability"), ("customer", "customers/acme")):
+        page = open_panel(f"#/{address}", look=look)
+        expect(page.locator(".availability tbody").last.locator("tr")).to_have_count(len(statement["interruptions"]))
+        with page.expect_download() as download:
+            page.locator(".availability .btns .btn").last.click()
+        assert ",maintenance,stopped-by-operator," in download.value.path().read_text(encoding="utf-8")
+        assert check(page, f"availability-{name}-{look[0]}") == []
+    page.select_option("[name=availability-month]", index=2)
+    expect(page.locator(".availability table")).to_have_count(0)
+
+
+@pytest.mark.parametrize("look", LOOK_PARAMS)
 def test_sections_are_accessible(open_panel: OpenPanel, node: Node, look: tuple[int, str, str]) -> None:
     node.call("PATCH", "/v1/customers/acme/quota", {"vcpu": 2, "vms": 10, "memory_mb": 256})
     page = open_panel("#/customers/acme", look=look)

@@ -1,6 +1,6 @@
 // What has happened to the customer's VMs and users: running and failed operations, and events.
 import { pagedList } from "../components/paged_list.js";
-import { badge, card, pageHead, row, rows, tabs } from "../components/parts.js";
+import { badge, card, linkButton, pageHead, row, rows, tabs } from "../components/parts.js";
 import { time } from "../components/time.js";
 import { get, serverText } from "../http.js";
 import { t } from "../i18n.js";
@@ -49,7 +49,7 @@ export function activityPage(wanted) {
   const links = ["vms", "account"].map((name) => [to("activity", name), t(`activity.tab.${name}`)]);
   const { load, draw, isBusy } = activity();
   return [
-    pageHead(t("place.activity")),
+    pageHead(t("place.activity"), linkButton(t("availability"), to("availability"))),
     tabs(t("place.activity"), links, to("activity", current)),
     current === "vms" ? live(load, draw, isBusy) : accountActivity(),
   ];

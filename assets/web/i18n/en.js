@@ -234,6 +234,7 @@ export default {
   "tab.serial": "Serial log",
   "tab.disks": "Disks",
   "tab.network": "Network",
+  "tab.availability": "Availability",
   "tab.traffic": "Traffic",
   "tab.history": "Events",
   "tab.firewall": "Firewall",

@@ -234,6 +234,7 @@ export default {
   "tab.serial": "Seri konsol günlüğü",
   "tab.disks": "Diskler",
   "tab.network": "Ağ",
+  "tab.availability": "Erişilebilirlik",
   "tab.traffic": "Trafik",
   "tab.history": "Olaylar",
   "tab.firewall": "Güvenlik duvarı",

@@ -10,6 +10,7 @@ import { operationNote } from "../../operations.js";
 import { mayChange } from "../../permissions.js";
 import { to } from "../../router.js";
 import { activity } from "../activity.js";
+import { availabilityTab } from "../availability.js";
 import { consoleTab } from "./console.js";
 import { firewallTab } from "./firewall.js";
 import { graphsTab } from "./graphs.js";
@@ -30,6 +31,7 @@ const TABS = {
   snapshots: snapshotsTab,
   backups: backupsTab,
   manage: manageTab,
+  availability: availabilityTab,
   activity,
 };
 const CHANGING_TABS = ["console", "manage"];

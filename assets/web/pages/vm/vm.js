@@ -18,6 +18,7 @@ import { probeOf } from "../ha/vm_guest_probe.js";
 import { replicaFingerprint } from "../ha/vm_replicas.js";
 import { serialOutput } from "./serial.js";
 import { migrationOf, path } from "./vm_actions.js";
+import { availabilityTab } from "./vm_availability.js";
 import { consoleTab } from "./vm_console.js";
 import { exportsTab } from "./vm_exports.js";
 import { backLink, heading, headingFingerprint } from "./vm_heading.js";
@@ -64,10 +65,11 @@ const TABS = {
   backups: backupsTab,
   exports: exportsTab,
   schedules: schedulesTab,
+  availability: availabilityTab,
   history: eventsTab,
 };
 const CONSOLE_TABS = ["console", "serial"];
-const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "exports", "schedules"];
+const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "exports", "schedules", "availability"];
 const NOT_FOR_ADOPTED = ["snapshots", "backups", "exports"];
 const WATCHED_LISTS = ["nodes", "leases", "networks", "forwards", "replicas", "probes", "operations"];
 // These can change without an event about the VM.

@@ -1460,6 +1460,22 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'fields': [],
     },
     {
+        'name': 'customer availability',
+        'method': 'GET',
+        'path': '/v1/customers/{customer}/availability',
+        'kind': 'query',
+        'summary': 'Show when and why the VMs of a customer did not run in a month',
+        'doc': "Each VM counts for as long as it was the customer's, also if it has been deleted. Only maintenance and failures lower the percentage. CSV has the interruptions.",
+        'positionals': ['customer'],
+        'examples': [
+            'girginosvm customer availability acme --month 2027-01 --format csv',
+        ],
+        'fields': [
+            {'name': 'customer', 'help': 'Customer, by name, ID or external:ID.', 'flag': 'customer', 'type': 'str', 'ref': 'customer', 'required': True},
+            {'name': 'month', 'help': 'Month in UTC, such as 2027-01. Empty: the present one.', 'flag': 'month', 'type': 'str', 'default': ''},
+        ],
+    },
+    {
         'name': 'customer create',
         'method': 'POST',
         'path': '/v1/customers',
@@ -5431,6 +5447,22 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'node', 'help': 'Node that the VM is on; needed if several nodes have a VM with this UUID.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
         ],
         'idempotent': True,
+    },
+    {
+        'name': 'vm availability',
+        'method': 'GET',
+        'path': '/v1/vms/{vm}/availability',
+        'kind': 'query',
+        'summary': 'Show when and why a VM did not run in a month',
+        'doc': 'Only maintenance and failures lower the percentage. A time that the cluster cannot account for is unknown, and counts neither way. CSV has the interruptions.',
+        'positionals': ['vm'],
+        'examples': [
+            'girginosvm vm availability web01 --month 2027-01',
+        ],
+        'fields': [
+            {'name': 'vm', 'help': 'VM, by name, project/name or ID.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'required': True},
+            {'name': 'month', 'help': 'Month in UTC, such as 2027-01. Empty: the present one.', 'flag': 'month', 'type': 'str', 'default': ''},
+        ],
     },
     {
         'name': 'vm backup cancel',

@@ -43,6 +43,18 @@ CREATE TABLE announcement (
   vm TEXT PRIMARY KEY, requested INTEGER NOT NULL, done INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE api_access (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE availability_change (kind TEXT NOT NULL, id TEXT NOT NULL, PRIMARY KEY (kind, id)) STRICT, WITHOUT ROWID;
+CREATE TABLE availability_gap (
+  node TEXT NOT NULL, until_ms INTEGER NOT NULL, from_ms INTEGER NOT NULL, reason TEXT NOT NULL,
+  PRIMARY KEY (node, until_ms)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX availability_gap_end ON availability_gap (until_ms);
+CREATE TABLE availability_interval (
+  vm TEXT NOT NULL, until_ms INTEGER NOT NULL, from_ms INTEGER NOT NULL, customer TEXT NOT NULL, node TEXT NOT NULL,
+  reason TEXT NOT NULL, is_starting INTEGER NOT NULL, stop_reason TEXT NOT NULL, PRIMARY KEY (vm, until_ms)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX availability_interval_customer ON availability_interval (customer, until_ms);
+CREATE INDEX availability_interval_end ON availability_interval (until_ms);
 CREATE TABLE backfill (step TEXT PRIMARY KEY, last_key TEXT NOT NULL, is_done INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE backup_attempt (
   policy TEXT NOT NULL, vm TEXT NOT NULL, node TEXT NOT NULL, at_ms INTEGER NOT NULL, count INTEGER NOT NULL,
@@ -180,6 +192,12 @@ CREATE TABLE clone_target (
 CREATE TABLE cluster_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), mark TEXT NOT NULL
 ) STRICT;
+CREATE TRIGGER availability_center_restored AFTER INSERT ON cluster_restore BEGIN
+  INSERT INTO availability_gap VALUES ('', new.restored_at_ms, new.backup_at_ms, 'restore') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_restore_confirmed AFTER UPDATE OF confirmed_at_ms ON cluster_restore WHEN true BEGIN
+  INSERT INTO availability_change SELECT 'vm', vm FROM expected_vm WHERE state = 'missing' ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE cluster_restore (
   one INTEGER PRIMARY KEY CHECK (one = 1), id TEXT NOT NULL, created_index INTEGER NOT NULL, backup TEXT NOT NULL,
   backup_at_ms INTEGER NOT NULL, restored_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL,
@@ -220,6 +238,7 @@ CREATE TABLE customer (
 ) STRICT, WITHOUT ROWID;
 CREATE UNIQUE INDEX customer_external_id ON customer (external_id) WHERE external_id <> '';
 CREATE INDEX customer_order ON customer (created_index, id);
+CREATE TABLE default_quota (resource TEXT PRIMARY KEY, maximum INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER deleted_place_forgotten AFTER DELETE ON deleted_backup BEGIN
   DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE id = old.id);
 END;
@@ -339,6 +358,9 @@ CREATE TABLE enforced_group (
 CREATE TRIGGER owner_history_pruned AFTER DELETE ON event WHEN old.kind = 'vm.destroyed' BEGIN
   DELETE FROM vm_owner WHERE vm = old.subject_id AND NOT EXISTS (SELECT 1 FROM vm WHERE id = old.subject_id);
 END;
+CREATE TRIGGER owner_of_lost_vm_pruned AFTER DELETE ON event WHEN old.kind = 'vm.lost' BEGIN
+  DELETE FROM vm_owner WHERE vm = old.subject_id AND NOT EXISTS (SELECT 1 FROM vm WHERE id = old.subject_id);
+END;
 CREATE TABLE event (
   log_index INTEGER NOT NULL, n INTEGER NOT NULL, id TEXT NOT NULL UNIQUE, at_ms INTEGER NOT NULL,
   kind TEXT NOT NULL, noun TEXT NOT NULL, subject_id TEXT NOT NULL, text TEXT NOT NULL,
@@ -350,6 +372,15 @@ CREATE TABLE event_anchor (
   one INTEGER PRIMARY KEY CHECK (one = 1), log_index INTEGER NOT NULL, n INTEGER NOT NULL, chain BLOB NOT NULL,
   events INTEGER NOT NULL
 ) STRICT;
+CREATE TRIGGER availability_expected_vm_added AFTER INSERT ON expected_vm WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_expected_vm_changed AFTER UPDATE OF state, was_deleted, is_held ON expected_vm WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_expected_vm_deleted AFTER DELETE ON expected_vm WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE expected_vm (
   vm TEXT PRIMARY KEY, name TEXT NOT NULL, project TEXT NOT NULL, node_name TEXT NOT NULL, generation INTEGER NOT NULL,
   vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL, was_deleted INTEGER NOT NULL DEFAULT 0,
@@ -374,6 +405,15 @@ CREATE TABLE firewall_found (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, revision INTEGER NOT NULL, problem TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE former_node (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_guest_probe_added AFTER INSERT ON guest_probe WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_guest_probe_changed AFTER UPDATE OF state ON guest_probe WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_guest_probe_deleted AFTER DELETE ON guest_probe WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE guest_probe (
   vm TEXT PRIMARY KEY, probe TEXT NOT NULL, state TEXT NOT NULL DEFAULT 'waiting',
   held_until_ms INTEGER NOT NULL DEFAULT 0, counted_from_ms INTEGER NOT NULL DEFAULT 0,
@@ -383,6 +423,15 @@ CREATE TABLE guest_reset (
   vm TEXT NOT NULL, generation INTEGER NOT NULL, node TEXT NOT NULL, at_ms INTEGER NOT NULL,
   PRIMARY KEY (vm, generation)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_ha_decision_added AFTER INSERT ON ha_decision WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_ha_decision_changed AFTER UPDATE OF opened_at_ms ON ha_decision WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_ha_decision_deleted AFTER DELETE ON ha_decision WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE ha_decision (
   number INTEGER PRIMARY KEY, created_index INTEGER NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, node TEXT NOT NULL,
   standby TEXT NOT NULL, action TEXT NOT NULL, reason TEXT NOT NULL, facts TEXT NOT NULL,
@@ -509,6 +558,14 @@ CREATE TABLE liveness_policy (
   id INTEGER PRIMARY KEY CHECK (id = 1), dead_after_ms INTEGER, is_inherited INTEGER NOT NULL
 ) STRICT;
 CREATE TABLE lost_settings (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL, settings TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_lost_uplink_added AFTER INSERT ON lost_uplink WHEN true BEGIN
+  INSERT INTO availability_change SELECT 'vm', n.vm FROM network CROSS JOIN vm_nic n ON n.network = network.id
+    CROSS JOIN vm ON vm.id = n.vm WHERE network.bridge = new.bridge AND vm.node = new.node ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_lost_uplink_deleted AFTER DELETE ON lost_uplink WHEN true BEGIN
+  INSERT INTO availability_change SELECT 'vm', n.vm FROM network CROSS JOIN vm_nic n ON n.network = network.id
+    CROSS JOIN vm ON vm.id = n.vm WHERE network.bridge = old.bridge AND vm.node = old.node ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE lost_uplink (node TEXT NOT NULL, bridge TEXT NOT NULL, PRIMARY KEY (node, bridge)) STRICT, WITHOUT ROWID;
 CREATE TABLE machine_state (
   one INTEGER PRIMARY KEY CHECK (one = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,
@@ -589,6 +646,9 @@ CREATE TABLE node (
   kernel TEXT NOT NULL, os TEXT NOT NULL, libvirt TEXT NOT NULL, qemu TEXT NOT NULL, acceleration TEXT NOT NULL,
   acceleration_reason TEXT NOT NULL, firmwares TEXT NOT NULL, addresses TEXT NOT NULL, reported_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_node_away AFTER INSERT ON node_away WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('node', new.node) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER reprotection_node_back AFTER DELETE ON node_away BEGIN
   DELETE FROM reprotection_hold WHERE vm IN (SELECT vm FROM replica WHERE node = old.node AND removing = 0);
 END;
@@ -641,6 +701,7 @@ CREATE TABLE node_release (
 CREATE TABLE node_reserve (
   node TEXT PRIMARY KEY, node_bytes INTEGER NOT NULL, domain_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE node_tag (node TEXT NOT NULL, tag TEXT NOT NULL, PRIMARY KEY (node, tag)) STRICT, WITHOUT ROWID;
 CREATE TABLE node_without_kvm (node TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE offer (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, object TEXT NOT NULL, customer TEXT NOT NULL,
@@ -707,6 +768,9 @@ CREATE TABLE plan (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL,
   disk_gb INTEGER NOT NULL, disk_iops INTEGER NOT NULL, disk_mib_s INTEGER NOT NULL, network_mbit_s INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE plan_content (
+  plan TEXT PRIMARY KEY, snapshots INTEGER, backups INTEGER, addresses INTEGER NOT NULL, locations TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE "pool" (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, path TEXT NOT NULL,
   reserve_percent INTEGER NOT NULL
@@ -740,6 +804,15 @@ CREATE TABLE portal_found (
   node TEXT PRIMARY KEY, state TEXT NOT NULL, bind TEXT NOT NULL, fingerprint TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE processor_default (one INTEGER PRIMARY KEY CHECK (one = 1), cpu_model TEXT NOT NULL) STRICT;
+CREATE TRIGGER availability_project_added AFTER INSERT ON project WHEN true BEGIN
+  INSERT INTO availability_change SELECT 'vm', id FROM vm WHERE project = new.name ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_project_changed AFTER UPDATE OF customer ON project WHEN true BEGIN
+  INSERT INTO availability_change SELECT 'vm', id FROM vm WHERE project = new.name ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_project_deleted AFTER DELETE ON project WHEN true BEGIN
+  INSERT INTO availability_change SELECT 'vm', id FROM vm WHERE project = old.name ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER list_project_added AFTER INSERT ON project BEGIN
   INSERT INTO vm_list_change SELECT 'vm', id, '' FROM vm WHERE project = new.name ON CONFLICT DO NOTHING;
 END;
@@ -795,6 +868,12 @@ CREATE TABLE released_address (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX released_address_time ON released_address (at_ms);
 CREATE TABLE replacement_policy (id INTEGER PRIMARY KEY CHECK (id = 1), after_s INTEGER NOT NULL) STRICT;
+CREATE TRIGGER availability_replica_added AFTER INSERT ON replica WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_replica_deleted AFTER DELETE ON replica WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER drilled_copy_deleted AFTER DELETE ON replica WHEN old.removing = 0 BEGIN
   DELETE FROM drill_result WHERE vm = old.vm;
 END;
@@ -1120,6 +1199,7 @@ CREATE TABLE storage_health (
   size_bytes INTEGER NOT NULL, pools TEXT NOT NULL, since_ms INTEGER NOT NULL, PRIMARY KEY (node, kind, key)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX storage_health_state ON storage_health (state);
+CREATE TABLE strict_contracts (one INTEGER PRIMARY KEY CHECK (one = 1)) STRICT;
 CREATE TABLE suspension_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE tenant_link (
   secret_hash TEXT PRIMARY KEY, user TEXT NOT NULL, kind TEXT NOT NULL CHECK (kind IN ('sign-in', 'invitation')),
@@ -1204,6 +1284,15 @@ CREATE INDEX user_order ON user (created_index, id);
 CREATE TABLE user_data_draft (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER announcement_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM announcement WHERE vm = old.id;
+END;
+CREATE TRIGGER availability_vm_added AFTER INSERT ON vm WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_vm_changed AFTER UPDATE OF node, project, generation, power, doomed ON vm WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_vm_deleted AFTER DELETE ON vm WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.id) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER backup_vm_changed_project AFTER UPDATE OF project ON vm WHEN new.project <> old.project BEGIN
   UPDATE vm_backup SET project = new.project WHERE vm = new.id AND project = old.project
@@ -1353,6 +1442,11 @@ CREATE INDEX vm_group ON vm (project, anti_affinity, name, id) WHERE anti_affini
 CREATE UNIQUE INDEX vm_name ON vm (project, name);
 CREATE INDEX vm_node ON vm (node, name, id);
 CREATE INDEX vm_order ON vm (created_index, id);
+CREATE TRIGGER backup_between_owners BEFORE UPDATE OF project ON vm_backup
+WHEN (SELECT customer FROM project WHERE name = old.project) IS NULL AND EXISTS (
+  SELECT 1 FROM project p CROSS JOIN usage_interval u WHERE p.name = new.project AND u.object = old.vm
+    AND u.customer <> '' AND u.customer <> p.customer)
+BEGIN SELECT RAISE(IGNORE); END;
 CREATE TRIGGER backup_purge_ended AFTER UPDATE OF deleter ON vm_backup WHEN new.deleter = '' BEGIN
   DELETE FROM vm_backup WHERE id = new.id AND EXISTS (SELECT 1 FROM deleted_backup WHERE id = new.id);
 END;
@@ -1462,11 +1556,24 @@ CREATE TABLE vm_export (
   expires_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_export_vm ON vm_export (vm);
+CREATE TABLE vm_extra (
+  vm TEXT PRIMARY KEY, addresses INTEGER NOT NULL, disk_gb INTEGER NOT NULL, traffic_gb INTEGER NOT NULL,
+  backups INTEGER NOT NULL, base_disk_gb INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_foreign (
   node TEXT NOT NULL, id TEXT NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL, state TEXT NOT NULL,
   vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL, firmware TEXT NOT NULL, disks TEXT NOT NULL,
   nics TEXT NOT NULL, generation INTEGER NOT NULL DEFAULT 0, PRIMARY KEY (node, id)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_vm_found_added AFTER INSERT ON vm_found WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_vm_found_changed AFTER UPDATE OF state, reason ON vm_found WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_vm_found_deleted AFTER DELETE ON vm_found WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER ha_running AFTER INSERT ON vm_found WHEN new.state = 'running' BEGIN
   UPDATE ha_decision SET running_at_ms = new.at_ms WHERE action = 'failover' AND running_at_ms = 0
     AND number = (SELECT max(number) FROM ha_decision WHERE vm = new.vm);
@@ -1549,6 +1656,7 @@ CREATE INDEX vm_list_vcpu ON vm_list (vcpu, id_start, created_index);
 CREATE TABLE vm_list_change (
   kind TEXT NOT NULL, id TEXT NOT NULL, name_before TEXT NOT NULL, PRIMARY KEY (kind, id)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_location (vm TEXT PRIMARY KEY, location TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER handover_ended AFTER DELETE ON vm_migration BEGIN
   DELETE FROM vm_handover WHERE vm = old.vm;
 END;
@@ -1625,6 +1733,15 @@ CREATE TABLE vm_migration_file (
   vm TEXT NOT NULL, path TEXT NOT NULL, new_path TEXT NOT NULL, node TEXT NOT NULL, pool TEXT NOT NULL,
   size_bytes INTEGER NOT NULL, image TEXT NOT NULL, PRIMARY KEY (vm, path)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_vm_nic_added AFTER INSERT ON vm_nic WHEN EXISTS (SELECT 1 FROM lost_uplink) BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_vm_nic_changed AFTER UPDATE OF network ON vm_nic WHEN EXISTS (SELECT 1 FROM lost_uplink) BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_vm_nic_deleted AFTER DELETE ON vm_nic WHEN EXISTS (SELECT 1 FROM lost_uplink) BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER list_vm_nic_added AFTER INSERT ON vm_nic BEGIN
   INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
 END;
@@ -1739,6 +1856,12 @@ END;
 CREATE TABLE vm_surplus (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, vcpu INTEGER NOT NULL, memory_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_vm_suspension_added AFTER INSERT ON vm_suspension WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_vm_suspension_deleted AFTER DELETE ON vm_suspension WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER list_vm_suspension_added AFTER INSERT ON vm_suspension BEGIN
   INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
 END;
@@ -1752,6 +1875,12 @@ END;
 CREATE TABLE vm_suspension (
   vm TEXT PRIMARY KEY, is_own INTEGER NOT NULL, reason TEXT NOT NULL, at_ms INTEGER NOT NULL, resumes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_vm_task_added AFTER INSERT ON vm_task WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_vm_task_deleted AFTER DELETE ON vm_task WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER usage_vm_task_added AFTER INSERT ON vm_task WHEN new.kind IN ('vm.snapshot', 'vm.rebuild', 'vm.restore-test') BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
 END;

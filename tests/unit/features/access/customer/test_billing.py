@@ -39,7 +39,7 @@ OPEN_ROUTES = {
     *(f"POST /v1/vms/{{vm}}/{verb}" for verb in ("start", "stop", "reboot", "suspend", "unsuspend", "settings")),
     *("POST /v1/vms/{vm}/disks/resize", "GET /v1/operations/{operation}", "GET /v1/health"),
     *("GET /v1/images", "GET /v1/images/{image}", "GET /v1/plans", "POST /v1/vms/{vm}/password"),
-    *("GET /v1/vms/{vm}/availability", "GET /v1/customers/{customer}/availability"),
+    "GET /v1/vms/{vm}/availability",
     *("GET /v1/vms/{vm}/traffic", "GET /v1/traffic-volumes", "GET /v1/offers"),
     *(f"{method} /v1/vms/{{vm}}/order" for method in ("GET", "POST", "DELETE")),
     "GET /v1/portal/default-quota",

@@ -34,6 +34,8 @@ BATCH = ContinueBackfill(rows=2)
 @pytest.fixture
 def engine() -> Iterator[Engine]:
     with contextlib.closing(Engine(WITH_NOTES, level=REGISTRY.level)) as engine:
+        while engine.run(BATCH)["step"]:  # those of the product
+            pass
         yield engine
 
 

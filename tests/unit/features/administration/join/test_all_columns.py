@@ -49,6 +49,7 @@ TABLES_LEFT_OUT = {
     "an export is only kept for its download": {"vm_export"},
     "the disks of a VM that is being deleted are retained, for good": {"vm_deletion"},
     "customers and their usage stay in the old cluster": {"vm_owner", "traffic"},
+    "a cluster accounts only for the time in which it had the VM": {"availability_interval"},
     "the snapshot is made again, without a standby node": {"snapshot_standby"},
     "alerts stay in the old cluster": {"vm_crash"},
     "the count of resets begins again": {"guest_reset"},

@@ -74,6 +74,8 @@ def copy_rows_in(database: Path, first: int = 1, last: int = VM_COUNT, **express
                 # Otherwise the next command would complete these rows, for all copies at once.
                 db.execute("DELETE FROM usage_change; UPDATE vm_owner SET since_index = 1 WHERE since_index = 0")
                 refresh_vm_list(db)
+            if db.table_exists("main", "availability_change"):
+                db.execute("DELETE FROM availability_change")
         db.execute("pragma wal_checkpoint(truncate)").fetchall()
     finally:
         db.close()

@@ -34,7 +34,7 @@ def _add_other_nodes(node: Node) -> None:
             f"INSERT INTO node VALUES ({', '.join('?' * len(own))})", (tuple(row.values()) for row in others)
         )
         db.execute(f"UPDATE vm SET node = 'node' || (created_index % {NODE_COUNT - 1} + 1) WHERE node = 'elsewhere'")
-        db.execute("DELETE FROM usage_change")
+        db.execute("DELETE FROM usage_change; DELETE FROM availability_change")
 
 
 def _cpu_ms(node: Node, write: Callable[[int], tuple[int, object]]) -> float:

@@ -84,7 +84,7 @@ class Fleet:
                 refresh_vm_list(self._db)
             for number in range(min(200, vm_count // 10)):
                 self._add_named("vm_foreign", f"old{number}", node=self._random.choice(self.nodes), state="running")
-            self._db.execute("DELETE FROM usage_change; DELETE FROM suspension_check")
+            self._db.execute("DELETE FROM usage_change; DELETE FROM suspension_check; DELETE FROM availability_change")
             self._db.execute("UPDATE vm_owner SET since_index = 1")
         return self
 

@@ -13,6 +13,7 @@ import { activityPage } from "./pages/activity.js";
 import { availabilityPage } from "./pages/availability.js";
 import { backupsPage } from "./pages/backups.js";
 import { createPage } from "./pages/create.js";
+import { maintenanceNotes } from "./pages/maintenance.js";
 import { networksPage } from "./pages/networks.js";
 import { quotaPage } from "./pages/quota.js";
 import { isLinkOpen, requiredFactorPage, signInPage, takeLink } from "./pages/sign_in.js";
@@ -51,7 +52,7 @@ function content(name, parts) {
 }
 
 function frame(name, parts) {
-  const main = h("main", { tabindex: -1 }, suspensionNote(), content(name, parts));
+  const main = h("main", { tabindex: -1 }, suspensionNote(), name === "vms" && maintenanceNotes(), content(name, parts));
   const skip = h("button", { type: "button", class: "skip btn", onclick: () => main.focus() }, t("skip"));
   const header = h(
     "header",

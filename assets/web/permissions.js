@@ -21,6 +21,7 @@ const ADMIN_ACTIONS = [
   "offer.change",
   "module.change",
   "portal.change",
+  "mail.change",
   "firewall.enforce",
   "forward.change",
   "firewall.expose",

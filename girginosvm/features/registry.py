@@ -100,6 +100,7 @@ FEATURES: Final = (
     "vm.order.feature",
     "tenants.customer_end.feature",
     "tenants.availability.feature",
+    "tenants.mail.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

@@ -31,6 +31,7 @@ USER_DATA = "#cloud-config\nchpasswd: {list: 'root:guest-password-3141'}\n"
 CHOSEN_PASSWORD = "a-password-of-my-own-2718"
 MISPLACED_PASSWORD = "typed-where-it-does-not-belong-1618"
 VNC_PASSWORD = "vnc-pass-5772"
+RESET_SECRET = "forwarded-by_a-customer-0123456789abcdefghi"
 MIRROR_PASSWORD = "mirror-password-4669"
 CLUSTER_TOKEN = "manual-cluster-token-0123456789abcdef"
 
@@ -105,6 +106,12 @@ def secrets(node: Node) -> dict[str, str]:
     node.wait_for(f"/v1/vms/{vm}", lambda answer: answer["state"] == "running")
     for name in ("token", "join token", "session", "cluster key", "ca key", "recovery key"):
         create_pool_with_reason(node, f"for the people of {name}: {secrets[name]}.")
+    node.call("POST", "/v1/portal/enable", {"public_url": "https://portal.example.net"})
+    node.call("POST", "/v1/customers", {"name": "acme", "email": "ops@acme.example"})
+    invitation = node.call("POST", "/v1/customers/acme/users", {"email": "ada@acme.example"})["invitation_url"]
+    for name, link in (("invitation", invitation), ("reset", f"https://portal.example.net/#/reset/{RESET_SECRET}")):
+        secrets[name] = link.rpartition("/")[2]
+        create_pool_with_reason(node, f"the customer has got {link}.")
     create_pool_with_reason(node, f"the password is {MISPLACED_PASSWORD}")
     (node.root / "var/lib/girginosvm/serial").mkdir(exist_ok=True)
     (node.root / "var/lib/girginosvm/serial" / f"{vm}.log").write_text(f"login: root\nPassword: {MISPLACED_PASSWORD}\n")

@@ -31,6 +31,7 @@ from tests.support.recorded_disk_owners import record_disk_owners
 from tests.support.recorded_exports import record_exports
 from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_imports import record_imports
+from tests.support.recorded_mail import record_mail
 from tests.support.recorded_membership import record_centers, record_members, record_recovery
 from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_offers import record_offers
@@ -102,6 +103,7 @@ def record_log(engine: Engine) -> None:
         record_updates,
         record_recovery_keys,
         record_alert_channels,
+        record_mail,
         record_quorum_losses,
         record_expiry,
         record_expired_backups,

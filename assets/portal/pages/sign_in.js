@@ -5,7 +5,7 @@ import { choices, fieldProblem, form, passwordField, submitButton, textField } f
 import { languageAndTheme } from "../components/frame/appearance.js";
 import { button } from "../components/parts.js";
 import { statusNote } from "../components/status_note.js";
-import { currentUser, loadUser, send, signOut } from "../http.js";
+import { currentUser, get, loadUser, send, signOut } from "../http.js";
 import { t } from "../i18n.js";
 import { showProblem } from "../operations.js";
 import { to } from "../router.js";
@@ -17,7 +17,7 @@ let link = null;
 
 /** Take the secret of a link out of the address, so that it is neither in the history nor in a bookmark. */
 export function takeLink([kind, secret]) {
-  if (!["sign-in", "invitation"].includes(kind)) return;
+  if (!["sign-in", "invitation", "reset"].includes(kind)) return;
   link = secret ? { kind, secret } : null;
   history.replaceState(null, "", to("vms"));
 }
@@ -77,7 +77,22 @@ export function signInPage(enter, notice) {
         passwordField(t("password"), "password", "current"),
         submitButton(t("sign-in")),
       ),
-      h("details", {}, h("summary", {}, t("sign-in.forgot")), h("p", {}, t("sign-in.forgot.say"))),
+      button(t("sign-in.forgot"), () => askAddress().catch(showProblem), "quiet"),
+    );
+  }
+
+  async function askAddress() {
+    const { available } = await get("/v1/auth/reset");
+    async function request({ email }) {
+      await send("POST", "/v1/auth/reset", { email });
+      show(t("reset.sent"), h("p", { role: "status" }, t("reset.sent.say", { email })), h("p", {}, t("reset.sent.else")), backButton());
+    }
+    const emailField = textField(t("email"), "email", { inputmode: "email", autocomplete: "username" });
+    show(
+      t("sign-in.forgot"),
+      h("p", {}, t(available ? "reset.say" : "sign-in.forgot.say")),
+      available && form(request, emailField, submitButton(t("reset.do"))),
+      backButton(),
     );
   }
 
@@ -114,8 +129,8 @@ export function signInPage(enter, notice) {
   }
 
   if (!link) askPassword(notice);
-  else if (link.kind === "invitation") askNewPassword(link);
-  else useLink(link);
+  else if (link.kind === "sign-in") useLink(link);
+  else askNewPassword(link);
   return element;
 }
 

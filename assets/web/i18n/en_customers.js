@@ -5,6 +5,8 @@ export default {
   "customers.tab.offers": "Offers",
   "customers.tab.rdns": "Reverse DNS",
   "customers.tab.portal": "Tenant portal",
+  "customers.tab.mail": "E-mail",
+  "customers.tab.maintenance": "Maintenance",
   "customers.more": "There are more; the command line lists all of them.",
   "customer.one": "Customer",
   "customer.none": "There is no customer yet. A customer owns projects and their VMs.",

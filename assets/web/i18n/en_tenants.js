@@ -9,7 +9,7 @@ export default {
   "tenant.signed-in": "Last sign-in: {time}",
   "tenant.never-signed-in": "Never signed in",
   "tenant.invitation.title": "Invitation link",
-  "tenant.invitation.say": "Send this link to {email} yourself: no e-mail is sent. It works once, for 7 days, and is shown only now.",
+  "tenant.invitation.say": "If e-mail to customers is off, send this link to {email} yourself. It works once, for 7 days, and is shown only now.",
   "tenant.link.title": "Sign-in link",
   "tenant.link.say": "This link signs its user in as {email}. It works once, within {valid_s} seconds.",
   "tenant-add": "Add user…",

@@ -5,6 +5,8 @@ export default {
   "customers.tab.offers": "Sunulanlar",
   "customers.tab.rdns": "Ters DNS",
   "customers.tab.portal": "Müşteri portalı",
+  "customers.tab.mail": "E-posta",
+  "customers.tab.maintenance": "Bakım",
   "customers.more": "Daha fazlası var; tümünü komut satırı listeler.",
   "customer.one": "Müşteri",
   "customer.none": "Henüz müşteri yok. Müşteri, projelerin ve bunlardaki sanal makinelerin sahibidir.",

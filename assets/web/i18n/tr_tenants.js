@@ -9,7 +9,7 @@ export default {
   "tenant.signed-in": "Son oturum: {time}",
   "tenant.never-signed-in": "Hiç oturum açmadı",
   "tenant.invitation.title": "Davet bağlantısı",
-  "tenant.invitation.say": "Bu bağlantıyı {email} adresine kendiniz iletin: e-posta gönderilmez. Bağlantı 7 gün içinde bir kez kullanılır ve yalnızca şimdi gösterilir.",
+  "tenant.invitation.say": "Müşterilere e-posta gönderimi kapalıysa bu bağlantıyı {email} adresine kendiniz iletin. Bağlantı 7 gün içinde bir kez kullanılır ve yalnızca şimdi gösterilir.",
   "tenant.link.title": "Oturum açma bağlantısı",
   "tenant.link.say": "Bu bağlantıyı {valid_s} saniye içinde açan kişi {email} olarak oturum açar. Bağlantı bir kez kullanılır.",
   "tenant-add": "Kullanıcı ekle…",

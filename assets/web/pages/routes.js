@@ -46,6 +46,8 @@ const reverseNames = lazyPage("customers/reverse_names.js", "reverseNamesPage");
 const modules = lazyPage("module/modules.js", "modulesPage");
 const projects = lazyPage("customers/projects.js", "projectsPage");
 const portal = lazyPage("customers/portal.js", "portalPage");
+const mail = lazyPage("customers/mail.js", "mailPage");
+const maintenance = lazyPage("customers/maintenance.js", "maintenancePage");
 const sites = lazyPage("racks/sites.js", "sitesPage");
 const site = lazyPage("racks/sites.js", "sitePage");
 const rack = lazyPage("racks/rack.js", "rackPage");
@@ -88,7 +90,7 @@ const SETTINGS_PAGES = { users, tokens, modules, "sign-in": signInSettings };
 const RACK_PAGES = { site, devices, cables };
 
 // By the first part of the address; each takes the rest of it.
-const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames, portal };
+const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames, portal, mail, maintenance };
 const ROUTES = {
   overview,
   alerts: ([tab]) => (Object.hasOwn(ALERT_PAGES, tab) ? ALERT_PAGES[tab]() : alerts()),

@@ -38,6 +38,8 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "plan traffic list": ("plan", "volume_bytes", "counts", "throttled_mbit_s", "period"),
     "customer list": ("name", "email", "state", "projects", "vms", "self_service", "external_id", "id"),
     "customer user list": ("email", "role", "state", "second_factor", "last_sign_in_at", "id"),
+    "portal mail list": ("created_at", "customer", "kind", "recipient", "state", "attempts", "error"),
+    "portal maintenance list": ("state", "starts_at", "ends_at", "nodes", "vms", "customers", "notified", "id"),
     "project list": ("name", "customer", "vms", "networks", "retained_disks", "backups", "id"),
     "quota show": ("resource", "limit", "used", "free"),
     "quota set": ("resource", "limit", "used", "free"),

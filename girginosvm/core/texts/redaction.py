@@ -22,6 +22,7 @@ _PATTERNS: Final = (
     re.compile(r"\$(?:argon2[a-z]*|2[aby]|5|6|y)\$[^\s\"'<]+"),
     re.compile(r"\b(?:ops|gvm)-[A-Za-z0-9_\-]{40,}={0,2}"),
     re.compile(r"(?i)(?<=\bbearer )[A-Za-z0-9_\-.~+/=]{8,}"),
+    re.compile(r"/#/(?:invitation|reset|sign-in)/(?P<value>[A-Za-z0-9_\-]{16,})"),  # links of the tenant portal
     re.compile(r"(?<=://)[^\s/@:\"']+:[^\s/@\"']+(?=@)"),
     # The value after a word such as "password". "(set)" stays: it only says that there is a secret.
     re.compile(

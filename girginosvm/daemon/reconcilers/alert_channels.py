@@ -1,4 +1,4 @@
-"""Creates the reconcilers that send alerts, and tells them what the Raft process knows about leader and quorum."""
+"""Creates the reconcilers that send alerts and e-mail, and tells them what Raft knows about leader and quorum."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from girginosvm.features.monitoring.alert_channel.sending.reconciler import Deli
 from girginosvm.features.monitoring.alert_channel.sending.sender import Sender
 from girginosvm.features.monitoring.diagnostics.vm_checks import host_sentences
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.tenants.mail.reconciler import MailReconciler
 
 
 def channel_reconcilers(
@@ -35,7 +36,11 @@ def channel_reconcilers(
         return msgspec.structs.replace(found, frozen=tuple(host.frozen), vms_say=tuple(host_sentences(host)))
 
     sender = Sender(context)
-    return DeliveryReconciler(context, sender, is_leading), QuorumWatch(context, sender, contact)
+    return (
+        DeliveryReconciler(context, sender, is_leading),
+        QuorumWatch(context, sender, contact),
+        MailReconciler(context, sender, is_leading),
+    )
 
 
 def contact_of(snapshot: ClusterSnapshot, reported: tuple[str, ...], *, is_removed: bool) -> Contact:

@@ -70,6 +70,7 @@ LEFT_OUT = {
     "they only change the rules of firewalls; see test_enforcement.py": {"EnforceGroup", "ReleaseGroup"},
     "they only open ports of the nodes; see test_api_access.py": {"AllowApiAccess", "DenyApiAccess"},
     "it only sends alerts; tests/unit/features/monitoring/alert_channel has it": {"alert_channel"},
+    "it only sends e-mail, and announces maintenance; tests/unit/features/tenants/mail has it": {"mail"},
     "it guards the gateway of a network, and changes no VM": {"arpguard"},
     "it changes no VM; tests/simulation/update has it": {"update"},
     "it asks each host over HTTP": {"SyncAddresses", "RepairAddresses", "CompareAddresses"},

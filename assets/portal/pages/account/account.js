@@ -6,6 +6,7 @@ import { live } from "../../live.js";
 import { showProblem } from "../../operations.js";
 import { isOwner } from "../../permissions.js";
 import { to } from "../../router.js";
+import { mailSection } from "./mail.js";
 import { passwordDialog } from "./password.js";
 import { removeDialog, setUpDialog } from "./second_factor.js";
 import { sessionsSection } from "./sessions.js";
@@ -45,5 +46,6 @@ export function accountPage(wanted) {
     pageHead(t("place.account"), button(t("sign-out"), () => signOut().catch(showProblem))),
     tabs(t("place.account"), links, to("account", current)),
     SECTIONS[current](),
+    current === "profile" ? mailSection() : "",
   ];
 }

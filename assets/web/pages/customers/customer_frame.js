@@ -5,7 +5,15 @@ import { loadTexts, t } from "../../i18n.js";
 
 await loadTexts("customers");
 
-const TABS = { "": "customer.read", projects: "project.read", offers: "offer.read", rdns: "rdns.read", portal: "portal.read" };
+const TABS = {
+  "": "customer.read",
+  projects: "project.read",
+  offers: "offer.read",
+  rdns: "rdns.read",
+  portal: "portal.read",
+  mail: "mail.read",
+  maintenance: "maintenance.read",
+};
 
 export const { page: customersTab } = tabbedPages("customers", TABS, (tab) => t(`customers.tab.${tab || "all"}`));
 

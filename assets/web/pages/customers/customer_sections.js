@@ -4,8 +4,9 @@ import { quotaSection } from "../usage/quota.js";
 import { usageSection } from "../usage/usage.js";
 import { projectList } from "./projects.js";
 import { vmList } from "./customer_vms.js";
+import { languageList } from "./mail_languages.js";
 import { tenantList } from "./tenants.js";
 
 const ofCustomer = (section) => (customer) => section({ customer: customer.id }, customer.name);
 
-export const SECTIONS = [ofCustomer(quotaSection), vmList, tenantList, projectList, ofCustomer(usageSection), customerAvailability];
+export const SECTIONS = [ofCustomer(quotaSection), vmList, tenantList, languageList, projectList, ofCustomer(usageSection), customerAvailability];

@@ -23,7 +23,7 @@ from girginosvm.features.tenants.tenant.responses import InvitedTenant, SignInLi
 )
 class AddTenant(AgentRequest, frozen=True, kw_only=True):
     """The user signs in to the tenant portal. Without a password, the answer has a link with which the user chooses
-    one. Pass it on yourself: no e-mail is sent."""
+    one. If e-mail to customers is on, the user also gets an invitation by e-mail."""
 
     idempotent: ClassVar[bool] = True
 

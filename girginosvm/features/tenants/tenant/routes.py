@@ -140,7 +140,7 @@ class ListOwnUsers(TenantListQuery, frozen=True, kw_only=True):
 
 @tenant_action("POST /v1/users", role=_OWNER, summary="Invite a user", response=InvitedTenant, status=201)
 class AddOwnUser(_NewAccess, frozen=True, kw_only=True):
-    """The answer has a link with which the user chooses a password. Pass it on yourself: no e-mail is sent."""
+    """The answer has a link with which the user chooses a password. The provider may also send one by e-mail."""
 
     email: Email
     role: RoleName = "member"

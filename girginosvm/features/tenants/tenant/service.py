@@ -80,6 +80,29 @@ def add_link(tx: Tx, user: TenantUser, kind: LinkKind, secret_hash: str, opens_v
     )
 
 
+def copy_invitation(tx: Tx, user: str, expires_at_ms: int, secret_hash: str) -> bool:
+    """Add a second link for the user's invitation with this end. Returns False if that has ended or was replaced."""
+    sql = (
+        "INSERT INTO tenant_link SELECT ?1, user, kind, opens_vm, created_by, expires_at_ms FROM tenant_link "
+        "WHERE user = ?2 AND kind = 'invitation' AND expires_at_ms = ?3 AND ?3 > ?4 ORDER BY secret_hash LIMIT 1"
+    )
+    return tx.execute(sql, (secret_hash, user, expires_at_ms, tx.log_time_ms)) > 0
+
+
+def add_reset_link(tx: Tx, user: TenantUser, secret_hash: str, duration_ms: int) -> None:
+    """Record a link for a forgotten password. It works like an invitation, but a stranger's request replaces none."""
+    check_unlocked(user)
+    tx.execute("DELETE FROM tenant_link WHERE expires_at_ms <= ?", (tx.log_time_ms,))
+    link = {"secret_hash": secret_hash, "user": user.id, "kind": "invitation", "opens_vm": "", "created_by": ""}
+    tx.insert("tenant_link", **link, expires_at_ms=tx.log_time_ms + duration_ms)
+
+
+def delete_links(tx: Tx, secret_hashes: list[str]) -> None:
+    """Delete links that have not reached their user."""
+    for secret_hash in secret_hashes:
+        tx.execute("DELETE FROM tenant_link WHERE secret_hash = ?", (secret_hash,))
+
+
 def set_password(tx: Tx, user: TenantUser, password_hash: str) -> None:
     """Replace a user's password, and end all that was obtained with the old one."""
     tx.execute("UPDATE tenant_user SET password_hash = ? WHERE id = ?", (password_hash, user.id))

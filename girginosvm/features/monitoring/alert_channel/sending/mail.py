@@ -9,17 +9,19 @@ import re
 import smtplib
 import socket
 from collections.abc import Collection
-from datetime import datetime
+from datetime import UTC, datetime
 from email import policy
 from email.header import Header
 from email.headerregistry import Address
 from email.message import EmailMessage
+from email.utils import formataddr
 from typing import Final
 
 from girginosvm.core.system.server_connection import Connection, SendError, tls_context
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.monitoring.alert_channel.deliveries import Attempt
+from girginosvm.features.monitoring.alert_channel.letter import Letter
 from girginosvm.features.monitoring.alert_channel.notification import Notification
 from girginosvm.features.monitoring.alert_channel.records import ChannelSettings, OpenChannel
 from girginosvm.features.monitoring.alert_channel.sending import causes
@@ -32,6 +34,7 @@ _POLICY: Final = policy.SMTP.clone(cte_type="7bit", refold_source="none")
 _SIGNED_IN: Final = 235
 _CONTINUE: Final = 334
 _PERMANENT: Final = 500
+_SIGN_IN_REQUIRED: Final = 530
 _ENHANCED_STATUS: Final = re.compile(rb"[45]\.[0-9]{1,3}\.[0-9]{1,3}(?!\S)")  # RFC 3463
 _Reply = tuple[int, bytes | str]
 
@@ -46,6 +49,25 @@ def compose(settings: ChannelSettings, message_id: str, message: Notification) -
     mail["Message-ID"] = f"<{message_id}@{settings.sender.rpartition('@')[2]}>"
     mail["Auto-Submitted"] = "auto-generated"  # RFC 3834: no answers from people who are on leave
     mail.set_content(text_of(message, _MAX_TEXT_BYTES), cte="quoted-printable")
+    return mail.as_bytes()
+
+
+def compose_letter(letter: Letter, now_s: int) -> bytes:
+    """Return the e-mail of another feature."""
+    mail, name = EmailMessage(_POLICY), one_line(letter.sender_name).replace("=?", "= ?")
+    if name.isascii():
+        mail.set_raw("From", formataddr((name, letter.sender)))
+    else:
+        mail.set_raw("From", f"{Header(name, 'utf-8', header_name='From').encode()}\n <{letter.sender}>")
+    mail["To"] = Address(addr_spec=letter.recipient)
+    if letter.reply_to:
+        mail["Reply-To"] = Address(addr_spec=letter.reply_to)
+    mail.set_raw("Subject", _subject(letter.subject))
+    mail["Date"] = datetime.fromtimestamp(now_s, UTC)
+    mail["Message-ID"] = f"<{letter.id}@{letter.sender.rpartition('@')[2]}>"
+    mail["Auto-Submitted"] = "auto-generated"
+    mail.set_content(letter.text, cte="quoted-printable")
+    mail["Content-Language"] = letter.language
     return mail.as_bytes()
 
 
@@ -87,18 +109,50 @@ def send_mail(
     if not recipients:
         return Attempt()
     try:
-        with contextlib.closing(_Client(connection, settings)) as client:
-            _secure(client, channel, connection.server)
-            refused = client.sendmail(settings.sender, recipients, compose(settings, message_id, message))
-            with contextlib.suppress(OSError):  # the server has the message, however it takes its leave
-                client.sock.settimeout(1)  # type: ignore[union-attr]
-                client.quit()
+        refused = _submit(connection, channel, settings.sender, recipients, compose(settings, message_id, message))
     except smtplib.SMTPException as error:
         raise _to_send_error(error, connection.server, settings) from None
     if not refused:
         return Attempt()
     done = tuple(address for address in recipients if address not in refused or refused[address][0] >= _PERMANENT)
     return Attempt(_refusals(refused), is_refused=True, settled=done, is_final=len(done) == len(recipients))
+
+
+def send_letter(connection: Connection, channel: OpenChannel, letter: Letter, now_s: int) -> Attempt:
+    """Send an e-mail through the server of a channel. Raises SendError or OSError if the server is at fault."""
+    try:
+        _submit(connection, channel, letter.sender, [letter.recipient], compose_letter(letter, now_s))
+    except smtplib.SMTPRecipientsRefused as error:
+        return Attempt(
+            _refusals(error.recipients), is_refused=True, is_final=_is_final(*error.recipients[letter.recipient])
+        )
+    except smtplib.SMTPDataError as error:
+        code, text = error.smtp_code, error.smtp_error if isinstance(error.smtp_error, bytes) else b""
+        status = _ENHANCED_STATUS.match(text)
+        shown = _reply((code, (status[0] if status else b"") if letter.has_secret else text))
+        reason = phrase("{server} has answered {reply}", server=connection.server, reply=shown)
+        return Attempt(reason, is_refused=True, is_final=code >= _PERMANENT)
+    except smtplib.SMTPException as error:
+        raise _to_send_error(error, connection.server, channel.settings) from None
+    return Attempt()
+
+
+def _is_final(code: int, text: bytes) -> bool:
+    """A refusal to relay, or to send without a sign-in, is a setting that the operator can still correct."""
+    return code >= _PERMANENT and code != _SIGN_IN_REQUIRED and not text.startswith(b"5.7.")
+
+
+def _submit(
+    connection: Connection, channel: OpenChannel, sender: str, recipients: list[str], content: bytes
+) -> dict[str, tuple[int, bytes]]:
+    """Hand an e-mail to the server, and return its replies to the recipients that it has refused."""
+    with contextlib.closing(_Client(connection, channel.settings)) as client:
+        _secure(client, channel, connection.server)
+        refused = client.sendmail(sender, recipients, content)
+        with contextlib.suppress(OSError):  # the server has the message, however it takes its leave
+            client.sock.settimeout(1)  # type: ignore[union-attr]
+            client.quit()
+    return refused
 
 
 def _secure(client: _Client, channel: OpenChannel, server: str) -> None:

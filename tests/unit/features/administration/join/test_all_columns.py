@@ -52,6 +52,7 @@ TABLES_LEFT_OUT = {
     "a cluster accounts only for the time in which it had the VM": {"availability_interval"},
     "the snapshot is made again, without a standby node": {"snapshot_standby"},
     "alerts stay in the old cluster": {"vm_crash"},
+    "announced maintenance stays in the old cluster": {"maintenance_vm"},
     "the count of resets begins again": {"guest_reset"},
     "a scan of the destination finds its backups again": {"vm_backup", "backup_run", "restore_test_status"},
     "the firewall comes with the rules of its groups": {"security_group_use"},

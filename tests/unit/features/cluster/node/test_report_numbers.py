@@ -79,6 +79,7 @@ UNNUMBERED = {
     "ReportCauses",  # names the log index that it is based on
     "ReportAlertDelivery",  # names its delivery, and is ignored after the end of that
     "ReportAlertChannel",  # the next attempt corrects it
+    "ReportMail",  # names its attempt
     "ReportFindings",  # is repeated until the database has it
     "ReportStorageHealth",  # is repeated until the database has it
     "ReportLostUplinks",  # is repeated until the database has it

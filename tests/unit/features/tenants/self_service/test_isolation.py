@@ -67,6 +67,12 @@ CASES: dict[str, dict[str, Any]] = {
     "POST /v1/auth/login": {"email": "nobody@example.org", "password": "not the password", "customer": "$project"},
     "POST /v1/auth/link": {"secret": "$user-id"},
     "POST /v1/auth/logout": {},
+    "GET /v1/auth/reset": {},
+    "POST /v1/auth/reset": {"email": "beta-user@example.org"},
+    "GET /v1/mail": {},
+    "POST /v1/mail/language": {"language": "tr"},
+    "POST /v1/mail/customer-language": {"language": "tr"},
+    "GET /v1/maintenance": {},
     "GET /v1/auth/whoami": {},
     "POST /v1/auth/password": {"new": "a new long password"},
     "POST /v1/auth/totp": {},
@@ -88,6 +94,7 @@ CASES: dict[str, dict[str, Any]] = {
 # Fields that name no existing object. Tests below cover the names of new objects, cursors, filters and rules.
 PLAIN_FIELDS = {
     "month",
+    "language",
     *("cidr", "code", "confirm", "current", "cursor", "days", "default_in", "default_out", "email", "fields", "filter"),
     *("force", "isolated", "kind", "limit", "name", "new", "note", "password", "range", "revision", "role", "rules"),
     *("sort", "ssh_keys", "user_data"),
@@ -100,6 +107,9 @@ REFUSED = {
     "POST /v1/auth/confirm": "code-wrong",
     "POST /v1/auth/link": "link-invalid",
     "POST /v1/auth/login": "sign-in-failed",
+    "POST /v1/auth/reset": "provider-only",
+    "POST /v1/mail/language": "request-failed",  # these two need feature level 4
+    "POST /v1/mail/customer-language": "request-failed",
     "POST /v1/auth/totp/confirm": "second-factor-missing",
     "POST /v1/auth/totp/disable": "second-factor-missing",
     "POST /v1/users/{user}/invitation": "invitation-own",
@@ -245,5 +255,5 @@ async def test_readers_change_nothing(hosting: Hosting) -> None:
 
 def test_the_manual_has_every_route_about_vms() -> None:
     manual = (Path(__file__).parents[5] / "docs/automate/portal-api.md").read_text(encoding="utf-8")
-    own = {route for route, kind in ROUTES.items() if ".self_service." in kind.__module__}
+    own = {route for route, kind in ROUTES.items() if re.search(r"\.(self_service|mail)\.", kind.__module__)}
     assert set(re.findall(r"`([A-Z]+ /v1/[a-z{}/-]+)`", manual)) == own

@@ -201,6 +201,16 @@ def test_snapshot_and_backup_bring_the_data_back(visits: Visits, node: PortalNod
     expect(page.get_by_role("heading", level=2)).to_have_text("No backups")
 
 
+def test_vm_of_a_billing_system_has_no_buttons_to_resize_or_delete_it(visits: Visits, node: PortalNode) -> None:
+    page, vm = open_vm(visits, node, "ordered", "manage", self_service=True)
+    buttons = page.get_by_role("button", name=re.compile("Delete…|Change…"))
+    expect(buttons).to_have_count(2)
+    call(node, "POST", f"/v1/vms/{vm}/settings", external_id="service-7")
+    page.reload()
+    expect(page.get_by_role("button", name="Rebuild…")).to_be_visible()
+    expect(buttons).to_have_count(0)
+
+
 def test_firewall_keeps_the_order_of_rules_and_the_change_of_another_user(visits: Visits, node: PortalNode) -> None:
     page, vm = open_vm(visits, node, "wall", "firewall")
     incoming, path = page.locator(".card", has_text="Incoming connections"), f"/v1/vms/{vm}/firewall"

@@ -8,7 +8,6 @@ a better error.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final
 
 from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.action import Command
@@ -27,12 +26,6 @@ from girginosvm.features.vm.vm.records import Vm, disks_of
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
-
-# The sizes that the running command has requested for disks of a VM, by number: in a restore, or in a rebuild.
-_COMING_DISKS: Final = """SELECT d.n, d.size_bytes FROM restore_disk d JOIN vm_task t USING (vm)
-  WHERE vm = ?1 AND t.created_index = ?2
-  UNION ALL SELECT 0, task ->> 'size_bytes' FROM vm_task
-  WHERE vm = ?1 AND created_index = ?2 AND kind IN ('vm.rebuild', 'vm.replicated-rebuild') ORDER BY 1"""
 
 
 @since(level=4)
@@ -70,12 +63,23 @@ def admit(tx: Tx, vm: Vm, before: Use | None, after: Use) -> None:
 def _require_included(tx: Tx, vm: Vm, use: Use, *, is_new: bool) -> None:
     """What the provider has given to a VM beyond its plan stays, but a tenant neither multiplies nor enlarges it."""
     sold, sizes = included(tx, vm.id), {disk.n: disk.size_bytes for disk in disks_of(tx, vm.id)}
-    coming = tx.mapping(_COMING_DISKS, (vm.id, tx.index))
-    larger = sizes if is_new else {n: size for n, size in coming.items() if size > sizes.get(n, 0)}
+    larger = sizes if is_new else {n: size for n, size in _requested_sizes(tx, vm.id).items() if size > sizes.get(n, 0)}
     if any(number > 0 or 0 < sold.disk_gb * GIB < size for number, size in larger.items()):
         raise _refusal(phrase("this needs more disk space than the plan includes; ask your provider"))
     if is_new and use.addresses > sold.addresses:
         raise _refusal(phrase("this needs more addresses than the plan includes; ask your provider"))
+
+
+def _requested_sizes(tx: Tx, vm: str) -> dict[int, int]:
+    """Return the sizes of the disks that the running command rebuilds or restores, by their numbers."""
+    task = tx.one(
+        "SELECT kind, task ->> 'size_bytes' AS size FROM vm_task WHERE vm = ? AND created_index = ?", (vm, tx.index)
+    )
+    if task is None:
+        return {}
+    if task["kind"] in ("vm.rebuild", "vm.replicated-rebuild"):
+        return {0: task["size"]}
+    return tx.mapping("SELECT n, size_bytes FROM restore_disk WHERE vm = ? ORDER BY n", (vm,))
 
 
 def _refusal(detail: Message) -> Forbidden:

@@ -51,7 +51,11 @@ def require_free_external_id(tx: Tx, external_id: str, own_vm: str = "") -> None
         )
 
 
-@since(level=4, before=lambda *_: None)
+def _never_taken(db: Database, external_id: str) -> Message | None:
+    return None
+
+
+@since(level=4, before=_never_taken)
 def taken_remark(db: Database, external_id: str) -> Message | None:
     """Return why a VM that returns or joins does not keep its external ID, or None if no other VM has that."""
     others = list(_vms_with(db, external_id).values())

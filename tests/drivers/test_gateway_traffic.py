@@ -87,6 +87,7 @@ def test_counters_outlast_the_agent_and_other_meters_and_return_after_a_flush(la
         send()
         node.restart_agent()
         node.call(node.context.host.filter.meter, MeterSpec((guests[0].nic.tap,)))
+        node.run("nft", "flush table bridge girginosvm_meters")
 
     assert counted(lab, [guest], send_and_restart) == [(1, 1)]
     node.run("nft", "delete table bridge girginosvm_meters")

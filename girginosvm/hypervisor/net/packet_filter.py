@@ -23,7 +23,7 @@ from girginosvm.core.host.network_types import (
     PinViolation,
 )
 from girginosvm.hypervisor.conntrack.routed_firewalls import RoutedFirewalls, add_rule_counters
-from girginosvm.hypervisor.metering import rules as meters
+from girginosvm.hypervisor.metering.driver import Meters
 from girginosvm.hypervisor.net import arp_guard, filter_table, management_ports
 from girginosvm.hypervisor.net.nftables import Tables, delete_table, list_objects
 from girginosvm.hypervisor.net.shared_rules import COUNTER_SET, SharedRules, Step, is_shared, sections_of
@@ -42,7 +42,7 @@ class NftPacketFilter:
         self._closed_raft_port: int | None = None
         self._close_raft_again_s = 0.0
         self._pins = Tables(arp_guard.TABLE)
-        self._meters = Tables(meters.TABLE)
+        self._meters = Meters()
         self._active: tuple[InterfaceFilter, ...] | None = None
         self._shared = SharedRules(filter_table.TABLE)
         self._tracking: Tracking = ""
@@ -149,13 +149,7 @@ class NftPacketFilter:
 
     async def meter(self, spec: MeterSpec) -> dict[str, tuple[int, int]]:
         """See ``PacketFilter``."""
-        await self._meters.ensure({"bridge": meters.definitions(spec)})
-        if not spec.gateway_taps:
-            return {}
-        received, sent = [
-            meters.counted_bytes(await list_objects("set", "bridge", meters.TABLE, name)) for name in meters.SETS
-        ]
-        return {tap: (received.get(tap, 0), sent.get(tap, 0)) for tap in spec.gateway_taps}
+        return await self._meters.read(spec)
 
     def events(self) -> AsyncIterator[None]:
         """See ``PacketFilter``."""

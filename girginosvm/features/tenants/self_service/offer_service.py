@@ -5,7 +5,9 @@ from __future__ import annotations
 from typing import Final, Literal, get_args
 
 from girginosvm.features.access.portal.service import has_strict_contracts
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
+from girginosvm.state.tx import Tx
 
 # Each kind is also the name of the table of its objects. The ID of a plan is its name. Services have no table.
 OfferKind = Literal["plan", "image", "network", "destination", "pool", "service"]
@@ -33,6 +35,6 @@ def name_of(db: Database, kind: OfferKind, object_id: str) -> str | None:
     return name
 
 
-def offers_gateways(db: Database, customer: str) -> bool:
+def offers_gateways(db: Reader | Tx, customer: str) -> bool:
     """Return whether the tenants of this customer may create VPCs with a way to the internet."""
     return not has_strict_contracts(db) or is_offered(db, "service", "vpc-gateway", customer)

@@ -111,6 +111,7 @@ const LISTS_BY_TABLE = {
   lease6: ["leases"],
   reservation: ["networks", "reservations"],
   port_forward: ["forwards"],
+  port_forward_range: ["forwards"],
   pin: ["pins"],
   pin_violation: ["pins"],
   security_group: ["groups"],

@@ -76,6 +76,10 @@ class TenantCommand(TenantRequest, frozen=True, kw_only=True):
         """Return the command. It must name objects by their IDs, since names in it are resolved in the whole
         cluster."""
 
+    def hashes_password(self) -> bool:
+        """Return whether the command has a password for a guest to hash. Such requests have a limit of their own."""
+        return False
+
     def answer(self, reader: Any, tenant: Tenant, value: Any) -> object:
         """Return the body of the response for the result of the command. By default these are the fields that the
         declared response has, too.

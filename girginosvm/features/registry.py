@@ -101,6 +101,8 @@ FEATURES: Final = (
     "tenants.customer_end.feature",
     "tenants.availability.feature",
     "tenants.mail.feature",
+    "access.ssh_key.feature",
+    "tenants.port_offer.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

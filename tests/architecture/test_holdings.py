@@ -20,6 +20,7 @@ NO_REFERENCES = {
     ("center_certificate", "source"),
     ("image", "source"),
     ("image", "is_iso"),
+    ("port_offer", "per_vm"),
     ("sign_in_source", "source"),
 }
 

@@ -8,9 +8,12 @@ import pytest
 
 from girginosvm.features.cluster.node.commands import ReportReachability
 from girginosvm.features.ha.failover.commands import PromoteReplica
+from girginosvm.features.network.ipam.port_forward_commands import ChangeForward
 from girginosvm.features.network.network.vpc import CreateVpc
+from girginosvm.hypervisor.conntrack.rules import INCOMING_FACTOR
 from tests.support import forwarding_scenarios as scenarios
-from tests.support.forwarding_scenarios import assert_reaches, has_data, udp_socket
+from tests.support.connection_scenarios import LIMIT, set_limit, tracked
+from tests.support.forwarding_scenarios import assert_echo, assert_reaches, has_data, is_closed, udp_socket
 from tests.support.network_lab import OUTSIDE, Guest, NetworkLab
 from tests.support.replica_records import replicate, report_copy, report_vm
 
@@ -73,6 +76,42 @@ def test_changes_apply_to_open_connections(lab, guests):
     scenarios.check_changes_apply_to_open_connections(lab, guests)
 
 
+def test_each_port_of_a_range_leads_to_its_own_and_follows_a_migration(lab, guests):
+    guest = guests[2202]
+    _, udp = scenarios.forward(lab, guest, 10000, 7000, count=1000)
+    lab.reconcile()
+    for has_moved in (False, True):
+        if has_moved:
+            lab.migrate(guest)
+        for node in lab.nodes:
+            for step in (0, 421, 999):
+                assert_reaches(lab.outside, node, 10000 + step, guest, vm_port=7000 + step)
+            assert is_closed(lab.outside, node, 11000, guest, vm_port=8000)
+    sender, target = udp_socket(lab.outside), (lab.nodes[0].address, 10500)
+    assert_echo(sender, receiver := udp_socket(guest, 7500), target)
+    lab.run(ChangeForward(forward=udp, count=500))
+    sender.sendto(b"late", target)
+    assert not has_data(receiver)
+
+
+def test_ports_of_a_range_share_one_limit_that_takes_nothing_from_a_twin(lab, guests):
+    """The flooded guest in a VPC and the one in a NAT network have the same address on the same node."""
+    twin = guests[2203]
+    flooded = guests[2202]
+    if flooded.node is not twin.node:
+        lab.migrate(flooded)
+    node = next(node for node in lab.nodes if node is not twin.node)
+    scenarios.forward(lab, flooded, 12000, 7000, count=200)
+    scenarios.forward(lab, twin, 13000, 8000, count=2)
+    set_limit(lab, LIMIT)
+    sender = udp_socket(lab.outside)
+    for port in range(12000, 12200):
+        sender.sendto(b"x", (node.address, port))
+    assert_echo(sender, udp_socket(twin, 8001), (node.address, 13001))
+    entries = tracked(node, f"dst={node.address} sport={sender.getsockname()[1]} dport=12")
+    assert len(entries) == LIMIT * INCOMING_FACTOR
+
+
 def test_nothing_is_left_when_the_vms_are_deleted(lab, guests):
     for guest in guests.values():
         lab.delete_guest(guest)
@@ -88,6 +127,7 @@ def test_port_follows_a_takeover(new_lab):
     guest = lab.create_guest(lab.engine.run(CreateVpc(name="one", cidr=scenarios.CIDR)))
     replicate(lab.engine, guest.id)
     scenarios.forward(lab, guest, 2222, 22)
+    scenarios.forward(lab, guest, 10000, 7000, count=10)
     lab.reconcile()
     assert_reaches(lab.outside, standby, 2222, guest)
     failed.ip("link set eth0 down")
@@ -96,7 +136,9 @@ def test_port_follows_a_takeover(new_lab):
     lab.engine.run(PromoteReplica(vm=guest.id))
     report_vm(lab.engine, guest.id)
     standby.reconcile()
-    assert_reaches(lab.outside, standby, 2222, Guest(lab, standby, guest.id))
+    moved = Guest(lab, standby, guest.id)
+    assert_reaches(lab.outside, standby, 2222, moved)
+    assert_reaches(lab.outside, standby, 10009, moved, vm_port=7009)
 
 
 @pytest.mark.soak

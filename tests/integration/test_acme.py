@@ -1,4 +1,4 @@
-"""Centers that order their certificate from an ACME server, with real processes."""
+"""Centers that order their certificate, and that of the tenant portal, from an ACME server, with real processes."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import hashlib
 import socket
 import ssl
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ from tests.integration.test_center_certificate import curl, run_cli, start_cente
 from tests.support.node_cluster import StartNode, join, membership
 from tests.support.node_processes import Node
 from tests.support.pebble import Pebble
+from tests.support.portal import PortalNode
 from tests.support.ports import free_port
 from tests.support.public_ca import PublicCa
 
@@ -174,3 +176,43 @@ def test_new_key_is_ordered_after_a_node_was_removed(start_node: StartNode, pebb
     after = first.wait_for("/v1/center/certificate", lambda reply: reply["fingerprint"] != before)["fingerprint"]
     first.wait_until(lambda: served_certificate(port)[0] == after, "the second certificate")
     assert served_certificate(port)[1] != key_before
+
+
+def test_portal_gets_and_renews_a_certificate_of_its_own(
+    tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    """The portal listens at another address than the center, and both order at the same time."""
+    name, address = "portal.example.net", "127.0.0.2"
+    with ExitStack() as stack:
+        pebble = stack.enter_context(
+            Pebble(tmp_path / "pebble", config={"certificateValidityPeriod": 24}, PEBBLE_AUTHZREUSE="0")
+        )
+        pebble.set_address(name, address)
+        settings = {"SSL_CERT_FILE": str(pebble.api_ca), "GIRGINOSVM_ACME_PORT": str(pebble.http_port)}
+        node = PortalNode(tmp_path_factory.mktemp("node"), GIRGINOSVM_PORTAL_BIND=address, **settings)
+        stack.callback(node.remove)
+        node.ready().start_portal()
+        command = ("portal", "certificate", "acme", "--directory", pebble.url, "--agree-tos")
+        assert "portal-name-missing" in run_cli(node, *command).stderr
+        node.call("POST", "/v1/portal/enable", {"public_url": f"https://{name}:{node.portal_port}"})
+        with socket.create_server((address, pebble.http_port)):
+            assert "Address already in use" in run_cli(node, *command).stderr
+        (check,) = [each for each in node.call("GET", "/v1/doctor")["checks"] if each["name"] == "portal certificate"]
+        assert (check["state"], "Address already in use" in check["says"]) == ("warn", True)
+
+        for holder in ("center", "portal"):
+            node.call("POST", f"/v1/{holder}/certificate/acme", {"directory": pebble.url, "agree_tos": True})
+        first = node.wait_for("/v1/portal", lambda status: status["certificate"] == "acme")
+        assert (first["certificate_names"], first["acme"]["problem"], first["warnings"]) == ([name], "", [])
+        assert node.wait_for("/v1/center/certificate", lambda reply: reply["source"] == "acme")["names"] == [NAME]
+        node.wait_for("/v1/portal", lambda status: status["valid_until"] > first["valid_until"])
+        node.wait_until(
+            lambda: _end_of_served_certificate(node, address) > first["valid_until"][:19], "the second certificate"
+        )
+        url, resolve = f"https://{name}:{node.portal_port}/v1/vms", f"{name}:{node.portal_port}:{address}"
+        assert "sign-in-needed" in curl(url, write_root(pebble, tmp_path), "--resolve", resolve)
+
+
+def _end_of_served_certificate(node: PortalNode, address: str) -> str:
+    served = x509.load_pem_x509_certificate(ssl.get_server_certificate((address, node.portal_port)).encode())
+    return served.not_valid_after_utc.isoformat()[:19]

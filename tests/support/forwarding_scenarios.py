@@ -15,9 +15,11 @@ from tests.support.network_scenarios import assert_carries
 CIDR = "10.9.0.0/24"
 
 
-def forward(lab, guest, port, vm_port):
-    """Forward a port for TCP and UDP, and return the two IDs. The nodes set it up in their next round."""
-    commands = (AddForward(vm=guest.id, port=port, vm_port=vm_port, protocol=name) for name in ("tcp", "udp"))
+def forward(lab, guest, port, vm_port, count=1):
+    """Forward ports for TCP and UDP, and return the two IDs. The nodes set it up in their next round."""
+    commands = (
+        AddForward(vm=guest.id, port=port, vm_port=vm_port, count=count, protocol=name) for name in ("tcp", "udp")
+    )
     return [lab.engine.run(command)["forward"] for command in commands]
 
 

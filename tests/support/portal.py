@@ -72,6 +72,7 @@ class PortalNode(Node):
     def __init__(self, root: Path, **environment: str) -> None:
         settings = portal_settings() | environment
         self.portal_port = int(settings["GIRGINOSVM_PORTAL_PORT"])
+        self._bind = settings["GIRGINOSVM_PORTAL_BIND"]
         self.url = f"https://127.0.0.1:{self.portal_port}"
         self._portal: subprocess.Popen[bytes] | None = None
         super().__init__(root, **settings)
@@ -93,7 +94,7 @@ class PortalNode(Node):
 
     def _is_listening(self) -> bool:
         with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self.portal_port)) == 0
+            return probe.connect_ex((self._bind, self.portal_port)) == 0
 
     def send(self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None) -> PortalAnswer:
         """Send one request to the portal."""

@@ -16,5 +16,9 @@ def record_port_forwards(log: LogRecorder) -> None:
     log.run(ChangeForward(forward=forward, protocol="udp"))
     log.run(AddForward(vm=vm, port=2222))
     log.run(RemoveForward(forward=forward))
+    ports = log.run(AddForward(vm=vm, port=10000, vm_port=7000, count=10))["forward"]
+    log.expect_refusal("forward-port-taken", AddForward(vm=vm, port=10009))
+    for count in (1, 20):
+        log.run(ChangeForward(forward=ports, count=count))
     log.run(DestroyVm(vm=vm, force=True, purge=True))
     log.report_vm(vm, "gone", observed_generation=2)

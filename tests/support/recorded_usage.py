@@ -6,8 +6,8 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.features.access.customer.commands import CreateCustomer, RemoveCustomer
 from girginosvm.features.access.customer.project_commands import CreateProject
 from girginosvm.features.access.quota.commands import SetCustomerQuota, SetQuota
-from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd, EndCustomer
 from girginosvm.features.tenants.availability.gaps import ReportAbsence
+from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd, EndCustomer
 from girginosvm.features.tenants.usage.commands import (
     AdjustThrottle,
     RemoveTrafficVolume,

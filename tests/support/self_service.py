@@ -17,14 +17,17 @@ from girginosvm.core.parsing.units import GIB
 from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.access.customer.commands import ChangeCustomer
 from girginosvm.features.access.portal.commands import EnablePortal
+from girginosvm.features.access.ssh_key.commands import SaveSshKey
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.vm_backup.commands import RunVmBackup
 from girginosvm.features.backup.vm_backup.reports import BeginVmBackup, CompleteBackup, ReportVmBackup
 from girginosvm.features.backup.vm_backup.vm_spec import load_spec
 from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.network.ipam.port_forward_commands import AddForward
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.storage.image.commands import RecordImage
+from girginosvm.features.tenants.port_offer.commands import SetPortOffer
 from girginosvm.features.tenants.self_service.offer_commands import AddOffers
 from girginosvm.features.tenants.self_service.ownership import stored_vpc_name
 from girginosvm.features.tenants.tenant.session_commands import RecordTenantToken
@@ -102,6 +105,17 @@ class Hosting(CustomerCluster):
             "vm-path": f"{name}/{names['vm']}",
             "address": self.engine.rows("SELECT address FROM vm_nic WHERE vm = ?", vm)[0]["address"],
         }
+
+    def add_forwards_and_keys(self) -> None:
+        """Give each customer a VM behind NAT with a forward of its own, and a saved SSH key. This needs level 4."""
+        self.run(SetPortOffer(first_port=10000, last_port=10999, per_vm=10, address="nat.example.net"))
+        for names, client, port in ((self.own, self.ada, 10001), (self.foreign, self.bob, 10902)):
+            name, customer = names["project"], names["customer-id"]
+            actor, vm = self.actor_of(client, customer), self.add_vm(f"{name}-nat", name)
+            forward = self.run(AddForward(vm=vm, port=port), actor=actor)
+            saving = SaveSshKey(customer=customer, name=f"{name}-key", public_key=SSH_KEY, fingerprint="SHA256:a")
+            names |= {"nat-vm": f"{name}-nat", "forward": forward["name"], "forward-id": forward["forward"]}
+            names |= {"key": saving.name, "key-id": self.run(saving, actor=actor)["key"]}
 
     def _add_image(self, name: str, sha256: str, *, iso: bool) -> str:
         sizes = {"size_bytes": 1, "virtual_bytes": GIB}

@@ -12,6 +12,7 @@ import { change } from "../operations.js";
 import { mayChange } from "../permissions.js";
 import { go, to } from "../router.js";
 import { planOption, quotaLeftText } from "./quota.js";
+import { firstPasswordField, keyFields, withSavedKeys } from "./ssh_keys.js";
 
 /** The choice of a project; nothing if the customer has only one. */
 export const projectField = ({ projects }) =>
@@ -46,11 +47,11 @@ function planChoices(offers, options) {
 }
 
 async function create(values) {
-  const { vm } = await change("POST", "/v1/vms", values, t("create.done", values));
+  const { vm } = await change("POST", "/v1/vms", withSavedKeys(values), t("create.done", values));
   go(to("vms", vm));
 }
 
-function createForm([offers, quota, vpcs]) {
+function createForm([offers, quota, vpcs, keys]) {
   if (!offers.self_service || !mayChange()) return emptyState("info", t("create.closed"), t("create.closed.say"));
   if (!offers.plans.length || !offers.images.length)
     return emptyState("info", t("create.no-offers"), t("create.no-offers.say"));
@@ -67,7 +68,8 @@ function createForm([offers, quota, vpcs]) {
       nameField(),
       projectField(offers),
       networkChoices(offers, vpcs),
-      codeField(t("ssh-keys"), "ssh_keys", { placeholder: "ssh-ed25519 AAAA…" }, t("create.ssh-keys.say")),
+      keyFields(keys, t("create.ssh-keys.say")),
+      firstPasswordField(t("create.password.say")),
       h("details", {}, h("summary", {}, t("create.advanced")), userData),
     ),
     h("div", { class: "btns form-end" }, linkButton(t("cancel"), to("vms")), !isFull && submitButton(t("create.title"))),
@@ -79,7 +81,7 @@ export function createPage() {
   const placeholder = h("div", {}, error.element, loading());
   // The form takes the place of the polled element, so that nothing replaces what the user has typed.
   poll(placeholder, {
-    load: () => Promise.all(["/v1/offers", "/v1/quota", "/v1/vpcs"].map((path) => get(path))),
+    load: () => Promise.all(["/v1/offers", "/v1/quota", "/v1/vpcs", "/v1/ssh-keys"].map((path) => get(path))),
     show: (data) => placeholder.replaceWith(createForm(data)),
     fail: error.show,
   });

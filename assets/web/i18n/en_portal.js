@@ -41,6 +41,7 @@ export default {
   "portal.changed": "The tenant portal was changed.",
   "portal.certificate": "Certificate",
   "portal.self-signed": "Self-signed",
+  "portal.acme.say": "The CA opens the portal's name on port 80, which has to be open from outside. The certificate is renewed in time.",
   "portal-enable": "Enable…",
   "portal-enable.title": "Serve the tenant portal",
   "portal-enable.say": "Every center serves it on port 1998.",

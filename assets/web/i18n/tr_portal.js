@@ -41,6 +41,7 @@ export default {
   "portal.changed": "Müşteri portalı değiştirildi.",
   "portal.certificate": "Sertifika",
   "portal.self-signed": "Kendinden imzalı",
+  "portal.acme.say": "CA, portalın adına 80 portundan bağlanır; bu port dışarıdan erişilebilir olmalı. Sertifika zamanında yenilenir.",
   "portal-enable": "Etkinleştir…",
   "portal-enable.title": "Müşteri portalını yayınla",
   "portal-enable.say": "Her merkez portalı 1998 portunda sunar.",

@@ -29,6 +29,7 @@ OWN_OPTIONS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         **_add_and_set("backup destination", "endpoint", "host"),
         "center certificate acme": ("directory",),
         "image pull": ("source",),
+        "portal certificate acme": ("directory",),
         "portal enable": ("public-url",),
         "portal set": ("support",),
         "update apply": ("file",),
@@ -41,6 +42,7 @@ OWN_OPTIONS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         **_add_and_set("backup destination", "ca-cert"),
         "center certificate acme": ("directory",),
         "center certificate set": ("cert",),
+        "portal certificate acme": ("directory",),
         "portal certificate set": ("cert",),
     },
     "token": {

@@ -95,7 +95,7 @@ class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 class ForwardedPort(msgspec.Struct, frozen=True, kw_only=True):
     """A port of all nodes that leads to ``vm_port`` at ``address``, in the network with the number ``network``.
-    ``node``: address of the VM's node; empty: this one."""
+    ``node``: address of the VM's node; empty: this one. A range has ``count`` ports from these on."""
 
     protocol: str
     port: int
@@ -105,6 +105,7 @@ class ForwardedPort(msgspec.Struct, frozen=True, kw_only=True):
     bridge: str
     cidr: str
     network: int
+    count: int = 1
 
 
 class ForwardingSpec(msgspec.Struct, frozen=True, kw_only=True):

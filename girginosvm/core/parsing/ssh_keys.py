@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import re
 from collections.abc import Iterable
 from typing import Final
@@ -80,6 +81,26 @@ def parse_authorized_keys(texts: Iterable[str]) -> tuple[str, ...]:
 def has_options(key: str) -> bool:
     """Return whether a line from ``parse_authorized_keys`` has options before the key."""
     return re.match(_KEY, key) is None
+
+
+def fingerprint(key: str) -> str:
+    """Return the fingerprint of a line from ``parse_authorized_keys``, as `ssh-keygen -l` shows it."""
+    digest = hashlib.sha256(base64.b64decode(split_key(key)[1])).digest()
+    return "SHA256:" + base64.b64encode(digest).decode().rstrip("=")
+
+
+def split_key(key: str) -> tuple[str, str, str]:
+    """Return type, base64 text and comment of a line from ``parse_authorized_keys``."""
+    match = _LINE.fullmatch(key)
+    assert match is not None
+    kind, text = match["key"].split()
+    return kind, text, match["note"] or ""
+
+
+def is_key(line: str) -> bool:
+    """Return whether a line has one complete key, and nothing that sshd would reject."""
+    match = _LINE.fullmatch(line)
+    return match is not None and not _line_error(match["options"] or "", match["key"], match["note"] or "")
 
 
 def _normalize_line(line: str, index: int) -> str:

@@ -76,13 +76,14 @@ def membership_reconcilers(
 def certificate_order_reconcilers(
     base: Dependencies, components: Components, keyring: Keyring, responder: ChallengeResponder
 ) -> tuple[Reconciler, ...]:
-    """The certificate of the centers, which the cluster orders by ACME."""
+    """The certificates of the centers and of the tenant portal, which the cluster orders by ACME."""
     node, query_database = components.node_context.node, base.readers.read
     return (
         ChallengeReconciler(
             responder,
             node=node,
             port=base.config.acme_port,
+            portal_host=base.config.portal_bind or base.config.bind,
             query_database=query_database,
             propose=components.reporter.report,
             log=base.log,

@@ -342,7 +342,8 @@ class Executor:
         precondition.check(query.fetch(reader))
         path_fields = type(query).action.path_fields
         row_key = getattr(query, path_fields[0]) if path_fields else SINGLETON_KEY
-        return tuple(reader.row_version(table, column, row_key) for table, column in query.etag_rows)
+        rows = [(table, column) for table, column in query.etag_rows if reader.has_table(table)]
+        return tuple(reader.row_version(table, column, row_key) for table, column in rows)
 
     def _resolve_for(self, actor: Actor, request: Any, reader: Reader) -> Any:
         """Return the request with IDs in place of names, if the actor may use these objects."""

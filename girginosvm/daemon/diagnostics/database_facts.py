@@ -14,6 +14,7 @@ from girginosvm.daemon.api import settings_token
 from girginosvm.features.access.auth import service as auth
 from girginosvm.features.access.center import certificates as center_certificates
 from girginosvm.features.access.center import service as centers
+from girginosvm.features.access.portal import acme as portal_acme
 from girginosvm.features.access.portal import service as portal
 from girginosvm.features.administration.cluster import verdicts
 from girginosvm.features.administration.dcim.shared_risks import SharedRisk, find_shared_risks
@@ -80,6 +81,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     center_bind: str = ""
     portal_bind: str = ""
     center_certificate: facts.CenterCertificate | None = None
+    portal_certificate: facts.PortalCertificate | None = None
     recovery_key: facts.RecoveryKey | None = None
     old_keys: members.OldKeys = members.OldKeys()
 
@@ -120,6 +122,7 @@ async def read_tables(context: NodeContext, *, is_routine: bool = False) -> Data
             center_bind=centers.get_center(reader, node).bind,
             portal_bind=portal_report.bind if portal_report.state == "serving" else "",
             center_certificate=center_certificate_facts(reader, now_ms),
+            portal_certificate=portal_certificate_facts(reader, now_ms),
             recovery_key=_recovery_key_facts(reader),
             old_keys=members.old_keys(reader),
         )
@@ -286,6 +289,17 @@ def center_certificate_facts(reader: Reader, now_ms: int) -> facts.CenterCertifi
         known_to=members.removed_since(reader, certificate.created_index) if account is None else (),
         problem=problem,
     )
+
+
+def portal_certificate_facts(reader: Reader, now_ms: int) -> facts.PortalCertificate | None:
+    """The certificate of the tenant portal; None unless the cluster orders it."""
+    plan = portal_acme.get_order_plan(reader)
+    if plan is None:
+        return None
+    if plan.certificate is None:
+        return facts.PortalCertificate(None, ends_soon=False, problem=plan.account.problem)
+    days_left = (plan.certificate.valid_until_ms - now_ms) // _DAY_MS
+    return facts.PortalCertificate(days_left, plan.certificate.ends_soon(now_ms), plan.account.problem)
 
 
 def _networks_without_dns(reader: Reader, context: NodeContext) -> tuple[str, ...]:

@@ -176,6 +176,7 @@ class Doctor:
             physical_disks=physical_disk_facts(self._context),
             certificates=certificate_facts(self._config.path("pki"), now_ms),
             center_certificate=tables.center_certificate,
+            portal_certificate=tables.portal_certificate,
             center_backup=None if is_routine else await center_backup_facts(self._context),
             cluster_key_days=file_age_days(self._config.path("pki", "cluster.key"), now_ms),
             ports=self._check_ports(status, tables.center_bind, tables.portal_bind),

@@ -1,4 +1,7 @@
-"""As leader, order and renew the certificate of the centers by ACME, and remind of one that expires soon."""
+"""As leader, order and renew the certificates of the centers and of the tenant portal by ACME.
+
+It also reminds of a certificate of the centers that expires soon.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +29,8 @@ from girginosvm.features.access.center.acme_commands import (
 from girginosvm.features.access.center.certificate_commands import RemindOfCertificate, StoreCertificate
 from girginosvm.features.access.center.certificates import CenterCertificate, OrderPlan
 from girginosvm.features.access.center.service import list_centers
+from girginosvm.features.access.portal import acme as portal_acme
+from girginosvm.features.access.portal.certificate_commands import StorePortalCertificate
 from girginosvm.features.shared.context import ReadFn
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -45,13 +50,14 @@ _MAX_RETRY_AFTER_S: Final = 30 * 86_400
 # A certificate that cannot be stored is lost, and CAs issue only a few for the same names in a week.
 _STORE_ATTEMPTS: Final = 60
 _STORE_INTERVAL_S: Final = 5.0
+_Store = StoreCertificate | StorePortalCertificate
 
 
 class CertificateOrderReconciler:
     """Connects to a CA only if an administrator has set one up."""
 
     name = "certificate order"
-    watched_tables = ("center", "center_acme", "center_certificate", "member_gone", "ca")
+    watched_tables = ("center", "center_acme", "center_certificate", "portal", "portal_acme", "member_gone", "ca")
     resync_s = 60.0
 
     def __init__(
@@ -76,30 +82,34 @@ class CertificateOrderReconciler:
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Run one pass."""
 
-        def load(reader: Reader) -> tuple[OrderPlan | None, CenterCertificate | None, int]:
+        def load(reader: Reader) -> tuple[list[OrderPlan], list[int], CenterCertificate | None, int]:
             now_ms = self._log_clock.now_ms(reader.log_time_ms)
-            plan = None if is_rehearsal(reader) else certificates.get_order_plan(reader)  # the names are its original's
-            return plan, certificates.get_certificate(reader), now_ms
+            if is_rehearsal(reader):  # the names are its original's
+                return [], [], certificates.get_certificate(reader), now_ms
+            plans = [plan for plan in (certificates.get_order_plan(reader), portal_acme.get_order_plan(reader)) if plan]
+            accounts = (certificates.get_account(reader, holder) for holder in certificates.HOLDERS)
+            begun = [account.order_number for account in accounts if account and account.order_node == self._node]
+            return plans, begun, certificates.get_certificate(reader), now_ms
 
-        plan: OrderPlan | None
-        certificate: CenterCertificate | None
-        now_ms: int
-        plan, certificate, now_ms = await self._query_database(load)
-        if plan is not None and plan.account.order_node == self._node and _ORDER not in queue.active():
-            await self._report_interruption(plan.account.order_number)
+        was_ordering = _ORDER in queue.active()
+        plans, begun, certificate, now_ms = await self._query_database(load)
+        if begun and not was_ordering:
+            await self._report_interruption(begun[0])
             return None
-        if plan is None and certificate is None:
+        if not plans and certificate is None:
             return None
         if (await self._status()).role != "leader":
             return None
         if certificate is not None and certificate.ends_soon(now_ms) and not certificate.reminded:
             await self._propose(RemindOfCertificate(certificate=certificate.created_index))
-        if plan is None:
+        if not plans:
             return None
+        plan = min(plans, key=lambda each: each.due_ms)
         if plan.due_ms > now_ms:
             return (plan.due_ms - now_ms) / 1000
-        if _ORDER not in queue.active():
-            queue.submit(_ORDER, partial(self._order, plan))
+        if was_ordering:  # the centers answer the challenges of one order at a time
+            return _POLL_INTERVAL_S
+        queue.submit(_ORDER, partial(self._order, plan))
         return None
 
     async def _report_interruption(self, order: int) -> None:
@@ -110,7 +120,9 @@ class CertificateOrderReconciler:
     async def _order(self, plan: OrderPlan) -> None:
         """Order a certificate and store it, or the reason why there is none."""
         try:
-            started = await self._propose(StartAcmeOrder(node=self._node, previous=plan.account.order_number))
+            started = await self._propose(
+                StartAcmeOrder(node=self._node, previous=plan.account.order_number, holder=plan.holder)
+            )
         except PreconditionFailed:  # another node was faster
             return
         order = int(started.value["order"])
@@ -132,7 +144,7 @@ class CertificateOrderReconciler:
         except Problem as problem:
             await self._report_failure(order, problem)
 
-    async def _store(self, certificate: StoreCertificate) -> None:
+    async def _store(self, certificate: _Store) -> None:
         """Store a certificate. While the cluster accepts no changes, this is tried again."""
         failpoint("acme.store:before")
         for _ in range(_STORE_ATTEMPTS):
@@ -143,7 +155,7 @@ class CertificateOrderReconciler:
                 await asyncio.sleep(_STORE_INTERVAL_S)
         await self._propose(certificate)
 
-    async def _fetch(self, plan: OrderPlan, order: int) -> StoreCertificate:
+    async def _fetch(self, plan: OrderPlan, order: int) -> _Store:
         """Return the certificate that the CA issues. Raises HostError ``acme-*``."""
         from girginosvm.features.access.center.acme_client import AcmeClient  # its libraries take 10 MB
 
@@ -164,7 +176,7 @@ class CertificateOrderReconciler:
         chain = ""
         while not chain:
             chain = await asyncio.to_thread(client.fetch_certificate)  # waits for a second or two
-        return await asyncio.to_thread(self._read, chain, client.certificate_key, order)
+        return await asyncio.to_thread(self._read, chain, client.certificate_key, plan.holder, order)
 
     async def _wait_for_centers(self, order: int) -> dict[str, str]:
         """Wait until the centers answer the CA. Returns the problems of those that cannot."""
@@ -197,10 +209,12 @@ class CertificateOrderReconciler:
                 "acme-challenge", phrase("{reason}. A center {reasons}", reason=error.cause, reasons=reasons)
             ) from error
 
-    def _read(self, chain: str, key: str, order: int) -> StoreCertificate:
+    def _read(self, chain: str, key: str, holder: certificates.Holder, order: int) -> _Store:
         from girginosvm.core.system.public_certificate import read_certificate
 
         certificate = msgspec.structs.replace(read_certificate(chain, key), warning="")  # the CA knows its chain
+        if holder == "portal":
+            return StorePortalCertificate(order=order, **msgspec.structs.asdict(certificate))
         return StoreCertificate(source="acme", order=order, **msgspec.structs.asdict(certificate))
 
     async def _report_failure(self, order: int, problem: Problem) -> None:

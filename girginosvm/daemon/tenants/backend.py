@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import nullcontext
 from typing import Any, TypeVar
 
 import msgspec
@@ -22,6 +23,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.executor import fields_with, reject_nul
 from girginosvm.daemon.tenants.call import AgentAccess, Call
 from girginosvm.daemon.tenants.change_limit import ChangeLimit
+from girginosvm.daemon.tenants.guest_passwords import GuestPasswordLimit
 from girginosvm.daemon.tenants.read_limit import ReadLimit
 from girginosvm.daemon.tenants.session_use import SessionUseRecorder
 from girginosvm.features.access.auth.tokens import digest, invalid_token
@@ -53,6 +55,7 @@ class TenantApiBackend:
         self._agent = agent
         self._handlers: dict[Any, TenantHandler] = {**registry.handlers(TenantAgentRequest), **handlers}
         self._is_outdated = is_outdated
+        self._guest_passwords = GuestPasswordLimit(agent.context.clock)
         self._change_limit = ChangeLimit(agent.context.clock)
         self._read_limit = ReadLimit(agent, agent.context.clock)
         self._session_use = SessionUseRecorder(agent.executor)
@@ -157,7 +160,8 @@ class TenantApiBackend:
                 raise
             resolved, value, replayed = request, earlier.value, True
         else:
-            value = await call.propose(command)
+            async with self._guest_passwords.turn(tenant.customer) if request.hashes_password() else nullcontext():
+                value = await call.propose(command)
             replayed = call.replayed
         return TenantResult(await call.read(lambda reader: resolved.answer(reader, tenant, value)), replayed)
 

@@ -72,7 +72,11 @@ def _inet_chains(spec: TrackingSpec) -> str:
 
 
 def _incoming_limits(nics: tuple[TrackedInterface, ...], limit: int) -> str:
-    """They come after the firewalls of routed VMs, so that a dropped packet does not count."""
+    """They come after the firewalls of routed VMs, so that a dropped packet does not count.
+
+    Connections into a VPC are left out: a tenant can give its VM there the address of a VM behind NAT."""
+    vpcs = [nic for nic in nics if nic.kind == "vpc"]
+    new = {"ipv4": f"{_NEW} oifname != {_bridges(vpcs)}"} if vpcs else {}
     routed = [text for nic in nics if nic.is_here and nic.kind in ("routed", "nat") for text in nic.addresses]
     keys = {
         "ipv4": ("ip daddr", [text for text in routed if ":" not in text]),
@@ -81,7 +85,9 @@ def _incoming_limits(nics: tuple[TrackedInterface, ...], limit: int) -> str:
         "bridged": ("ether daddr", [nic.mac for nic in nics]),
     }
     return "".join(
-        connection_limit(f"accepted_{name}", hook("forward", 30), f"{_NEW} {key} {one_of(values)}", key, limit)
+        connection_limit(
+            f"accepted_{name}", hook("forward", 30), f"{new.get(name, _NEW)} {key} {one_of(values)}", key, limit
+        )
         for name, (key, values) in keys.items()
         if values
     )
@@ -117,15 +123,26 @@ def _flood_chain(nics: tuple[TrackedInterface, ...]) -> str:
     return chain("from_host", [hook("output", 0), rule]) if owners else ""
 
 
-def connection_limit(name: str, base: str, match: str, key: str, limit: int) -> str:
+def connection_limit(
+    name: str, base: str, match: str, key: str, limit: int, groups: Iterable[tuple[str, str]] = ()
+) -> str:
     """Return a set and a chain that drop the packets of ``match`` once their ``key`` has about ``limit`` connections.
 
-    A set keeps its counters when the rules are written again. Each has its limit, so the name of the set has it too."""
+    A set keeps its counters when the rules are written again. Each has its limit, so the name of the set has it too.
+    Each of ``groups`` is a further condition, and the key with which its packets are counted instead."""
     counters = max(limit // _CONNECTIONS_PER_COUNTER, 1)
-    element, counted = f"{key} . numgen random mod {counters}", f"{name}_{limit}"
+    counted = f"{name}_{limit}"
     kind = f"{key.partition(' &')[0]} . numgen random mod {counters}"
-    rule = f"{match} add @{counted} {{ {element} ct count over {limit // counters} }} drop"
-    return f"  set {counted} {{ typeof {kind}; flags dynamic; size 4194304; }}\n" + chain(name, [base, rule])
+
+    def drop_beyond_limit(value: str) -> str:
+        return f"add @{counted} {{ {value} . numgen random mod {counters} ct count over {limit // counters} }} drop"
+
+    text = f"  set {counted} {{ typeof {kind}; flags dynamic; size 4194304; }}\n"
+    rules = [rule for test, value in groups for rule in (f"{test} {drop_beyond_limit(value)}", f"{test} accept")]
+    if not rules:
+        return text + chain(name, [base, f"{match} {drop_beyond_limit(key)}"])
+    by_group = chain(f"{name}_groups", [*rules, drop_beyond_limit(key)])
+    return text + by_group + chain(name, [base, f"{match} goto {name}_groups"])
 
 
 def _bridges(nics: Iterable[TrackedInterface]) -> str:

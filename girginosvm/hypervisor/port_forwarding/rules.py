@@ -42,9 +42,13 @@ def targets_of(spec: RoutingSpec, tunnel: Tunnel) -> Targets:
     targets = {}
     for each in spec.forwarding.ports:
         if each.node in tunnel.peers:
-            targets[each.protocol, each.port] = Target(tunnel.address_to(each.node), each.port, 0)
+            first = Target(tunnel.address_to(each.node), each.port, 0)
         elif not each.node and each.bridge in bridges:
-            targets[each.protocol, each.port] = Target(each.address, each.vm_port, each.network)
+            first = Target(each.address, each.vm_port, each.network)
+        else:
+            continue
+        for step in range(each.count):
+            targets[each.protocol, each.port + step] = Target(first.address, first.port + step, first.network)
     return targets
 
 
@@ -54,11 +58,24 @@ def definitions(spec: RoutingSpec, tunnel: Tunnel, targets: Targets, own_address
     if not (targets and own_addresses):
         return text
     if limit := spec.forwarding.max_connections * INCOMING_FACTOR:
-        text += connection_limit(
-            "accepted", hook("prerouting", -110), f"{_FIRST_PACKET} {_FORWARDED}", "th dport", limit
-        )
+        text += _connection_limits(spec, limit)
     source = spec.address if spec.address in own_addresses else own_addresses[0]
     return text + _selection_chains(spec, targets, own_addresses) + _translation_chains(targets, source)
+
+
+def _connection_limits(spec: RoutingSpec, limit: int) -> str:
+    """Return the chains that limit the connections of each forward. All ports of a range count as its first one."""
+    ranges = [each for each in spec.forwarding.ports if each.count > 1]
+    shared = [
+        (
+            f"meta l4proto {each.protocol} th dport {each.port}-{each.port + each.count - 1}",
+            f"th dport & 0 | {each.port}",
+        )
+        for each in ranges
+    ]
+    return connection_limit(
+        "accepted", hook("prerouting", -110), f"{_FIRST_PACKET} {_FORWARDED}", "th dport", limit, groups=shared
+    )
 
 
 def _selection_chains(spec: RoutingSpec, targets: Targets, own_addresses: list[str]) -> str:

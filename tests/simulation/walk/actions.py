@@ -291,7 +291,7 @@ COMMANDS = {
     "SetGuestPassword": (1, _of_vm(runs, password=("a long new password",))),
     "AddSchedule": (3, _add_schedule),
     "RemoveSchedule": (1, _remove_schedule),
-    "AddForward": (1, _of_vm(is_own, port=(80, 2222), protocol=("tcp", "udp"))),
+    "AddForward": (1, _of_vm(is_own, port=(80, 2222), count=(1, 3), protocol=("tcp", "udp"))),
     "ChangeForward": (1, lambda c: {"forward": c.item("ListForwards").name, "vm": c.suitable_vm(is_own).name}),
     "RemoveForward": (1, lambda c: {"forward": c.item("ListForwards").name}),
     "SetFirewall": (1, _set_firewall),

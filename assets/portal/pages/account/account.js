@@ -6,6 +6,7 @@ import { live } from "../../live.js";
 import { showProblem } from "../../operations.js";
 import { isOwner } from "../../permissions.js";
 import { to } from "../../router.js";
+import { keysSection } from "../ssh_keys.js";
 import { mailSection } from "./mail.js";
 import { passwordDialog } from "./password.js";
 import { removeDialog, setUpDialog } from "./second_factor.js";
@@ -36,7 +37,7 @@ const drawProfile = (user) => [
   ),
 ];
 
-const SECTIONS = { profile: () => live(loadUser, drawProfile), sessions: sessionsSection, users: usersSection, tokens: tokensSection };
+const SECTIONS = { profile: () => live(loadUser, drawProfile), sessions: sessionsSection, users: usersSection, keys: keysSection, tokens: tokensSection };
 
 export function accountPage(wanted) {
   const names = Object.keys(SECTIONS).filter((name) => name !== "users" || isOwner());

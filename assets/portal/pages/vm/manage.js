@@ -1,5 +1,5 @@
-// The tab with the rare changes of a VM: password, SSH keys, rescue system, size, rebuild and deletion.
-import { choices, codeField, formDialog, passwordField, textField } from "../../components/form.js";
+// The tab with the rare changes of a VM: name, password, SSH keys, rescue system, size, rebuild and deletion.
+import { choices, formDialog, nameField, passwordField, textField } from "../../components/form.js";
 import { checkbox } from "../../components/forms/fields.js";
 import { button, card, row, rows, sizeText } from "../../components/parts.js";
 import { get, vmPath } from "../../http.js";
@@ -8,6 +8,7 @@ import { change, showProblem } from "../../operations.js";
 import { go, to } from "../../router.js";
 import { imageChoices } from "../create.js";
 import { planOption, quotaLeftText } from "../quota.js";
+import { firstPasswordField, keyFields, loadKeys, withSavedKeys } from "../ssh_keys.js";
 import { setPower } from "./power.js";
 
 const post = (vm, route, values, doneText) => change("POST", `${vmPath(vm.id)}/${route}`, values, doneText);
@@ -21,12 +22,22 @@ const passwordDialog = (vm) =>
     action: (values) => post(vm, "password", values, t("guest.password.done", vm)),
   });
 
-const sshKeysDialog = (vm) =>
+const renameDialog = (vm) =>
+  formDialog({
+    title: t("rename.title", vm),
+    text: t("rename.say"),
+    fields: nameField({ value: vm.name }),
+    submit: t("save"),
+    action: (values) => post(vm, "rename", values, t("rename.done", values)),
+    afterwards: () => go(to("vms", vm.id, "manage")), // the present address may have the old name
+  });
+
+const sshKeysDialog = (vm, keys) =>
   formDialog({
     title: t("guest.keys.title", vm),
-    fields: [userField(), codeField(t("ssh-keys"), "ssh_keys", { required: true, placeholder: "ssh-ed25519 AAAA…" }, t("ssh-keys.say"))],
+    fields: [userField(), keyFields(keys, t("ssh-keys.say"))],
     submit: t("add"),
-    action: (values) => post(vm, "ssh-keys", values, t("guest.keys.done", vm)),
+    action: (values) => post(vm, "ssh-keys", withSavedKeys(values), t("guest.keys.done", vm)),
   });
 
 /** The checkbox for a change that needs a reboot; nothing for a VM that is off. */
@@ -77,7 +88,7 @@ const growDialog = (vm, size) =>
     action: () => post(vm, "grow-disk", {}, t("grow.done", vm)),
   });
 
-function rebuildDialog(vm, images) {
+function rebuildDialog(vm, images, keys) {
   const same = vm.image ? [{ value: "", title: vm.image, text: t("rebuild.same") }] : [];
   const others = images
     .filter((image) => image.name !== vm.image)
@@ -85,10 +96,10 @@ function rebuildDialog(vm, images) {
   formDialog({
     title: t("rebuild.title", vm),
     loses: t("rebuild.loses", vm),
-    fields: [choices(t("image"), "image", [...same, ...others]), codeField(t("ssh-keys"), "ssh_keys", {}, t("rebuild.keys.say"))],
+    fields: [choices(t("image"), "image", [...same, ...others]), keyFields(keys, t("rebuild.keys.say")), firstPasswordField(t("rebuild.password.say"))],
     name: vm.name,
     submit: t("rebuild.do"),
-    action: (values) => post(vm, "rebuild", { ...values, confirm: true }, t("rebuild.done", vm)),
+    action: (values) => post(vm, "rebuild", { ...withSavedKeys(values), confirm: true }, t("rebuild.done", vm)),
   });
 }
 
@@ -102,15 +113,16 @@ const deleteDialog = (vm) =>
     afterwards: () => go(to("vms")),
   });
 
-function draw([offers, quota], vm) {
+function draw([offers, quota, keys], vm) {
   // An action that cannot be taken now says why, in place of its button.
   const line = (name, text, open, { obstacle = "", style = "" } = {}) =>
     row(name, t(`manage.${name}`), [obstacle || text], !obstacle && !vm.operation && button(t(`manage.${name}.open`), open, style));
   const guest = { obstacle: vm.state !== "running" ? t("guest.off") : !vm.agent && t("guest.no-agent") };
   const planDisk = mebibytes(vm.plan_disk_gb * 1024);
   const access = [
+    line("rename", vm.name, () => renameDialog(vm)),
     line("password", t("manage.password.say"), () => passwordDialog(vm), guest),
-    line("keys", t("manage.keys.say"), () => sshKeysDialog(vm), guest),
+    line("keys", t("manage.keys.say"), () => sshKeysDialog(vm, keys), guest),
     offers.isos.length > 0 && !vm.iso && line("rescue", t("manage.rescue.say"), () => rescueDialog(vm, offers.isos)),
   ];
   const size = [
@@ -118,11 +130,11 @@ function draw([offers, quota], vm) {
     vm.plan_disk_gb > vm.disks[0]?.size_gb && line("grow", t("manage.grow.say", { size: planDisk }), () => growDialog(vm, planDisk)),
   ];
   const destructive = [
-    (vm.image || offers.images.length > 0) && line("rebuild", t("manage.rebuild.say"), () => rebuildDialog(vm, offers.images), { style: "danger" }),
+    (vm.image || offers.images.length > 0) && line("rebuild", t("manage.rebuild.say"), () => rebuildDialog(vm, offers.images, keys), { style: "danger" }),
     vm.self_service && line("delete", t("manage.delete.say"), () => deleteDialog(vm), { style: "danger" }),
   ];
   const group = (title, lines) => lines.some(Boolean) && card({ title }, rows(lines.filter(Boolean)));
   return [group(t("manage.access"), access), vm.self_service && group(t("create.size"), size), group(t("manage.destructive"), destructive)];
 }
 
-export const manageTab = () => ({ load: () => Promise.all([get("/v1/offers"), get("/v1/quota")]), draw });
+export const manageTab = () => ({ load: () => Promise.all([get("/v1/offers"), get("/v1/quota"), loadKeys()]), draw });

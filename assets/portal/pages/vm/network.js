@@ -1,4 +1,4 @@
-// The tab with the interfaces of a VM, its private networks and its reverse DNS names.
+// The tab with the interfaces of a VM, its forwarded ports, its private networks and its reverse DNS names.
 import { icon } from "../../components/dom.js";
 import { choices, formDialog, textField } from "../../components/form.js";
 import { button, card, copyable, facts, linkButton, row, rows } from "../../components/parts.js";
@@ -7,6 +7,7 @@ import { t } from "../../i18n.js";
 import { change } from "../../operations.js";
 import { mayChange } from "../../permissions.js";
 import { to } from "../../router.js";
+import { forwardsCard, loadForwards } from "./forwards.js";
 
 const joinDialog = (vm, vpcs) =>
   formDialog({
@@ -72,9 +73,9 @@ function reverseNamesCard(vm, names) {
 }
 
 export const networkTab = (id) => ({
-  load: () => Promise.all([get("/v1/vpcs"), get(`${vmPath(id)}/reverse-dns`)]),
-  draw([allVpcs, names], vm) {
+  load: () => Promise.all([get("/v1/vpcs"), get(`${vmPath(id)}/reverse-dns`), loadForwards(id)]),
+  draw([allVpcs, names, forwards], vm) {
     const vpcs = allVpcs.items.filter((vpc) => vpc.project === vm.project);
-    return [vm.interfaces.map((nic) => interfaceCard(vm, nic, vpcs)), reverseNamesCard(vm, names.items), joinCard(vm, vpcs)];
+    return [vm.interfaces.map((nic) => interfaceCard(vm, nic, vpcs)), forwardsCard(vm, forwards), reverseNamesCard(vm, names.items), joinCard(vm, vpcs)];
   },
 });

@@ -1,11 +1,9 @@
 // The certificate that the centers show to browsers: its source, until when it is valid, and the ways to get one.
 import { fact } from "../../components/detail_panel.js";
 import { h, icon } from "../../components/dom.js";
-import { withoutSecrets } from "../../components/forms/cli_and_rest.js";
 import { confirm } from "../../components/forms/dialog.js";
 import { KEY_FILE_TYPES, keyFileText } from "../../components/forms/file_text.js";
 import { menu } from "../../components/menu.js";
-import { operationToast } from "../../components/operation_toast.js";
 import { time } from "../../components/time.js";
 import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
@@ -13,6 +11,7 @@ import { get, send } from "../../http.js";
 import { dateTime, errorText, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { watchStream } from "../../store.js";
+import { orderCertificate } from "./order_certificate.js";
 
 const PATH = "/v1/center/certificate";
 const TABLES = ["center", "center_certificate", "center_acme"];
@@ -84,7 +83,7 @@ function actions(state) {
   const button = writeButton(h("button", { type: "button", class: "btn compact" }, label, icon("down")));
   const items = [
     { text: t("certificate.set"), icon: "key", action: setFromFiles },
-    { text: t("certificate.acme"), icon: "reboot", action: () => orderCertificate(state) },
+    { text: t("certificate.acme"), icon: "reboot", action: () => orderCertificate("center", t("certificate.acme.say"), state) },
   ];
   if (state.source !== "cluster" || state.directory)
     items.push({ text: t("certificate.rm"), icon: "x", danger: true, action: removeCertificate });
@@ -119,56 +118,6 @@ function setFromFiles() {
       const [cert, key] = await Promise.all([form.get("cert"), form.get("key")].map(keyFileText));
       const { warning } = await send("POST", PATH, { cert, key });
       toast(warning || t("said.certificate"), warning ? "attn" : "ok");
-    },
-  });
-}
-
-function orderCertificate({ email, directory }) {
-  const path = `${PATH}/acme`;
-  const requestBody = (form) => ({
-    email: form.get("email"),
-    ...(form.get("directory") ? { directory: form.get("directory") } : {}),
-    agree_tos: form.has("agree"),
-    ...(form.get("eab_kid") ? { eab_kid: form.get("eab_kid"), eab_hmac_key: form.get("eab_hmac_key") } : {}),
-  });
-  const shownBody = (form) => withoutSecrets(requestBody(form), { eab_hmac_key: { isSecret: true } });
-  const line = ({ email: address, directory: url, agree_tos: agrees, eab_kid: kid }) =>
-    [
-      "girginosvm center certificate acme",
-      address && `--email ${address}`,
-      url && `--directory ${url}`,
-      agrees && "--agree-tos",
-      kid && `--eab-kid ${kid} --eab-hmac-key-file FILE`,
-    ]
-      .filter(Boolean)
-      .join(" ");
-  const field = (key, name, value, type) =>
-    h(
-      "label",
-      { class: "field" },
-      h("span", {}, t(key)),
-      h("input", { class: "input", type, name, value, autocomplete: "off", spellcheck: "false" }),
-    );
-  confirm({
-    title: t("certificate.acme.title"),
-    button: t("certificate.acme.do"),
-    equivalent: (form) => ({ line: line(requestBody(form)), method: "POST", path, body: shownBody(form) }),
-    body: [
-      h("p", {}, t("certificate.acme.say")),
-      field("field.email", "email", email, "email"),
-      field("certificate.acme.directory", "directory", directory, "url"),
-      field("certificate.eab-kid", "eab_kid", "", "text"),
-      field("certificate.eab-key", "eab_hmac_key", "", "password"),
-      h(
-        "label",
-        { class: "checkbox" },
-        h("input", { type: "checkbox", name: "agree" }),
-        h("span", {}, t("certificate.acme.agree")),
-      ),
-    ],
-    async action(form) {
-      const { operation } = await send("POST", path, requestBody(form));
-      operationToast(operation, t("said.certificate.ordered"));
     },
   });
 }

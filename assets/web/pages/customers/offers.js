@@ -6,6 +6,7 @@ import { fetchAll } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { customersTab } from "./customer_frame.js";
+import { portOffersList } from "./port_offers.js";
 
 await loadTexts("offers");
 
@@ -81,6 +82,7 @@ export const offersPage = () =>
       emptyText: t("offer.none"),
       button: () => changeButton(t("offer-add"), "offer.change", () => loadChoices().then(add, showFailure)),
     }),
+    portOffersList(),
     loadedList({
       path: "/v1/security-groups?sort=name&limit=1000",
       tables: ["security_group", "enforced_group"],

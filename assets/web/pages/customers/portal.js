@@ -5,7 +5,8 @@ import { errorBox } from "../../components/forms/dialog.js";
 import { detail, line } from "../../components/lists/entry_lines.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { stateMark } from "../../components/status.js";
-import { dateTime, loadTexts, t } from "../../i18n.js";
+import { dateTime, errorText, loadTexts, t } from "../../i18n.js";
+import { orderCertificate } from "../cluster/order_certificate.js";
 import { defaultQuotaSection } from "../usage/quota.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { customersTab } from "./customer_frame.js";
@@ -13,7 +14,7 @@ import * as dialogs from "./portal_dialogs.js";
 
 await loadTexts("portal");
 
-const TABLES = ["portal", "portal_certificate", "portal_found", "strict_contracts", "center"];
+const TABLES = ["portal", "portal_certificate", "portal_acme", "portal_found", "strict_contracts", "center"];
 
 const button = (key, open) => changeButton(t(key), "portal.change", open);
 
@@ -54,16 +55,29 @@ const contractsSection = (portal) =>
     fact(t("field.strict_contracts"), t(portal.strict_contracts ? "option.on" : "option.off"), t("hint.strict_contracts")),
   );
 
+function orderFacts({ certificate, acme }) {
+  const nextKey = certificate === "acme" && !acme.problem ? "certificate.renewal" : "certificate.attempt";
+  const problem = acme.problem && errorText({ code: acme.problem_code, detail: acme.problem });
+  return [
+    fact(t("certificate.directory"), h("span", { class: "mono" }, acme.directory)),
+    fact(t("certificate.order"), acme.is_ordering && t("certificate.ordering")),
+    fact(t(nextKey), acme.next_order && dateTime(acme.next_order)),
+    fact(t("certificate.problem"), problem && h("span", { class: "bad" }, problem)),
+  ];
+}
+
 function certificateSection(portal) {
   return factSection(
     t("portal.certificate"),
     [
+      button("certificate.acme", () => orderCertificate("portal", t("portal.acme.say"), portal.acme ?? {})),
       button("certificate.set", dialogs.setCertificate),
-      portal.certificate === "file" ? button("certificate.rm", dialogs.removeCertificate) : "",
+      portal.certificate !== "self-signed" || portal.acme ? button("certificate.rm", dialogs.removeCertificate) : "",
     ],
     fact(t("certificate.issuer"), portal.issuer || t("portal.self-signed")),
     fact(t("certificate.names"), portal.certificate_names.join(", ")),
     fact(t("certificate.until"), portal.valid_until && dateTime(portal.valid_until)),
+    portal.acme ? orderFacts(portal) : [],
   );
 }
 

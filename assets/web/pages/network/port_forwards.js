@@ -13,6 +13,7 @@ const FIELDS = {
   vm: described("forward-vm", "forward-vm"),
   port: described("forward-port", "forward-port"),
   vm_port: described("vm_port"),
+  count: described("forward-count", "forward-count"),
   protocol: {
     ...described("forward-protocol", "forward-protocol"),
     choices: ["tcp", "udp"].map((name) => [name, name.toUpperCase()]),
@@ -20,7 +21,8 @@ const FIELDS = {
 };
 
 const hasNat = (net) => ["nat", "vpc"].includes(net.kind) && Boolean(net.gateway);
-const portText = ({ protocol, port }) => `${protocol.toUpperCase()} ${port}`;
+const range = (first, count) => (count > 1 ? `${first}-${first + count - 1}` : first);
+const portText = ({ protocol, port, count }) => `${protocol.toUpperCase()} ${range(port, count)}`;
 const forwards = (isShown) => [...rowsOf("forwards").values()].filter(isShown).sort((a, b) => a.port - b.port);
 const withoutEmpty = (values) => Object.fromEntries(Object.entries(values).filter(([, value]) => value !== null));
 
@@ -87,8 +89,9 @@ const forwardLine = (row) =>
       h("b", { class: "strong" }, portText(row)),
       ` → ${row.vm}`,
       row.state === "active"
-        ? h("p", { class: "muted mono" }, `${row.address}:${row.vm_port}`)
+        ? h("p", { class: "muted mono" }, `${row.address}:${range(row.vm_port, row.count)}`)
         : h("p", { class: "bad" }, t("forward.inactive")),
+      row.made_by === "tenant" ? h("p", { class: "muted" }, t("forward.by-tenant")) : "",
     ),
     changeButton(t("vm-set"), PERMISSION, () => edit(row), portText(row)),
     changeButton(t("delete"), PERMISSION, () => remove(row), portText(row)),

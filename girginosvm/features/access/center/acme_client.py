@@ -233,9 +233,7 @@ class AcmeClient:
             detail = phrase("the CA accepts no more orders for now: {reason}", reason=reason)
             return HostError("acme-limit", detail, retry_after_s=self._retry_after_s)
         if kind in _CHALLENGE_ERRORS:
-            return HostError(
-                "acme-challenge", phrase("the CA could not verify the names of the centers: {reason}", reason=reason)
-            )
+            return HostError("acme-challenge", phrase("the CA could not verify the names: {reason}", reason=reason))
         return HostError(
             "acme-refused",
             phrase("the CA refused the order: {reason}", reason=reason),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
@@ -16,7 +16,9 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record, to_record
 from girginosvm.state.tx import Tx
 
-OPERATION_SUBJECT: Final = "center-certificate"
+# Whose certificate is ordered. Each has an account of its own, in the table ``center_acme`` or ``portal_acme``.
+Holder = Literal["center", "portal"]
+HOLDERS: Final[tuple[Holder, ...]] = ("center", "portal")
 _DAY_MS: Final = 86_400_000
 _REMINDER_MS: Final = 21 * _DAY_MS
 
@@ -60,7 +62,8 @@ def get_certificate(reader: Reader | Tx) -> CenterCertificate | None:
 class AcmeAccount(Record, frozen=True, kw_only=True):
     """The account for orders by ACME, and the state of the last order.
 
-    ``order_number`` is 0 if no order runs. ``retry_at_ms`` is the log time before which there is no new one.
+    ``order_number`` is 0 if no order runs. ``retry_at_ms`` is the log time before which there is no new one. Only the
+    portal's account has ``certificate_index``: the log entry that has stored its last certificate, or 0.
     """
 
     created_index: int
@@ -74,11 +77,18 @@ class AcmeAccount(Record, frozen=True, kw_only=True):
     problem_code: str
     problem: str
     at_ms: int
+    certificate_index: int = 0
 
 
-def get_account(reader: Reader | Tx) -> AcmeAccount | None:
+def get_account(reader: Reader | Tx, holder: Holder = "center") -> AcmeAccount | None:
     """Return the account for orders by ACME; None if the cluster orders no certificates."""
-    return reader.load_one(AcmeAccount, "SELECT * FROM center_acme")
+    return reader.load_one(AcmeAccount, f"SELECT * FROM {holder}_acme")
+
+
+def holder_of(reader: Reader | Tx, order: int) -> Holder | None:
+    """Return whose certificate the order with this number is for; None if it has ended or was replaced."""
+    accounts = ((holder, get_account(reader, holder)) for holder in HOLDERS)
+    return next((holder for holder, account in accounts if account and account.order_number == order), None)
 
 
 class OrderPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,6 +101,7 @@ class OrderPlan(msgspec.Struct, frozen=True, kw_only=True):
     certificate: CenterCertificate | None
     names: tuple[str, ...]
     key_is_known: bool
+    holder: Holder = "center"
 
     @property
     def due_ms(self) -> int:
@@ -110,17 +121,25 @@ class OrderPlan(msgspec.Struct, frozen=True, kw_only=True):
 
 def get_order_plan(reader: Reader) -> OrderPlan | None:
     """Return the plan for orders by ACME; None if there is no account, or no center with a DNS name."""
-    account, names = get_account(reader), dns_names(reader)
+    return plan_orders(reader, "center", dns_names(reader), get_certificate(reader))
+
+
+def plan_orders(
+    reader: Reader, holder: Holder, names: list[str], certificate: CenterCertificate | None
+) -> OrderPlan | None:
+    """Return the plan for the orders of a holder that has this certificate; None without an account or a name."""
+    account = get_account(reader, holder)
     if account is None or not names:
         return None
-    certificate = get_certificate(reader)
     # Before the cluster key is replaced, a removed node could read the new key as well.
     key_is_known = (
         certificate is not None
         and bool(members.removed_since(reader, certificate.created_index))
         and not members.needs_ca_rotation(reader)
     )
-    return OrderPlan(account=account, certificate=certificate, names=tuple(names), key_is_known=key_is_known)
+    return OrderPlan(
+        holder=holder, account=account, certificate=certificate, names=tuple(names), key_is_known=key_is_known
+    )
 
 
 class Challenge(Record, frozen=True):
@@ -148,7 +167,7 @@ def challenge_ports(reader: Reader, order: int) -> dict[str, str]:
 
 def dns_names(reader: Reader | Tx) -> list[str]:
     """Return the DNS names in the public URLs of all centers."""
-    return [host for host in public_hosts(reader) if not _is_address(host)]
+    return [host for host in public_hosts(reader) if not is_address(host)]
 
 
 def require_dns_names(reader: Reader | Tx) -> list[str]:
@@ -163,7 +182,8 @@ def require_dns_names(reader: Reader | Tx) -> list[str]:
     return names
 
 
-def _is_address(host: str) -> bool:
+def is_address(host: str) -> bool:
+    """Return whether a host is an IP address, and not a DNS name."""
     try:
         ipaddress.ip_address(host)
     except ValueError:

@@ -37,6 +37,7 @@ MANIFEST: Final = Feature(
         Holding("center", node=Delete(), restore=Keep()),
         Holding("center_found", node=Delete()),
         Holding("center_acme", node=Keep()),
+        Holding("portal_acme", node=Keep()),
         Holding("center_challenge_found", node=Delete(level=3)),
     ),
     # A center is promoted with a new administrator.

@@ -42,4 +42,18 @@ CREATE TABLE center_challenge_found (
 """,
         level=2,
     ),
+    # The account for the certificate of the tenant portal, whose orders use the same tables of challenges.
+    # ``certificate_index`` is the log entry that has stored the last certificate of such an order; 0: none.
+    SchemaChange(
+        3,
+        """
+CREATE TABLE portal_acme (
+  one INTEGER PRIMARY KEY CHECK (one = 1), created_index INTEGER NOT NULL, email TEXT NOT NULL, directory TEXT NOT NULL,
+  sealed_key TEXT NOT NULL, order_number INTEGER NOT NULL, order_node TEXT NOT NULL, failures INTEGER NOT NULL,
+  retry_at_ms INTEGER NOT NULL, problem_code TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL,
+  certificate_index INTEGER NOT NULL
+) STRICT;
+""",
+        level=4,
+    ),
 )

@@ -1,4 +1,4 @@
-"""These commands set the certificate of the tenant portal from files, and remove it.
+"""These commands set the certificate of the tenant portal from files, order it by ACME, and remove it.
 
 The node that gets the request reads the files; the log has the sorted chain and the encrypted key.
 """
@@ -12,10 +12,11 @@ from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.center import acme_commands
 from girginosvm.features.access.center import certificates as center_certificates
 from girginosvm.features.access.center.responses import StoredCertificate
 from girginosvm.features.access.center.service import host_of
-from girginosvm.features.access.portal import service
+from girginosvm.features.access.portal import acme, service
 from girginosvm.features.access.portal.responses import PortalChanged, describe_change
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.tx import Tx
@@ -34,7 +35,8 @@ _MAX_PEM_CHARS: Final = 100_000
     examples=("girginosvm portal certificate set --cert fullchain.pem --key privkey.pem",),
 )
 class SetPortalCertificate(Command, frozen=True, kw_only=True):
-    """The portal uses it on all centers for new connections. Set the next one before it expires."""
+    """The portal uses it on all centers for new connections. It ends the orders by ACME, so set the next
+    one before it expires."""
 
     cert: Annotated[
         str,
@@ -60,7 +62,7 @@ class SetPortalCertificate(Command, frozen=True, kw_only=True):
     summary="Store the certificate of the tenant portal",
     audit="store the certificate of the tenant portal",
     response=StoredCertificate,
-    levels=(3,),
+    levels=(3, 4),
 )
 class StorePortalCertificate(Command, frozen=True, kw_only=True):
     """Sent by the node that has read the certificate."""
@@ -73,6 +75,7 @@ class StorePortalCertificate(Command, frozen=True, kw_only=True):
     valid_from_ms: Annotated[int, field("Beginning of its validity, in ms UTC.", ge=0)]
     valid_until_ms: Annotated[int, field("End of its validity, in ms UTC.", ge=0)]
     warning: Annotated[str, field("What may be wrong with it.", max_length=500)] = ""
+    order: Annotated[int, field("Number of the order by ACME; 0: it is from a file.", ge=0, since=2)] = 0
 
     def apply(self, tx: Tx) -> StoredCertificate:
         names, host = ", ".join(self.names[:5]), host_of(service.public_url(tx))
@@ -80,6 +83,10 @@ class StorePortalCertificate(Command, frozen=True, kw_only=True):
             detail = phrase("the certificate is for {names}, but users open {hosts}", names=names, hosts=host)
             hint = "girginosvm portal enable --public-url URL"
             raise Invalid("certificate-unsuitable", detail, hint=hint, errors=(field_error("/cert", detail),))
+        if self.order:
+            acme_commands.end_order(tx, self.order, "portal")
+        else:
+            _cancel_orders(tx)
         tx.execute("DELETE FROM portal_certificate WHERE one = ?", (1,))
         tx.insert(
             "portal_certificate",
@@ -100,6 +107,39 @@ class StorePortalCertificate(Command, frozen=True, kw_only=True):
 
 
 @action(
+    "POST /v1/portal/certificate/acme",
+    cli="portal certificate acme",
+    permission="portal.change",
+    summary="Order a certificate for the tenant portal by ACME, and renew it in time",
+    audit="order a certificate for the tenant portal",
+    response=dict[str, str],
+    status=202,
+    levels=(4,),
+    examples=("girginosvm portal certificate acme --email ops@example.net --agree-tos",),
+)
+class OrderPortalCertificate(acme_commands.AcmeRequest, frozen=True, kw_only=True):
+    """The certificate is for the name in the portal's public URL. The CA opens http://NAME on port 80 to verify it, so
+    that port has to be open from outside; the centers answer there only during an order. Without options, the last
+    order is repeated."""
+
+
+@action(
+    "POST /v1/portal/certificate/acme/account",
+    permission="portal.report",
+    summary="Store the account for the tenant portal's orders by ACME",
+    audit="order a certificate of {directory} for the tenant portal",
+    response=dict[str, str],
+    status=202,
+    levels=(4,),
+)
+class StorePortalAcmeAccount(acme_commands.AccountCommand, frozen=True, kw_only=True):
+    """Sent by the node that got the request. The leader then orders the certificate at once."""
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        return self.store(tx, "portal", acme.require_dns_names(tx))
+
+
+@action(
     "DELETE /v1/portal/certificate",
     cli="portal certificate rm",
     permission="portal.change",
@@ -112,9 +152,15 @@ class StorePortalCertificate(Command, frozen=True, kw_only=True):
     examples=("girginosvm portal certificate rm",),
 )
 class RemovePortalCertificate(Command, frozen=True, kw_only=True):
-    """The private key is deleted on all nodes, and the browsers of customers warn about the portal."""
+    """The private key is deleted on all nodes, no further certificate is ordered, and the browsers of customers warn
+    about the portal."""
 
     def apply(self, tx: Tx) -> PortalChanged:
-        if tx.execute("DELETE FROM portal_certificate WHERE one = ?", (1,)):
+        was_ordering = _cancel_orders(tx)
+        if tx.execute("DELETE FROM portal_certificate WHERE one = ?", (1,)) or was_ordering:
             tx.event("portal.certificate.removed", "portal", "", event_text("portal.certificate.removed"))
         return describe_change(tx)
+
+
+def _cancel_orders(tx: Tx) -> bool:
+    return acme.get_account(tx) is not None and acme_commands.cancel_orders(tx, "portal")

@@ -23,6 +23,8 @@ MANIFEST: Final = Feature(
         commands.ReportPortal,
         certificate_commands.SetPortalCertificate,
         certificate_commands.StorePortalCertificate,
+        certificate_commands.OrderPortalCertificate,
+        certificate_commands.StorePortalAcmeAccount,
         certificate_commands.RemovePortalCertificate,
     ),
     schema=schema.CHANGES,
@@ -34,6 +36,8 @@ MANIFEST: Final = Feature(
         "portal.disabled": "the tenant portal was disabled",
         "portal.changed": "settings of the tenant portal were changed: {fields}",
         "portal.certificate.set": "the tenant portal uses a certificate of {issuer} for {names}, valid until {until}",
+        "portal.certificate.acme": "the tenant portal gets a certificate for {names} from {directory}",
+        "portal.certificate.failed": "no certificate for the tenant portal: {why}",
         "portal.certificate.removed": "the tenant portal uses a self-signed certificate again",
     },
 )

@@ -1,4 +1,4 @@
-"""The preflight check of the tenant portal's certificate."""
+"""The preflight checks of the tenant portal's certificate."""
 
 from __future__ import annotations
 
@@ -10,7 +10,14 @@ import msgspec
 from girginosvm.core.access import Actor
 from girginosvm.core.action import Command
 from girginosvm.core.system import public_certificate
-from girginosvm.features.access.portal.certificate_commands import SetPortalCertificate, StorePortalCertificate
+from girginosvm.features.access.center.handlers import open_account
+from girginosvm.features.access.portal import acme
+from girginosvm.features.access.portal.certificate_commands import (
+    OrderPortalCertificate,
+    SetPortalCertificate,
+    StorePortalAcmeAccount,
+    StorePortalCertificate,
+)
 from girginosvm.features.shared.context import NodeContext
 
 
@@ -22,4 +29,13 @@ async def read_portal_certificate(context: NodeContext, command: SetPortalCertif
     return StorePortalCertificate(**msgspec.structs.asdict(certificate))
 
 
-HANDLERS: Final[dict[Any, Any]] = {SetPortalCertificate: read_portal_certificate}
+async def order_portal_certificate(context: NodeContext, command: OrderPortalCertificate, _: Actor) -> Command:
+    """Return the command that stores the account for the certificate of the tenant portal."""
+    await context.read(acme.require_dns_names)
+    return await open_account(context, command, "portal", StorePortalAcmeAccount)
+
+
+HANDLERS: Final[dict[Any, Any]] = {
+    SetPortalCertificate: read_portal_certificate,
+    OrderPortalCertificate: order_portal_certificate,
+}

@@ -1,8 +1,8 @@
 """This query shows the settings of the tenant portal, and where it runs."""
 
 from girginosvm.core.action import Query, action
-from girginosvm.features.access.portal import service
-from girginosvm.features.access.portal.responses import PortalCenter, PortalStatus, PortalWarning
+from girginosvm.features.access.portal import acme, service
+from girginosvm.features.access.portal.responses import PortalAcme, PortalCenter, PortalStatus, PortalWarning
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 
@@ -23,7 +23,7 @@ class _ListedCenter(service.PortalReport, frozen=True, kw_only=True):
 class ShowPortal(Query, frozen=True, kw_only=True):
     """Its URL, name, colour and certificate, and what each center has last reported about its process."""
 
-    etag_rows = (("portal", "one"), ("portal_certificate", "one"), ("strict_contracts", "one"))
+    etag_rows = (("portal", "one"), ("portal_certificate", "one"), ("strict_contracts", "one"), ("portal_acme", "one"))
 
     def fetch(self, reader: Reader) -> PortalStatus:
         settings, certificate = service.get_settings(reader), service.get_certificate(reader)
@@ -36,16 +36,31 @@ class ShowPortal(Query, frozen=True, kw_only=True):
             has_logo=bool(settings.logo),
             trusted_proxies=settings.trusted_proxies.split(),
             strict_contracts=service.has_strict_contracts(reader),
-            certificate="file" if certificate else "self-signed",
+            certificate="acme" if acme.ordered_certificate(reader) else "file" if certificate else "self-signed",
             certificate_names=certificate.names.split() if certificate else [],
             issuer=certificate.issuer if certificate else "",
             valid_until=rfc3339(certificate.valid_until_ms) if certificate else "",
+            acme=_describe_orders(reader),
             centers=list_centers(reader),
             warnings=[
                 PortalWarning(code=code, detail=service.WARNINGS[code]) for code in service.list_warnings(reader)
             ],
             applied_index=reader.applied_index,
         )
+
+
+def _describe_orders(reader: Reader) -> PortalAcme | None:
+    account, plan = acme.get_account(reader), acme.get_order_plan(reader)
+    if account is None:
+        return None
+    return PortalAcme(
+        directory=account.directory,
+        email=account.email,
+        is_ordering=bool(account.order_number),
+        next_order=rfc3339(max(plan.due_ms, reader.log_time_ms)) if plan and not account.order_number else "",
+        problem=account.problem,
+        problem_code=account.problem_code,
+    )
 
 
 def list_centers(reader: Reader) -> list[PortalCenter]:

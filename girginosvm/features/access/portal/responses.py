@@ -43,10 +43,23 @@ class PortalWarning(msgspec.Struct, frozen=True, kw_only=True):
     detail: str
 
 
+class PortalAcme(msgspec.Struct, frozen=True, kw_only=True):
+    """The orders of the portal's certificate. ``next_order`` is empty during an order, and while the portal has no DNS
+    name. ``problem`` says why the last order has failed."""
+
+    directory: str
+    email: str
+    is_ordering: bool
+    next_order: str
+    problem: str
+    problem_code: str
+
+
 class PortalStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of the tenant portal, and whether each center serves it.
 
-    ``certificate``: ``self-signed`` or ``file``; the fields after it describe one from a file.
+    ``certificate``: ``self-signed``, ``file`` or ``acme``; the fields after it describe one that is not self-signed.
+    ``acme`` is null unless the cluster orders the certificate.
     """
 
     enabled: bool
@@ -61,6 +74,7 @@ class PortalStatus(msgspec.Struct, frozen=True, kw_only=True):
     certificate_names: list[str]
     issuer: str
     valid_until: str
+    acme: PortalAcme | None
     centers: list[PortalCenter]
     warnings: list[PortalWarning]
     applied_index: int

@@ -37,6 +37,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     check_physical_disks,
     node.check_certificates,
     cluster.check_center_certificate,
+    cluster.check_portal_certificate,
     cluster.check_cluster_key,
     check_center_backup,
     check_recovery_key,

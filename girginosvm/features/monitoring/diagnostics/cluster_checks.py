@@ -105,6 +105,21 @@ def check_center_certificate(facts: Facts) -> list[Check]:
     return [check_result("center certificate", "ok", "center.ok", days=days)]
 
 
+def check_portal_certificate(facts: Facts) -> list[Check]:
+    """The tenant portal gets its certificate by ACME. This check never fails, since that would undo an update."""
+    certificate = facts.portal_certificate
+    if certificate is None:
+        return []
+    days = certificate.days_left
+    if certificate.problem:
+        return [check_result("portal certificate", "warn", "portal.problem", "portal", why=certificate.problem)]
+    if days is None:
+        return []
+    if certificate.ends_soon:
+        return [check_result("portal certificate", "warn", "portal.overdue", "portal")]
+    return [check_result("portal certificate", "ok", "portal.ok", days=days)]
+
+
 def check_clock(facts: Facts) -> list[Check]:
     """The nodes' clocks agree. Raft does not need that, but tokens, certificates and timestamps do."""
     results = _check_log_time(facts)

@@ -82,6 +82,14 @@ class CenterCertificate(msgspec.Struct, frozen=True):
     problem: str = ""
 
 
+class PortalCertificate(msgspec.Struct, frozen=True):
+    """The certificate that the cluster orders for the tenant portal."""
+
+    days_left: int | None  # None: it has got none yet
+    ends_soon: bool
+    problem: str  # of the last order
+
+
 class RecoveryKey(msgspec.Struct, frozen=True):
     """The key of new backups. ``known_to``: the nodes that were removed since it was made.
 
@@ -273,6 +281,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     physical_disks: PhysicalDisks | None = None
     certificates: tuple[Certificate, ...] = ()
     center_certificate: CenterCertificate | None = None
+    portal_certificate: PortalCertificate | None = None
     center_backup: CenterBackup | None = None
     recovery_key: RecoveryKey | None = None
     cluster_key_days: int | None = None

@@ -10,12 +10,14 @@ from girginosvm.features.network.ipam import (
     port_forward_queries,
     port_forward_schema,
 )
-from girginosvm.features.network.ipam.port_forward_ports import SavedForward, store_imported, store_saved
+from girginosvm.features.network.ipam.port_forward_ports import SavedForward, SavedRange, store_imported, store_saved
+
+_FOR_ADMINS: Final = phrase("it lacks its port forwards, which only an administrator can restore")
 
 MANIFEST: Final = Feature(
     name="port_forward",
     resolvers={"forward": port_forward_queries.find_id},
-    object_names={"forward": "SELECT id, protocol || '-' || port AS name FROM port_forward"},
+    object_names={"forward": port_forward_queries.NAMES},
     actions=(
         port_forward_queries.ListForwards,
         port_forward_queries.ShowForward,
@@ -30,11 +32,15 @@ MANIFEST: Final = Feature(
             vm=Delete(),
             clone=LEFT_OUT,
             join=Copy(store=store_imported),
-            backup=Save(
-                SavedForward,
-                store_saved,
-                for_admins=phrase("it lacks its port forwards, which only an administrator can restore"),
-            ),
+            backup=Save(SavedForward, store_saved, for_admins=_FOR_ADMINS),
+            customer_change=Delete(),
+        ),
+        Holding(
+            "port_forward_range",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(store=store_imported),
+            backup=Save(SavedRange, store_saved, for_admins=_FOR_ADMINS),
             customer_change=Delete(),
         ),
     ),

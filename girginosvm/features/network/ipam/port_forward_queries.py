@@ -6,21 +6,24 @@ import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.features.network.ipam.port_forward_commands import ForwardRef, get_forward
-from girginosvm.features.network.network.records import IS_BEHIND_NAT
+from girginosvm.features.network.network.records import ALL_FORWARDS, IS_BEHIND_NAT
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 
+_NAME: Final = "protocol || '-' || port || iif(count > 1, '-' || (port + count - 1), '')"
+NAMES: Final = f"SELECT id, {_NAME} AS name FROM {ALL_FORWARDS}"
 _FORWARDS: Final = f"""
-SELECT f.id, f.created_index, protocol || '-' || port AS name, protocol, port, vm.name AS vm, vm.id AS vm_id,
-  vm.project, nic, ifnull(network.name, '') AS network, vm_nic.address, vm_port,
-  CASE WHEN {IS_BEHIND_NAT} THEN 'active' ELSE 'inactive' END AS state
-FROM port_forward f JOIN vm ON vm.id = f.vm JOIN vm_nic ON vm_nic.vm = f.vm AND n = f.nic
+SELECT f.id, f.created_index, {_NAME} AS name, protocol, port, count, vm.name AS vm, vm.id AS vm_id,
+  iif(by_tenant, 'tenant', 'operator') AS made_by, vm.project, nic, ifnull(network.name, '') AS network,
+  vm_nic.address, vm_port, CASE WHEN {IS_BEHIND_NAT} THEN 'active' ELSE 'inactive' END AS state
+FROM {ALL_FORWARDS} f JOIN vm ON vm.id = f.vm JOIN vm_nic ON vm_nic.vm = f.vm AND n = f.nic
 LEFT JOIN network ON network.id = vm_nic.network"""
 
 
 class PortForward(msgspec.Struct, frozen=True, kw_only=True):
     """``port`` of all nodes leads to ``vm_port`` at ``address``, which the interface ``nic`` has at present.
-    ``state``: `active`, or `inactive` while the interface is in a network without NAT."""
+    ``state``: `active`, or `inactive` while the interface is in a network without NAT. A range has ``count``
+    ports from these on. ``made_by``: `operator`, or `tenant` for one that the VM's customer manages in the portal."""
 
     id: str
     name: str
@@ -34,6 +37,8 @@ class PortForward(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     vm_port: int
     state: str
+    count: int
+    made_by: str
 
 
 class PortForwards(msgspec.Struct, frozen=True):
@@ -45,8 +50,8 @@ class PortForwards(msgspec.Struct, frozen=True):
 
 
 def find_id(reader: Reader, text: str) -> str | None:
-    """Find a port forward by ID or name."""
-    sql = "SELECT id FROM port_forward WHERE ? IN (id, protocol || '-' || port) ORDER BY id"
+    """Find a port forward by ID or name. The name of a range may lack its last port."""
+    sql = f"SELECT id FROM {ALL_FORWARDS} WHERE ? IN (id, protocol || '-' || port, {_NAME}) ORDER BY id"
     forward: str | None = reader.value(sql, (text,))
     return forward
 
@@ -77,7 +82,7 @@ class ListForwards(ListQuery, frozen=True, kw_only=True):
 class ShowForward(Query, frozen=True, kw_only=True):
     """It has the address that its interface has at present."""
 
-    etag_rows = (("port_forward", "id"),)
+    etag_rows = (("port_forward", "id"), ("port_forward_range", "id"))
     forward: ForwardRef
 
     def fetch(self, reader: Reader) -> PortForward:

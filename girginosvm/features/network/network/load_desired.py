@@ -22,7 +22,14 @@ from girginosvm.features.network.network.definition import bridge_spec, network_
 from girginosvm.features.network.network.ipv6 import guest_address
 from girginosvm.features.network.network.leases.withdrawal import withdrawn_leases
 from girginosvm.features.network.network.node_addresses import all_node_addresses, member_endpoints
-from girginosvm.features.network.network.records import IS_BEHIND_NAT, Interface, Network, all_networks, interfaces
+from girginosvm.features.network.network.records import (
+    ALL_FORWARDS,
+    IS_BEHIND_NAT,
+    Interface,
+    Network,
+    all_networks,
+    interfaces,
+)
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
@@ -36,8 +43,8 @@ _CUSTOMERS_LEVEL: Final = 3
 _TAPS: Final = """SELECT tap, mac, network.bridge, mtu FROM vm JOIN vm_nic ON vm_nic.vm = vm.id
 JOIN network ON network.id = vm_nic.network WHERE vm.node = ? ORDER BY tap, mac"""
 _FORWARDED_PORTS: Final = f"""
-SELECT protocol, port, vm_port, vm_nic.address, vm.node, network.bridge, network.cidr, network.number AS network
-FROM port_forward f JOIN vm ON vm.id = f.vm JOIN vm_nic ON vm_nic.vm = f.vm AND n = f.nic
+SELECT protocol, port, count, vm_port, vm_nic.address, vm.node, network.bridge, network.cidr, network.number AS network
+FROM {ALL_FORWARDS} f JOIN vm ON vm.id = f.vm JOIN vm_nic ON vm_nic.vm = f.vm AND n = f.nic
 JOIN network ON network.id = vm_nic.network WHERE {IS_BEHIND_NAT} ORDER BY port, protocol"""
 
 
@@ -106,7 +113,7 @@ def empty_routing(reader: Reader, context: NodeContext) -> RoutingSpec:
 
 def _forwarding(reader: Reader, context: NodeContext, networks: list[Network], nodes: dict[str, str]) -> ForwardingSpec:
     """Return the ports of all VMs. ``nodes`` has the address of each node by its ID, and an empty one for this node."""
-    if not reader.value("SELECT 1 FROM port_forward ORDER BY id LIMIT 1"):
+    if not reader.value(f"SELECT EXISTS (SELECT 1 FROM {ALL_FORWARDS})"):
         return ForwardingSpec()
     rows = [
         row | {"node": nodes[row["node"]], "cidr": str(parse_network(row["cidr"]))}

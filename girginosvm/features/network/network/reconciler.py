@@ -61,6 +61,7 @@ class NetworkReconciler:
         "replication_address",
         "api_access",
         "port_forward",
+        "port_forward_range",
         "project",
         own_vm_columns("node", "adopted"),
         *own_vms("vm_nic", "lease", "lease6", "vm_migration", "replica", "vm_task"),

@@ -14,6 +14,10 @@ MAX_SECONDARY_ADDRESSES: Final = 32
 
 # The SQL condition for an interface whose packets leave through the NAT of its node.
 IS_BEHIND_NAT: Final = "network.kind IN ('vpc', 'nat') AND network.gateway <> '' AND vm_nic.address <> ''"
+# The port forwards of both tables, for a FROM clause.
+ALL_FORWARDS: Final = """(
+SELECT id, created_index, protocol, port, vm, nic, vm_port, 1 AS count, 0 AS by_tenant FROM port_forward UNION ALL
+SELECT id, created_index, protocol, port, vm, nic, vm_port, count, by_tenant FROM port_forward_range)"""
 
 
 class AddressSpace(Record, frozen=True, kw_only=True):

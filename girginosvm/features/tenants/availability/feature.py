@@ -21,7 +21,9 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     after_command=AfterCommand("availability_change", intervals.record_changes),
     holdings=(
-        Holding("availability_interval", vm=Keep(), node=Keep(), customer=Delete(), backup=LEFT_OUT, customer_change=Keep()),
+        Holding(
+            "availability_interval", vm=Keep(), node=Keep(), customer=Delete(), backup=LEFT_OUT, customer_change=Keep()
+        ),
         Holding("availability_gap", node=Call(gaps.end_gap)),
     ),
     reconcilers=_reconcilers,

@@ -19,14 +19,17 @@ from girginosvm.core.tenants import customer_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import Customer
 from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.access.ssh_key.commands import RemoveSshKey, RenameSshKey, SaveSshKey
 from girginosvm.features.backup.vm_backup.commands import RemoveVmBackup, RunVmBackup
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.network.firewall.commands import SetFirewall
 from girginosvm.features.network.firewall.rules import invalid, named_groups
 from girginosvm.features.network.firewall.service import get_firewall
+from girginosvm.features.network.ipam.port_forward_commands import AddForward, ChangeForward, RemoveForward
 from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
 from girginosvm.features.network.network.vpc import CreateVpc, RemoveVpc
+from girginosvm.features.tenants.port_offer import tenant_checks as forwards
 from girginosvm.features.tenants.self_service import limits, ownership, sold
 from girginosvm.features.tenants.self_service.errors import provider_only
 from girginosvm.features.tenants.self_service.offer_service import OfferKind, is_offered, offers_gateways
@@ -50,13 +53,18 @@ from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
 from girginosvm.features.vm.vm.suspensions import is_suspended
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 class _Rule(NamedTuple):
-    """The fields of a command that a tenant may set, and a further check. A field ``vm`` is always checked."""
+    """The fields of a command that a tenant may set, and a further check. A field ``vm`` is always checked.
+
+    ``later_fields`` are allowed from feature level 4 on: nodes of release 0.3.0 refuse them in the same log entry.
+    """
 
     fields: str
     check: Callable[[Tx, Customer, Any], None] | None = None
+    later_fields: str = ""
 
 
 def check(tx: Tx, command: Command) -> None:
@@ -64,7 +72,7 @@ def check(tx: Tx, command: Command) -> None:
     if tx.actor.kind != TENANT_KIND or checks_its_tenant(type(command)):
         return
     rule = RULES.get(type(command))
-    if rule is None or not _given_fields(command) <= set(rule.fields.split()):
+    if rule is None or not _given_fields(command) <= {*rule.fields.split(), *_later_fields(tx, rule)}:
         raise provider_only()
     customer = get_customer(tx, customer_of(tx.actor))
     if customer.is_suspended:
@@ -73,6 +81,11 @@ def check(tx: Tx, command: Command) -> None:
         _require_changeable_vm(tx, customer, vm)
     if rule.check:
         rule.check(tx, customer, command)
+
+
+@since(level=4, before=lambda tx, rule: list[str]())
+def _later_fields(tx: Tx, rule: _Rule) -> list[str]:
+    return rule.later_fields.split()
 
 
 def checks_its_tenant(kind: type[Command]) -> bool:
@@ -233,17 +246,25 @@ def _check_new_vpc(tx: Tx, customer: Customer, command: CreateVpc) -> None:
 def _check_interface_removal(tx: Tx, customer: Customer, command: RemoveInterface) -> None:
     nics = {nic.n: nic.network for nic in nics_of(tx, command.vm)}
     _require_vpc(tx, customer, nics.get(command.number, ""))
+    forwards.require_no_forward_of_provider(tx, command.vm, command.number)
+
+
+def _require_own_key(tx: Tx, customer: Customer, command: SaveSshKey | RenameSshKey | RemoveSshKey) -> None:
+    if command.customer != customer.id:
+        raise NotFound("ssh-key-missing", phrase("there is no such SSH key"))
 
 
 RULES: Final[dict[type[Command], _Rule]] = {
     StartVm: _Rule("vm"),
     StopVm: _Rule("vm force"),
     RebootVm: _Rule("vm force"),
-    RebuildVm: _Rule("vm image purge confirm ssh_keys", _check_rebuild),
+    RebuildVm: _Rule("vm image purge confirm ssh_keys", _check_rebuild, later_fields="password"),
     SetGuestPassword: _Rule("vm password user"),
     AddSshKeys: _Rule("vm keys user"),
-    ChangeVm: _Rule("vm plan iso boot", _check_change),
-    CreateVm: _Rule("name project plan image network pool location ssh_keys user_data", _check_creation),
+    ChangeVm: _Rule("vm plan iso boot", _check_change, later_fields="name"),
+    CreateVm: _Rule(
+        "name project plan image network pool location ssh_keys user_data", _check_creation, later_fields="password"
+    ),
     GrowDisk: _Rule("vm size_gb", _check_growth),
     DestroyVm: _Rule("vm purge force", _require_self_service),
     CreateSnapshot: _Rule("vm name note", _prepare_new_snapshot),
@@ -258,4 +279,10 @@ RULES: Final[dict[type[Command], _Rule]] = {
     RemoveVpc: _Rule("vpc", lambda tx, customer, command: _require_vpc(tx, customer, command.vpc)),
     AddInterface: _Rule("vm network", lambda tx, customer, command: _require_vpc(tx, customer, command.network)),
     RemoveInterface: _Rule("vm number", _check_interface_removal),
+    AddForward: _Rule("", forwards.check_new_forward, later_fields="vm port vm_port count protocol nic"),
+    ChangeForward: _Rule("", forwards.check_change, later_fields="forward port vm_port count protocol nic"),
+    RemoveForward: _Rule("", forwards.check_removal, later_fields="forward"),
+    SaveSshKey: _Rule("customer name public_key fingerprint", _require_own_key),
+    RenameSshKey: _Rule("customer key name", _require_own_key),
+    RemoveSshKey: _Rule("customer key", _require_own_key),
 }

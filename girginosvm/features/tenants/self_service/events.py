@@ -23,6 +23,9 @@ UNCHANGED_KINDS: Final = (
     "vm.destroyed",
     "vm.disk-enlarged",
     "vm.firewall-set",
+    "vm.forward-added",
+    "vm.forward-changed",
+    "vm.forward-removed",
     "vm.interface-added",
     "vm.interface-removed",
     "vm.lost",
@@ -45,7 +48,7 @@ UNCHANGED_KINDS: Final = (
 )
 SHOWN_VALUES: Final = frozenset(
     ("name", "address", "backup", "host", "image", "mac", "mbit_s", "number", "numbers", "size", "snapshot", "user")
-) | frozenset(("used", "volume", "renews"))
+) | frozenset(("used", "volume", "renews", "former", "forward", "vm_port"))
 # The operators' texts of these kinds have a reason of the host, a destination or a setting that tenants do not know.
 _OWN_TEXTS: Final = {
     "vm.backed-up": phrase("VM {name} was backed up", name=""),

@@ -10,15 +10,17 @@ from girginosvm.features.tenants.self_service.routes import (
     backups,
     customer,
     firewall,
+    forwards,
     guest,
     history,
     lifecycle,
     networks,
     snapshots,
+    ssh_keys,
     vms,
 )
 
-_ROUTES: Final = (vms, guest, lifecycle, snapshots, backups, firewall, networks, customer, history)
+_ROUTES: Final = (vms, guest, lifecycle, snapshots, backups, firewall, networks, forwards, ssh_keys, customer, history)
 
 
 def _handlers() -> dict[Any, Any]:

@@ -14,6 +14,7 @@ from girginosvm.features.network.network.records import Network
 from girginosvm.features.tenants.self_service import ownership
 from girginosvm.features.tenants.self_service.offer_service import is_offered
 from girginosvm.features.tenants.self_service.operations import find_operation
+from girginosvm.features.tenants.self_service.routes import forwards, ssh_keys
 from girginosvm.state.reader import Reader
 
 
@@ -74,4 +75,6 @@ RESOLVERS: Final[dict[str, TenantResolver]] = {
     "image": _image,
     "network": _network,
     "vpc": _vpc,
+    "forward": forwards.resolve,
+    "ssh-key": ssh_keys.resolve,
 }

@@ -11,21 +11,23 @@ from girginosvm.core.access import Actor
 from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
 from girginosvm.core.texts.messages import message
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.storage.image.service import file_name
+from girginosvm.features.storage.image.service import file_name, get_image
 from girginosvm.features.vm.disk_change import handlers as changes
 from girginosvm.features.vm.repair import firmware
 from girginosvm.features.vm.repair.access import AddSshKeys, AddSshKeysTask, SetPasswordTask
 from girginosvm.features.vm.repair.cloud_init import SetUserData, ShowUserData, UserData, find_draft
 from girginosvm.features.vm.repair.network_reset import ResetNetworkTask
 from girginosvm.features.vm.repair.rebuild import RebuildReplicatedTask, RebuildTask, RebuildVm
+from girginosvm.features.vm.repair.root_password_handlers import hash_password, windows_password
 from girginosvm.features.vm.repair.uefi_reset import ResetUefiTask
 from girginosvm.features.vm.snapshot.handlers import create_snapshot, remove_new_snapshot
 from girginosvm.features.vm.vm.on_host import plan as plans
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler
-from girginosvm.features.vm.vm.options import get_options
+from girginosvm.features.vm.vm.options import get_options, platform_of
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.features.vm.vm.tasks import TaskResult
 from girginosvm.features.vm.vm.user_data import normalize_user_data
+from girginosvm.state.reader import Reader
 
 
 async def _show_user_data(context: NodeContext, request: ShowUserData, actor: Actor) -> UserData:
@@ -45,8 +47,25 @@ async def _normalize_keys(context: NodeContext, command: AddSshKeys, actor: Acto
     return replace(command, keys="\n".join(parse_authorized_keys((command.keys,))))
 
 
-async def _normalize_new_keys(context: NodeContext, command: RebuildVm, actor: Actor) -> RebuildVm:
-    return replace(command, ssh_keys=parse_authorized_keys(command.ssh_keys))
+async def _check_new_system(context: NodeContext, command: RebuildVm, actor: Actor) -> RebuildVm:
+    """Normalize the SSH keys, and replace the password by what is stored for the system that the VM will have."""
+
+    def load(reader: Reader) -> tuple[str, str]:
+        row, draft = get_vm(reader, command.vm), find_draft(reader, command.vm)
+        os = get_options(reader, row.id).os
+        if command.image not in ("", row.image):
+            os = platform_of(get_image(reader, command.image)).get("os", os)
+        return os, row.user_data if draft is None else draft
+
+    command = replace(command, ssh_keys=parse_authorized_keys(command.ssh_keys))
+    if not command.password:
+        return command
+    os, user_data = await context.read(load)
+    if os == "windows":
+        return replace(command, password=windows_password(command.password))
+    return replace(
+        command, password=await asyncio.to_thread(hash_password, command.password, context.decrypt(user_data))
+    )
 
 
 async def _rebuild(work: TaskContext, task: RebuildTask) -> None:
@@ -94,7 +113,7 @@ HANDLERS: Final[dict[type, object]] = {
     ShowUserData: _show_user_data,
     SetUserData: _check_user_data,
     AddSshKeys: _normalize_keys,
-    RebuildVm: _normalize_new_keys,
+    RebuildVm: _check_new_system,
     RebuildTask: TaskHandler(_rebuild, undo=_remove_new_disk),
     RebuildReplicatedTask: TaskHandler(_rebuild_replicated, has_taken_effect=changes.is_committed),
     ResetNetworkTask: TaskHandler(_reset_network, undo=_remove_snapshot),

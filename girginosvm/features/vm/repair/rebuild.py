@@ -25,6 +25,7 @@ from girginosvm.features.vm.hardware.commands import require_firmware_on_standby
 from girginosvm.features.vm.hardware.disks import get_changeable_vm
 from girginosvm.features.vm.migration.disks import target_path
 from girginosvm.features.vm.repair.cloud_init import find_draft
+from girginosvm.features.vm.repair.root_password_service import forget_password, store_password
 from girginosvm.features.vm.snapshot.former_disks import has_snapshots_inside, leave_in_former_disk
 from girginosvm.features.vm.snapshot.service import leave_in_disks
 from girginosvm.features.vm.snapshot.systems import remember_system
@@ -58,6 +59,7 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
     firmware: str
     purge: bool
     ssh_keys: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET  # not stored unless the VM gets other keys
+    password: str | msgspec.UnsetType = msgspec.UNSET  # the encrypted hash, if the VM gets another one
     # For a tenant: the snapshots before this log entry are deleted. They are of an earlier owner, and hidden from it.
     owned_since: int | msgspec.UnsetType = msgspec.UNSET
 
@@ -95,6 +97,9 @@ class RebuildTask(tasks.Task, frozen=True, kw_only=True):
         )
         if self.ssh_keys is not msgspec.UNSET:
             rows.update_vm(tx, vm.id, ssh_keys=msgspec.json.encode(self.ssh_keys).decode())
+        if self.password is not msgspec.UNSET:
+            forget_password(tx, vm.id)
+            store_password(tx, vm.id, self.password)
         tx.execute("DELETE FROM user_data_draft WHERE vm = ?", (vm.id,))
         options = get_options(tx, vm.id)
         if self.image != vm.image and (image := find_image(tx, self.image)):
@@ -133,7 +138,7 @@ class RebuildReplicatedTask(TwoNodeTask, RebuildTask, frozen=True, kw_only=True)
     audit="rebuild VM {vm}",
     response=OperationStarted,
     status=202,
-    levels=(2, 3),
+    levels=(2, 3, 4),
     destructive=True,
     preview_path="/v1/vms/{vm}",
     examples=("girginosvm vm rebuild web01 --confirm",),
@@ -151,6 +156,16 @@ class RebuildVm(Command, frozen=True, kw_only=True):
         tuple[SshKey, ...],
         field("SSH public keys for the new system, instead of the VM's.", max_length=MAX_KEYS, flag="ssh-key", since=2),
     ] = ()
+    password: Annotated[  # the preflight check replaces it by its hash
+        str,
+        field(
+            "Password of root or Administrator in the new system, instead of the VM's first one.",
+            max_length=256,
+            secret="seal",
+            since=3,
+            form={"hint": "rebuild-password"},
+        ),
+    ] = ""
 
     def validate(self) -> None:
         parse_authorized_keys(self.ssh_keys)
@@ -178,6 +193,7 @@ class RebuildVm(Command, frozen=True, kw_only=True):
             firmware=firmware or row.firmware,
             purge=self.purge,
             ssh_keys=self.ssh_keys or msgspec.UNSET,
+            password=self.password or msgspec.UNSET,
             owned_since=_owned_since(tx, self.vm) or msgspec.UNSET,
         )
         if replicas.uses_replicas(tx, self.vm):

@@ -40,7 +40,7 @@ def _forget_login(tx: Tx, vm: str) -> None:
 
 
 def _forget_keys_of_rebuild(tx: Tx, vm: str) -> None:
-    sql = "UPDATE vm_task SET task = json_remove(task, '$.ssh_keys') WHERE vm = ? AND kind IN (?, ?)"
+    sql = "UPDATE vm_task SET task = json_remove(task, '$.ssh_keys', '$.password') WHERE vm = ? AND kind IN (?, ?)"
     tx.execute(sql, (vm, "vm.rebuild", "vm.replicated-rebuild"))
 
 

@@ -13,7 +13,7 @@ from girginosvm.features.monitoring.alert.rules.rule import Rule, Situation, com
 from girginosvm.features.shared.timestamps import rfc3339
 
 # Checks whose subject has a rule of its own, so nodes do not report them.
-COVERED_CHECKS: Final = ("pool", "physical disk", "center certificate", "comparison")
+COVERED_CHECKS: Final = ("pool", "physical disk", "center certificate", "portal certificate", "comparison")
 # Nodes report these warnings, besides all critical findings.
 EXPIRING: Final = ("certificate.ca-ends", "certificate.server-ends")
 EXPIRED: Final = ("certificate.ca-ended", "certificate.server-ended")

@@ -1,4 +1,4 @@
-"""Rules about the tenant portal. They are not checks of `doctor`, whose failure would undo an update."""
+"""Rules about the tenant portal. `doctor` never fails because of the portal, since that would undo an update."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.portal import acme
 from girginosvm.features.access.portal import service as portal
 from girginosvm.features.monitoring.alert.lifecycle import Cause
 from girginosvm.features.monitoring.alert.rules.rule import DAY_MS, Rule, Situation, command
@@ -33,14 +34,33 @@ def _down(situation: Situation) -> Iterator[Cause]:
 
 def _certificate_ending(situation: Situation) -> Iterator[Cause]:
     certificate = portal.get_certificate(situation.db) if portal.public_url(situation.db) else None
-    if certificate is not None and certificate.valid_until_ms - _NOTICE_MS <= situation.now_ms:
+    if certificate is None:
+        return
+    ordered = acme.ordered_certificate(situation.db)  # it may be valid for a few days only
+    if ordered.ends_soon(situation.now_ms) if ordered else certificate.valid_until_ms - _NOTICE_MS <= situation.now_ms:
         date = rfc3339(certificate.valid_until_ms)[:10]
         yield Cause(
             resource="cluster",
             object="portal certificate",
             name="portal certificate",
             message=phrase("the last day of the tenant portal's certificate is {date}", date=date),
-            advice=command("girginosvm portal certificate set --cert fullchain.pem --key privkey.pem"),
+            advice=command(
+                "girginosvm portal status"
+                if ordered
+                else "girginosvm portal certificate set --cert fullchain.pem --key privkey.pem"
+            ),
+        )
+
+
+def _order_failing(situation: Situation) -> Iterator[Cause]:
+    account = acme.get_account(situation.db) if portal.public_url(situation.db) else None
+    if account is not None and account.problem:
+        yield Cause(
+            resource="cluster",
+            object="portal certificate",
+            name="portal certificate",
+            message=phrase("the tenant portal got no new certificate: {why}", why=account.problem),
+            advice=command("girginosvm portal status"),
         )
 
 
@@ -59,6 +79,15 @@ RULES: Final = (
         severity="warning",
         delay_s=0,
         find=_certificate_ending,
+        overview="girginosvm portal status",
+        interval_s=60,
+    ),
+    Rule(
+        name="portal-renewal-failed",
+        description=phrase("the orders of the tenant portal's certificate fail"),
+        severity="warning",
+        delay_s=1200,  # by then, the order has been repeated twice
+        find=_order_failing,
         overview="girginosvm portal status",
         interval_s=60,
     ),

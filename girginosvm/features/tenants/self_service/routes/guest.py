@@ -6,41 +6,41 @@ from typing import Annotated, Final
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Invalid, field_error
-from girginosvm.core.fields import field
-from girginosvm.core.parsing.ssh_keys import parse_authorized_keys
+from girginosvm.core.fields import Name, field
 from girginosvm.core.tenant_actions import TenantCommand
 from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.tenants.self_service.routes.common import Confirm, OwnVm, require_confirmation, vm_change
+from girginosvm.features.tenants.self_service.routes.ssh_keys import SavedKeys, SshKeys, chosen_keys
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.repair.access import AddSshKeys, GuestUser, SetGuestPassword
 from girginosvm.features.vm.repair.rebuild import RebuildVm
 from girginosvm.state.reader import Reader
 
-SshKeys = Annotated[str, field("SSH public keys, as in an authorized_keys file.", max_length=64 * 1024)]
-
-
-def checked_keys(text: str) -> tuple[str, ...]:
-    """Return the keys in the text of an authorized_keys file. Raises Invalid, about the field ``ssh_keys``."""
-    try:
-        return parse_authorized_keys((text,)) if text.strip() else ()
-    except Invalid as error:
-        raise Invalid("body-invalid", error.cause, errors=(field_error("/ssh_keys", error.cause),)) from error
+FirstPassword = Annotated[
+    str, field("Password of root or Administrator, of at least 8 characters.", max_length=256, sensitive=True)
+]
 
 
 @vm_change("POST /v1/vms/{vm}/rebuild", "Install a VM again", destructive=True)
 class RebuildOwnVm(TenantCommand, frozen=True, kw_only=True):
-    """The first disk is replaced, and its data is lost. The VM keeps its addresses and its other disks."""
+    """The first disk is replaced, and its data is lost. The VM keeps its addresses and its other disks. Without
+    keys or a password, the new system gets those of the creation or of the last rebuild."""
 
     vm: OwnVm
     image: Annotated[str, field("An offered image; empty: that of the VM.", resource="image", max_length=63)] = ""
     ssh_keys: SshKeys = ""
+    saved_keys: SavedKeys = ()
+    password: FirstPassword = ""
     confirm: Confirm = False
 
+    def hashes_password(self) -> bool:
+        return bool(self.password)
+
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
-        keys = checked_keys(self.ssh_keys)
+        keys = chosen_keys(reader, tenant, self.saved_keys, self.ssh_keys)
         require_confirmation(self.confirm)
-        return RebuildVm(vm=self.vm, image=self.image, ssh_keys=keys, purge=True, confirm=True)
+        return RebuildVm(vm=self.vm, image=self.image, ssh_keys=keys, password=self.password, purge=True, confirm=True)
 
 
 @vm_change("POST /v1/vms/{vm}/password", "Set a password in a running VM")
@@ -60,11 +60,12 @@ class AddOwnSshKeys(TenantCommand, frozen=True, kw_only=True):
     """The guest agent appends them to the user's authorized_keys."""
 
     vm: OwnVm
-    ssh_keys: SshKeys
+    ssh_keys: SshKeys = ""
+    saved_keys: SavedKeys = ()
     user: GuestUser = "root"
 
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
-        keys = checked_keys(self.ssh_keys)
+        keys = chosen_keys(reader, tenant, self.saved_keys, self.ssh_keys)
         if not keys:
             detail = phrase("there is no SSH key")
             raise Invalid("body-invalid", detail, errors=(field_error("/ssh_keys", detail),))
@@ -82,4 +83,16 @@ class RescueOwnVm(TenantCommand, frozen=True, kw_only=True):
         return ChangeVm(vm=self.vm, iso=self.iso, boot="iso" if self.iso else None)
 
 
-ACTIONS: Final = (RebuildOwnVm, SetOwnGuestPassword, AddOwnSshKeys, RescueOwnVm)
+@vm_change("POST /v1/vms/{vm}/rename", "Give a VM another name")
+class RenameOwnVm(TenantCommand, frozen=True, kw_only=True):
+    """Its ID stays. A Linux guest takes the name as its host name after the next start or reboot by this API, unless
+    its host name was set in the guest or by user-data."""
+
+    vm: OwnVm
+    name: Annotated[Name, field("The new name.")]
+
+    def to_command(self, reader: Reader, tenant: Tenant) -> Command:
+        return ChangeVm(vm=self.vm, name=self.name)
+
+
+ACTIONS: Final = (RenameOwnVm, RebuildOwnVm, SetOwnGuestPassword, AddOwnSshKeys, RescueOwnVm)

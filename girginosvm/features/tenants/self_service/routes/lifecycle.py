@@ -14,8 +14,9 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.tenants.self_service import limits, ownership, request_cost
 from girginosvm.features.tenants.self_service.offer_service import offered
 from girginosvm.features.tenants.self_service.routes.common import OwnProject, OwnVm, first_project, vm_change
-from girginosvm.features.tenants.self_service.routes.guest import SshKeys, checked_keys
+from girginosvm.features.tenants.self_service.routes.guest import FirstPassword
 from girginosvm.features.tenants.self_service.routes.networks import require_same_project
+from girginosvm.features.tenants.self_service.routes.ssh_keys import SavedKeys, SshKeys, chosen_keys
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.disks import GrowDisk
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
@@ -38,10 +39,15 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
     location: Annotated[str, field("One of the plan's locations; empty: any of them.", max_length=40)] = ""
     project: OwnProject = ""
     ssh_keys: SshKeys = ""
+    saved_keys: SavedKeys = ()
+    password: FirstPassword = ""
     user_data: Annotated[str, field("cloud-init user-data.", max_length=64 * 1024, sensitive=True)] = ""
 
     def extra_cost(self) -> int:
         return request_cost.user_data_cost(self.user_data)
+
+    def hashes_password(self) -> bool:
+        return bool(self.password)
 
     def to_command(self, reader: Reader, tenant: Tenant) -> Command:
         request_cost.require_self_service(reader, tenant.customer)
@@ -59,7 +65,8 @@ class CreateOwnVm(TenantCommand, frozen=True, kw_only=True):
             image=self.image,
             network=network.id,
             pool=next(iter(offered(reader, "pool", tenant.customer)), "default"),
-            ssh_keys=checked_keys(self.ssh_keys),
+            ssh_keys=chosen_keys(reader, tenant, self.saved_keys, self.ssh_keys),
+            password=self.password,
             user_data=self.user_data,
         )
 

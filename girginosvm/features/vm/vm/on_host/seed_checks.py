@@ -25,7 +25,7 @@ def seed_inputs(vm: DesiredVm) -> object:
     """
     options, nics = vm.options, [(nic.mac, nic.bridge, nic.assigned) for nic in vm.nics]
     instance = (options.instance, options.network_only, options.has_reset_hook, options.was_adopted, options.is_clone)
-    return instance, options.os, vm.name, bool(vm.password_hash), hash((vm.ssh_keys, vm.user_data)), nics
+    return instance, options.os, vm.name, hash((vm.ssh_keys, vm.user_data, vm.password_hash)), nics
 
 
 class SeedChecks:

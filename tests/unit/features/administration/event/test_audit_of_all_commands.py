@@ -17,6 +17,7 @@ from girginosvm.core.codec import Envelope
 from girginosvm.core.log_entries import ApplyResult, Entry
 from girginosvm.core.texts.messages import MESSAGES
 from girginosvm.features.access.center.certificate_commands import StoreCertificate
+from girginosvm.features.access.portal.certificate_commands import StorePortalCertificate
 from girginosvm.features.administration.event.queries import events_of_entry
 from girginosvm.features.administration.event.responses import Event
 from girginosvm.features.registry import REGISTRY
@@ -31,6 +32,7 @@ WITHOUT_EVENT = {
     "SetCertificate": "the node that receives it proposes StoreCertificate for the user instead",
     "SetPortalCertificate": "the node that receives it proposes StorePortalCertificate for the user instead",
     "OrderCertificate": "the node that receives it proposes StoreAcmeAccount for the user instead",
+    "OrderPortalCertificate": "the node that receives it proposes StorePortalAcmeAccount for the user instead",
     "PrepareVm": "the node that receives it proposes CreateReplicas for the user instead",
     "StartClusterSelftest": "the node that receives it proposes BeginClusterSelftest for the user instead",
     "StartImport": "the node that receives it proposes CreateImport for the user instead",
@@ -45,6 +47,10 @@ SENT_FOR_USERS = {
     "StoreCertificate",
     "StorePortalCertificate",
     "StoreAcmeAccount",
+    "StorePortalAcmeAccount",
+    "SaveSshKey",
+    "RenameSshKey",
+    "RemoveSshKey",
     "CreateReplicas",
     "BeginClusterSelftest",
     "CreateImport",
@@ -85,6 +91,7 @@ RESULTS = {
     "image.failed",
     "disk.deleted",
     "center.certificate.failed",
+    "portal.certificate.failed",
 }
 
 
@@ -129,7 +136,7 @@ class AuditedEngine(Engine):
         return result
 
     def run(self, command: Command, *, actor: Actor = ADMIN, node: str = NODE, **options: Any) -> Any:
-        is_issued = isinstance(command, StoreCertificate) and command.order  # by ACME; the node sends it as itself
+        is_issued = isinstance(command, StoreCertificate | StorePortalCertificate) and command.order  # by the node
         if is_for_users(type(command).action.name) and not is_issued:
             actor = USER if actor == ADMIN else actor
             options["reason"] = f"ticket {len(self.log)}"

@@ -73,6 +73,7 @@ COLUMNS_THAT_DIFFER = {
 # Their rows need a second node, NAT, dedicated cores or work in progress. Other tests bring them along.
 COMPARED_ELSEWHERE = {
     "port_forward",
+    "port_forward_range",
     "vm_pinning",
     "vm_suspension",
     "vm_task",

@@ -48,6 +48,11 @@ SETTINGS = {
         lambda vm: AddForward(vm=vm, port=2222, vm_port=22),
         lambda reader, _: [each.port for each in ListForwards().fetch(reader).items] == [2222],
     ),
+    "range of ports": (
+        "default",
+        lambda vm: AddForward(vm=vm, port=2222, count=10),
+        lambda reader, _: [each.name for each in ListForwards().fetch(reader).items] == ["tcp-2222-2231"],
+    ),
     "reverse DNS name": (
         "public",
         lambda vm: SetReverseName(vm=vm, name="mail.example.com"),

@@ -79,8 +79,8 @@ from girginosvm.features.storage.image.iso_files import ReportIsoFile
 from girginosvm.features.storage.pool.acceptance import ReportAcceptance
 from girginosvm.features.storage.pool.commands import ImportDisk, ReportDisk, ReportPool
 from girginosvm.features.storage.pool.expiry import ExpireDisks
-from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd
 from girginosvm.features.tenants.availability.gaps import ReportAbsence
+from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd
 from girginosvm.features.tenants.usage.commands import AdjustThrottle, ReportTraffic
 from girginosvm.features.transfer.adopted_conversion.reports import AdoptedHardware, BookConversion, CommitConversion
 from girginosvm.features.transfer.vm_import.reports import ReportImport

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable
 
 import pytest
@@ -11,9 +12,11 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command
 from girginosvm.core.errors import Forbidden, Problem
 from girginosvm.features.access.customer.commands import ChangeCustomer
+from girginosvm.features.access.ssh_key.commands import RemoveSshKey, RenameSshKey, SaveSshKey
 from girginosvm.features.backup.vm_backup.commands import ProtectVmBackup, RemoveVmBackup, RunVmBackup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.network.firewall.commands import SetFirewall
+from girginosvm.features.network.ipam.port_forward_commands import AddForward, ChangeForward, RemoveForward
 from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
 from girginosvm.features.network.network.vpc import CreateVpc, RemoveVpc
 from girginosvm.features.registry import REGISTRY
@@ -78,9 +81,36 @@ def code_for(hosting: Hosting) -> Callable[[Command], str]:
     return apply
 
 
+def later_commands_about(names: dict[str, str]) -> dict[type[Command], Command]:
+    """Return one of each command that tenants have from level 4 on."""
+    customer, forward, key = (names[f"{kind}-id"] for kind in ("customer", "forward", "key"))
+    commands = (
+        AddForward(vm=names["vm-id"], port=10500),
+        ChangeForward(forward=forward, vm_port=22),
+        RemoveForward(forward=forward),
+        SaveSshKey(customer=customer, name="new", public_key=SSH_KEY, fingerprint="SHA256:b"),
+        RenameSshKey(customer=customer, key=key, name="new"),
+        RemoveSshKey(customer=customer, key=key),
+    )
+    return {type(command): command for command in commands}
+
+
+async def test_forwards_and_keys_of_another_customer_are_refused(new_hosting: Hosting) -> None:
+    hosting = new_hosting
+    hosting.add_forwards_and_keys()
+    own, foreign = later_commands_about(hosting.own), later_commands_about(hosting.foreign)
+    mixed = (
+        replace(foreign[RemoveSshKey], customer=hosting.acme),
+        replace(own[ChangeForward], vm=hosting.foreign["vm-id"]),
+    )
+    actor = hosting.actor_of(hosting.ada, hosting.acme)
+    codes = [hosting.refusal(command, actor=actor) for command in (*foreign.values(), *mixed)]
+    assert codes == ["vm-missing", *["forward-missing"] * 2, *["ssh-key-missing"] * 4, "provider-only"]
+
+
 async def test_every_allowed_command_is_refused_for_the_objects_of_another_customer(hosting, code_for) -> None:
     commands = commands_about(hosting, hosting.foreign)
-    assert commands.keys() == allowed_commands.RULES.keys()
+    assert {*commands, *later_commands_about(defaultdict(str))} == allowed_commands.RULES.keys()
     expected = {CreateVm: "project", CreateVpc: "project", RemoveVpc: "vpc"}
     expected |= {RestoreBackup: "backup", RemoveVmBackup: "backup"}
     for kind, command in commands.items():

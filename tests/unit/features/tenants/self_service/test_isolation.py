@@ -33,13 +33,29 @@ CASES: dict[str, dict[str, Any]] = {
     "GET /v1/vms/{vm}/metrics": VM,
     "GET /v1/vms/{vm}/traffic": VM,
     "GET /v1/vms/{vm}/availability": VM,
-    "POST /v1/vms/{vm}/rebuild": VM | {"image": "$image", "confirm": True},
+    "POST /v1/vms/{vm}/rebuild": VM | {"image": "$image", "saved_keys": "$key", "confirm": True},
     "POST /v1/vms/{vm}/password": VM | {"password": "a new password"},
-    "POST /v1/vms/{vm}/ssh-keys": VM | {"ssh_keys": SSH_KEY},
+    "POST /v1/vms/{vm}/ssh-keys": VM | {"ssh_keys": SSH_KEY, "saved_keys": "$key"},
+    "POST /v1/vms/{vm}/rename": VM | {"name": "new"},
+    "GET /v1/ssh-keys": {},
+    "POST /v1/ssh-keys": {"public_key": SSH_KEY, "name": "new"},
+    "PATCH /v1/ssh-keys/{key}": {"key": "$key", "name": "new"},
+    "DELETE /v1/ssh-keys/{key}": {"key": "$key"},
+    "GET /v1/vms/{vm}/port-forwards": {"vm": "$nat-vm"},
+    "POST /v1/vms/{vm}/port-forwards": {"vm": "$nat-vm"},
+    "PATCH /v1/port-forwards/{forward}": {"forward": "$forward", "vm_port": 22},
+    "DELETE /v1/port-forwards/{forward}": {"forward": "$forward"},
     "POST /v1/vms/{vm}/rescue": VM | {"iso": "$iso"},
     "GET /v1/vms/{vm}/reverse-dns": VM,
     "POST /v1/vms/{vm}/reverse-dns": VM | {"address": "$address", "name": "mail.example.com"},
-    "POST /v1/vms": {"name": "new", "plan": "$plan", "image": "$image", "network": "$network", "project": "$project"},
+    "POST /v1/vms": {
+        "name": "new",
+        "plan": "$plan",
+        "image": "$image",
+        "network": "$network",
+        "project": "$project",
+        "saved_keys": "$key",
+    },
     "POST /v1/vms/{vm}/resize": VM | {"plan": "$plan"},
     "POST /v1/vms/{vm}/grow-disk": VM,
     "DELETE /v1/vms/{vm}": VM,
@@ -54,7 +70,7 @@ CASES: dict[str, dict[str, Any]] = {
     "GET /v1/vms/{vm}/firewall": VM,
     "POST /v1/vms/{vm}/firewall": VM | {"rules": []},
     "GET /v1/vpcs": {},
-    "POST /v1/vpcs": {"name": "new", "cidr": "10.0.0.0/24", "project": "$project"},
+    "POST /v1/vpcs": {"name": "new", "cidr": "10.0.0.0/24", "isolated": True, "project": "$project"},
     "DELETE /v1/vpcs/{vpc}": {"vpc": "$vpc"},
     "POST /v1/vms/{vm}/vpcs": VM | {"vpc": "$vpc"},
     "DELETE /v1/vms/{vm}/vpcs/{vpc}": VM | {"vpc": "$vpc"},
@@ -95,6 +111,7 @@ CASES: dict[str, dict[str, Any]] = {
 PLAIN_FIELDS = {
     "month",
     "language",
+    *("count", "location", "nic", "port", "protocol", "public_key", "vm_port"),
     *("cidr", "code", "confirm", "current", "cursor", "days", "default_in", "default_out", "email", "fields", "filter"),
     *("force", "isolated", "kind", "limit", "name", "new", "note", "password", "range", "revision", "role", "rules"),
     *("sort", "ssh_keys", "user_data"),
@@ -121,6 +138,12 @@ READS = sorted(route for route in CASES.keys() - ASK_THE_HOST if route.startswit
 CHANGES = sorted(route for route in CASES if not route.startswith("GET "))
 
 
+@pytest.fixture
+def hosting(new_hosting: Hosting) -> Hosting:
+    new_hosting.add_forwards_and_keys()
+    return new_hosting
+
+
 def references(route: str) -> list[str]:
     return [name for name, value in CASES[route].items() if str(value).startswith("$")]
 
@@ -132,7 +155,11 @@ def own_request(hosting: Hosting, route: str) -> dict[str, Any]:
 async def send(client: TenantClient, kind: type[TenantRequest], values: dict[str, Any]) -> Answer:
     action = kind.action
     path = action.path.format(**{name: quote(values[name], safe="") for name in action.path_fields})
-    rest = {name: value for name, value in values.items() if name not in action.path_fields}
+    rest = {
+        name: [value] if name == "saved_keys" else value
+        for name, value in values.items()
+        if name not in action.path_fields
+    }
     if action.method == "GET":
         return await client.send("GET", f"{path}?{urlencode(rest)}")
     return await client.send(action.method, path, rest)
@@ -142,7 +169,7 @@ def unused_like(text: str) -> str:
     """Return a name, ID or address of the same form that no object has."""
     if re.fullmatch(r"[0-9a-f-]{36}", text):
         return text[:-12] + "f" * 12
-    return text.replace("beta", "zeta").replace("198.18.2.", "198.18.9.")
+    return text.replace("beta", "zeta").replace("198.18.2.", "198.18.9.").replace("tcp-109", "tcp-108")
 
 
 def comparable(answer: Answer, value: str) -> tuple[int, list[str], str]:
@@ -153,7 +180,7 @@ def comparable(answer: Answer, value: str) -> tuple[int, list[str], str]:
 
 def objects(hosting: Hosting) -> list[Any]:
     tables = ("vm", "vm_nic", "operation", "network", "snapshot", "vm_backup", "tenant_user", "tenant_token")
-    return [hosting.engine.rows(f"SELECT * FROM {table}") for table in tables]
+    return [hosting.engine.rows(f"SELECT * FROM {table}") for table in (*tables, "ssh_key", "port_forward_range")]
 
 
 def test_every_route_has_a_case_with_all_fields_that_name_objects() -> None:
@@ -227,6 +254,7 @@ async def test_names_of_another_customer_are_free_for_new_objects(hosting: Hosti
     for route, name, kind in [
         ("POST /v1/vms", "name", "vm"),
         ("POST /v1/vms/{vm}/snapshots", "name", "snapshot"),
+        ("POST /v1/ssh-keys", "name", "key"),
         ("POST /v1/users", "email", "user"),
         ("POST /v1/tokens", "name", "token"),
         *(("POST /v1/vpcs", "name", each) for each in ("vpc", "stored-vpc", "network")),

@@ -1,0 +1,1 @@
+"""The ports of the nodes that tenants may forward to their VMs."""

@@ -216,6 +216,9 @@ CREATE TABLE copy_debt (
   vm TEXT NOT NULL, policy TEXT NOT NULL, destination TEXT NOT NULL, has_failed INTEGER NOT NULL DEFAULT 0,
   PRIMARY KEY (vm, policy)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER customer_end_unsuspended AFTER UPDATE OF suspended_at_ms ON customer WHEN new.suspended_at_ms = 0 BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = new.id ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER list_customer_added AFTER INSERT ON customer BEGIN
   INSERT INTO vm_list_change VALUES ('customer', new.id, '') ON CONFLICT DO NOTHING;
 END;
@@ -238,6 +241,18 @@ CREATE TABLE customer (
 ) STRICT, WITHOUT ROWID;
 CREATE UNIQUE INDEX customer_external_id ON customer (external_id) WHERE external_id <> '';
 CREATE INDEX customer_order ON customer (created_index, id);
+CREATE TRIGGER customer_end_begun AFTER INSERT ON customer_end BEGIN
+  INSERT INTO usage_change SELECT kind, object FROM usage_interval
+    WHERE customer = new.customer AND until_ms = 253402300800000 ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER customer_end_withdrawn AFTER DELETE ON customer_end BEGIN
+  INSERT INTO usage_change SELECT kind, object FROM usage_interval
+    WHERE customer = old.customer AND until_ms = 253402300800000 ON CONFLICT DO NOTHING;
+END;
+CREATE TABLE customer_end (
+  customer TEXT PRIMARY KEY, created_index INTEGER NOT NULL, includes_protected INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE customer_end_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE default_quota (resource TEXT PRIMARY KEY, maximum INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER deleted_place_forgotten AFTER DELETE ON deleted_backup BEGIN
   DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE id = old.id);
@@ -313,6 +328,9 @@ END;
 CREATE TRIGGER disk_kept_freed AFTER DELETE ON disk_kept BEGIN
   UPDATE pool_load SET booked_bytes = booked_bytes - old.size_bytes WHERE pool = old.pool AND node = old.node;
 END;
+CREATE TRIGGER disk_origin_forgotten AFTER DELETE ON disk_kept BEGIN
+  DELETE FROM disk_origin WHERE disk = old.id;
+END;
 CREATE TRIGGER usage_disk_kept_added AFTER INSERT ON disk_kept WHEN true BEGIN
   INSERT INTO usage_change VALUES ('disk', new.id) ON CONFLICT DO NOTHING;
 END;
@@ -332,6 +350,7 @@ CREATE INDEX disk_kept_image ON disk_kept (image);
 CREATE INDEX disk_kept_pool ON disk_kept (pool, node);
 CREATE INDEX disk_kept_project ON disk_kept (project);
 CREATE INDEX disk_kept_vm_name ON disk_kept (vm_name, id);
+CREATE TABLE disk_origin (disk TEXT PRIMARY KEY, external_id TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE doctor_finding (
   node TEXT NOT NULL, name TEXT NOT NULL, code TEXT NOT NULL, message TEXT NOT NULL, advice TEXT NOT NULL,
   since_ms INTEGER NOT NULL, PRIMARY KEY (node, name, code)
@@ -453,6 +472,9 @@ CREATE TABLE identity_provider (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, sealed_secret TEXT NOT NULL, revision INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER customer_end_image_reserved AFTER UPDATE OF customer ON image WHEN new.customer <> old.customer BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = new.customer ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER list_image_added AFTER INSERT ON image BEGIN
   INSERT INTO vm_list_change VALUES ('image', new.id, '') ON CONFLICT DO NOTHING;
 END;
@@ -590,6 +612,12 @@ CREATE TABLE module (name TEXT PRIMARY KEY, enabled INTEGER NOT NULL, licence TE
 CREATE TABLE module_key (
   one INTEGER PRIMARY KEY CHECK (one = 1), public_key TEXT NOT NULL, since_ms INTEGER NOT NULL
 ) STRICT;
+CREATE TRIGGER customer_end_network_added AFTER INSERT ON network WHEN true BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = (SELECT customer FROM project WHERE name = new.project) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER customer_end_network_moved AFTER UPDATE OF project ON network WHEN new.project <> old.project BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = (SELECT customer FROM project WHERE name = new.project) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER list_network_added AFTER INSERT ON network BEGIN
   INSERT INTO vm_list_change VALUES ('network', new.id, '') ON CONFLICT DO NOTHING;
 END;
@@ -792,9 +820,25 @@ CREATE TABLE port_forward (
   nic INTEGER NOT NULL, vm_port INTEGER NOT NULL, UNIQUE (port, protocol)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX port_forward_nic ON port_forward (vm, nic);
+CREATE TABLE port_forward_range (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, protocol TEXT NOT NULL, port INTEGER NOT NULL, vm TEXT NOT NULL,
+  nic INTEGER NOT NULL, vm_port INTEGER NOT NULL, count INTEGER NOT NULL, by_tenant INTEGER NOT NULL,
+  UNIQUE (port, protocol)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX port_forward_range_nic ON port_forward_range (vm, nic);
+CREATE TABLE port_offer (
+  customer TEXT PRIMARY KEY, id TEXT NOT NULL, created_index INTEGER NOT NULL, first_port INTEGER NOT NULL,
+  last_port INTEGER NOT NULL, per_vm INTEGER NOT NULL, address TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE portal (
   one INTEGER PRIMARY KEY CHECK (one = 1), public_url TEXT NOT NULL, name TEXT NOT NULL, colour TEXT NOT NULL,
   support TEXT NOT NULL, trusted_proxies TEXT NOT NULL, logo TEXT NOT NULL
+) STRICT;
+CREATE TABLE portal_acme (
+  one INTEGER PRIMARY KEY CHECK (one = 1), created_index INTEGER NOT NULL, email TEXT NOT NULL, directory TEXT NOT NULL,
+  sealed_key TEXT NOT NULL, order_number INTEGER NOT NULL, order_node TEXT NOT NULL, failures INTEGER NOT NULL,
+  retry_at_ms INTEGER NOT NULL, problem_code TEXT NOT NULL, problem TEXT NOT NULL, at_ms INTEGER NOT NULL,
+  certificate_index INTEGER NOT NULL
 ) STRICT;
 CREATE TABLE portal_certificate (
   one INTEGER PRIMARY KEY CHECK (one = 1), chain TEXT NOT NULL, sealed_key TEXT NOT NULL, names TEXT NOT NULL,
@@ -812,6 +856,12 @@ CREATE TRIGGER availability_project_changed AFTER UPDATE OF customer ON project 
 END;
 CREATE TRIGGER availability_project_deleted AFTER DELETE ON project WHEN true BEGIN
   INSERT INTO availability_change SELECT 'vm', id FROM vm WHERE project = old.name ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER customer_end_project_added AFTER INSERT ON project WHEN true BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = new.customer ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER customer_end_project_moved AFTER UPDATE OF customer ON project WHEN new.customer IS NOT old.customer BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = new.customer ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER list_project_added AFTER INSERT ON project BEGIN
   INSERT INTO vm_list_change SELECT 'vm', id, '' FROM vm WHERE project = new.name ON CONFLICT DO NOTHING;
@@ -1193,6 +1243,11 @@ CREATE TABLE snapshot_volume (
   reserved_bytes INTEGER NOT NULL, keeps INTEGER NOT NULL, PRIMARY KEY (vm, snapshot, n)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX snapshot_volume_path ON snapshot_volume (path);
+CREATE TABLE ssh_key (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, customer TEXT NOT NULL, user TEXT NOT NULL, name TEXT NOT NULL,
+  public_key TEXT NOT NULL, fingerprint TEXT NOT NULL, created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL,
+  UNIQUE (customer, user, name), UNIQUE (customer, user, fingerprint)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE storage_health (
   node TEXT NOT NULL, kind TEXT NOT NULL, key TEXT NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL,
   state TEXT NOT NULL, findings TEXT NOT NULL, model TEXT NOT NULL, serial TEXT NOT NULL, media TEXT NOT NULL,
@@ -1215,17 +1270,26 @@ CREATE TABLE tenant_second_factor (
   user TEXT PRIMARY KEY, secret TEXT NOT NULL, is_confirmed INTEGER NOT NULL, last_step INTEGER NOT NULL,
   attempts INTEGER NOT NULL, last_attempt_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER tenant_session_ended AFTER DELETE ON tenant_session BEGIN
+  DELETE FROM tenant_session_use WHERE session = old.id;
+END;
 CREATE TABLE tenant_session (
   id TEXT PRIMARY KEY, user TEXT NOT NULL, secret_hash TEXT NOT NULL UNIQUE, address TEXT NOT NULL,
   created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX tenant_session_expiry ON tenant_session (expires_at_ms);
 CREATE INDEX tenant_session_user ON tenant_session (user);
+CREATE TABLE tenant_session_use (
+  session TEXT PRIMARY KEY, used_at_ms INTEGER NOT NULL, confirmed_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE tenant_token (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, user TEXT NOT NULL, name TEXT NOT NULL,
   role TEXT NOT NULL CHECK (role IN ('owner', 'member', 'reader')), secret_hash TEXT NOT NULL UNIQUE,
   created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, UNIQUE (user, name)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER customer_end_user_added AFTER INSERT ON tenant_user WHEN true BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = new.customer ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE tenant_user (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, customer TEXT NOT NULL, email TEXT NOT NULL,
   role TEXT NOT NULL CHECK (role IN ('owner', 'member', 'reader')), password_hash TEXT NOT NULL,
@@ -1249,7 +1313,8 @@ CREATE INDEX traffic_customer ON traffic (customer, from_ms);
 CREATE TABLE traffic_volume (
   plan TEXT PRIMARY KEY, created_index INTEGER NOT NULL, volume_bytes INTEGER NOT NULL, counts TEXT NOT NULL,
   throttled_mbit_s INTEGER NOT NULL
-) STRICT, WITHOUT ROWID;
+, period TEXT NOT NULL DEFAULT 'month') STRICT, WITHOUT ROWID;
+CREATE TABLE traffic_warning (vm TEXT PRIMARY KEY, from_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE update_mirror (one INTEGER PRIMARY KEY CHECK (one = 1), url TEXT NOT NULL) STRICT;
 CREATE TABLE update_node (
   node TEXT PRIMARY KEY, state TEXT NOT NULL, request TEXT NOT NULL, is_rollback INTEGER NOT NULL,
@@ -1306,6 +1371,12 @@ CREATE TRIGGER backup_vm_deleted AFTER DELETE ON vm WHEN old.doomed <> '' BEGIN
 END;
 CREATE TRIGGER backup_vm_returned AFTER INSERT ON vm BEGIN
   UPDATE vm_backup SET vm_deleted_at_ms = 0 WHERE vm = new.id;
+END;
+CREATE TRIGGER customer_end_vm_added AFTER INSERT ON vm WHEN true BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = (SELECT customer FROM project WHERE name = new.project) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER customer_end_vm_moved AFTER UPDATE OF project ON vm WHEN new.project <> old.project BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = (SELECT customer FROM project WHERE name = new.project) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER expected_vm_switched AFTER UPDATE OF power ON vm BEGIN
   UPDATE expected_vm SET resumes = 0, is_held = is_held AND new.power = 'off',
@@ -1385,6 +1456,9 @@ END;
 CREATE TRIGGER usage_backup_run_moved AFTER UPDATE OF name, project ON vm BEGIN
   INSERT INTO usage_change SELECT 'backup', id FROM backup_run WHERE vm = new.id ON CONFLICT DO NOTHING;
 END;
+CREATE TRIGGER usage_external_id_changed AFTER UPDATE OF external_id ON vm WHEN new.external_id <> old.external_id BEGIN
+  INSERT INTO usage_change SELECT 'backup', id FROM vm_backup WHERE vm = new.id AND policy = '' ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER usage_vm_added AFTER INSERT ON vm WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', new.id) ON CONFLICT DO NOTHING;
 END;
@@ -1449,6 +1523,9 @@ WHEN (SELECT customer FROM project WHERE name = old.project) IS NULL AND EXISTS 
 BEGIN SELECT RAISE(IGNORE); END;
 CREATE TRIGGER backup_purge_ended AFTER UPDATE OF deleter ON vm_backup WHEN new.deleter = '' BEGIN
   DELETE FROM vm_backup WHERE id = new.id AND EXISTS (SELECT 1 FROM deleted_backup WHERE id = new.id);
+END;
+CREATE TRIGGER customer_end_backup_added AFTER INSERT ON vm_backup WHEN true BEGIN
+  INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = (SELECT customer FROM project WHERE name = new.project) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER place_unlisted AFTER DELETE ON vm_backup BEGIN
   DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM deleted_backup WHERE id = old.id);
@@ -1590,6 +1667,10 @@ CREATE TRIGGER list_vm_found_changed AFTER UPDATE OF vm, state, reason, generati
 END;
 CREATE TRIGGER list_vm_found_deleted AFTER DELETE ON vm_found BEGIN
   INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_creation_reported AFTER INSERT ON vm_found WHEN new.generation = 0 AND new.problem_code <> '' OR EXISTS (SELECT 1 FROM usage_interval
+  WHERE object = new.vm AND until_ms = 253402300800000 AND kind <> 'vm') BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER usage_vm_found_added AFTER INSERT ON vm_found WHEN (new.state IN ('running', 'paused')) IS NOT
   (SELECT running FROM usage_interval WHERE object = new.vm AND until_ms = 253402300800000) BEGIN
@@ -1754,6 +1835,9 @@ CREATE TRIGGER list_vm_nic_deleted AFTER DELETE ON vm_nic BEGIN
 END;
 CREATE TRIGGER port_forward_nic_deleted AFTER DELETE ON vm_nic BEGIN
   DELETE FROM port_forward WHERE vm = old.vm AND nic = old.n;
+END;
+CREATE TRIGGER port_forward_range_nic_deleted AFTER DELETE ON vm_nic BEGIN
+  DELETE FROM port_forward_range WHERE vm = old.vm AND nic = old.n;
 END;
 CREATE TABLE vm_nic (
   vm TEXT NOT NULL, n INTEGER NOT NULL, network TEXT NOT NULL, mac TEXT NOT NULL UNIQUE, address TEXT NOT NULL,

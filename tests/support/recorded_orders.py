@@ -34,3 +34,4 @@ def record_orders(log: LogRecorder) -> None:
     log.run(DestroyVm(vm=vm, force=True, purge=True))
     settle(log, vm, "gone")
     log.run(RemovePlan(plan="sold"))
+    log.run(SetNodeTags(node=NODE, tags=()))

@@ -7,7 +7,7 @@ from typing import Final
 from girginosvm.features.access.center import certificates as center_certificates
 from girginosvm.features.access.center.service import host_of
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import Record
+from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
 _PROBLEMS: Final = {
@@ -69,7 +69,7 @@ def get_settings(reader: Reader | Tx) -> PortalSettings:
     return reader.load_one(PortalSettings, "SELECT * FROM portal") or PortalSettings()
 
 
-def has_strict_contracts(reader: Reader | Tx) -> bool:
+def has_strict_contracts(reader: Database) -> bool:
     """Return whether tenants get only what was sold to them. An upgraded cluster begins without that."""
     return reader.one("SELECT 1 FROM strict_contracts") is not None
 

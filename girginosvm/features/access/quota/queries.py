@@ -146,5 +146,7 @@ def default_quota(db: Database) -> Quota:
 class ShowDefaultQuota(Query, frozen=True, kw_only=True):
     """A new cluster has one. A cluster that was upgraded from 0.3.0 has none, until you set it."""
 
+    etag_rows = (("default_quota", "one"),)
+
     def fetch(self, reader: Reader) -> Quota:
         return default_quota(reader)

@@ -18,11 +18,14 @@ CREATE TABLE quota (
         level=3,
     ),
     # The limits of new customers. A cluster that has users when it gets the table was upgraded, and gets none.
+    # ``one`` finds all rows for If-Match.
     SchemaChange(
         2,
         """
-CREATE TABLE default_quota (resource TEXT PRIMARY KEY, maximum INTEGER NOT NULL) STRICT, WITHOUT ROWID;
-INSERT INTO default_quota SELECT column1, column2 FROM (VALUES ('vms', 25), ('vcpu', 128), ('memory', 512 << 30),
+CREATE TABLE default_quota (
+  resource TEXT PRIMARY KEY, maximum INTEGER NOT NULL, one INTEGER NOT NULL DEFAULT 1
+) STRICT, WITHOUT ROWID;
+INSERT INTO default_quota SELECT column1, column2, 1 FROM (VALUES ('vms', 25), ('vcpu', 128), ('memory', 512 << 30),
   ('disk', 8 << 40), ('addresses', 32), ('snapshots', 100), ('backups', 100), ('vpcs', 5))
   WHERE NOT EXISTS (SELECT 1 FROM user);
 """,

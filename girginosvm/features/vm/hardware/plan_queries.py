@@ -15,23 +15,10 @@ COLUMNS: Final = {
 }
 
 
-class ListedPlan(Plan, frozen=True, kw_only=True):
-    """A named size, and what else its VMs include. ``dedicated``: they have cores of their own. ``disk_gb``: 0 if the
-    image decides. The limits are those of `vm set`; 0: none. ``snapshots`` and ``backups``: how many of them tenants
-    can make of each VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all
-    nodes. ``backup_policies``: the enabled ones that select the plan."""
-
-    snapshots: int | None
-    backups: int | None
-    addresses: int
-    locations: tuple[str, ...]
-    backup_policies: tuple[str, ...]
-
-
 class Plans(msgspec.Struct, frozen=True):
     """A page of plans."""
 
-    items: list[ListedPlan]
+    items: list[Plan]
     next: str
     applied_index: int
 
@@ -42,9 +29,9 @@ def find_id(reader: Reader, text: str) -> str | None:
     return name if reader.one("SELECT 1 FROM plan WHERE name = ?", (name,)) else None
 
 
-def _describe(reader: Reader, plan: Plan) -> ListedPlan:
-    fields = msgspec.structs.asdict(plan) | msgspec.structs.asdict(contents_of(reader, plan.name))
-    return ListedPlan(**fields, backup_policies=policies_of(reader, plan.name))
+def _describe(reader: Reader, plan: Plan) -> Plan:
+    contents = msgspec.structs.asdict(contents_of(reader, plan.name))
+    return msgspec.structs.replace(plan, **contents, backup_policies=policies_of(reader, plan.name))
 
 
 @action("GET /v1/plans", cli="plan list", permission="plan.read", summary="List plans", response=Plans)

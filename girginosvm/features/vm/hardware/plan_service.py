@@ -16,11 +16,16 @@ from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
 
 DEDICATED_PREFIX: Final = "vds-"
+_COLUMNS: Final = ("name", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s")
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """A named size. ``dedicated``: its VMs have cores of their own. ``disk_gb``: 0 if the image decides. The limits are
-    those of `vm set`; 0: none."""
+    those of `vm set`; 0: none.
+
+    Only the list of plans has the other fields. ``snapshots`` and ``backups``: how many of them tenants can make of
+    each VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all nodes.
+    ``backup_policies``: the enabled ones that select the plan."""
 
     name: str
     dedicated: bool
@@ -30,6 +35,12 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     disk_iops: int
     disk_mib_s: int
     network_mbit_s: int
+    # They stay unset in commands and in their results, which are in the log since before these fields existed.
+    snapshots: int | msgspec.UnsetType | None = msgspec.UNSET
+    backups: int | msgspec.UnsetType | None = msgspec.UNSET
+    addresses: int | msgspec.UnsetType = msgspec.UNSET
+    locations: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    backup_policies: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def limits(self) -> Limits:
@@ -71,5 +82,4 @@ def get_plan(db: Reader | Tx, name: str) -> Plan:
 def insert_missing_plan(tx: Tx, plan: Plan) -> None:
     """Add a plan that a host has brought, unless there is one of its name."""
     if not tx.one("SELECT 1 FROM plan WHERE name = ?", (plan.name,)):
-        columns = {name: value for name, value in msgspec.structs.asdict(plan).items() if name != "dedicated"}
-        tx.insert("plan", created_index=tx.index, **columns)
+        tx.insert("plan", created_index=tx.index, **{name: getattr(plan, name) for name in _COLUMNS})

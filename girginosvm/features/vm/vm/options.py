@@ -11,7 +11,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 from girginosvm.core.host.host_types import DiskBus, GuestOs, Limits, NicModel
-from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 Subject = Literal["vm", "state", "drive", "firmware", "platform", "setup", "user-data"]
@@ -156,7 +156,7 @@ def decode_options(text: str | None) -> VmOptions:
     return msgspec.json.decode(text, type=VmOptions) if text else VmOptions()
 
 
-def get_options(db: Reader | Tx, vm: str) -> VmOptions:
+def get_options(db: Database, vm: str) -> VmOptions:
     """Return the options of a VM."""
     return decode_options(db.value("SELECT options FROM vm_option WHERE vm = ?", (vm,)))
 

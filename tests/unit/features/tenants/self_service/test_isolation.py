@@ -114,6 +114,7 @@ PLAIN_FIELDS = {
     *("count", "location", "nic", "port", "protocol", "public_key", "vm_port"),
     *("cidr", "code", "confirm", "current", "cursor", "days", "default_in", "default_out", "email", "fields", "filter"),
     *("force", "isolated", "kind", "limit", "name", "new", "note", "password", "range", "revision", "role", "rules"),
+    "location",  # test_sold.py shows that an unknown one is answered like a hidden one
     *("sort", "ssh_keys", "user_data"),
 }
 GUEST_USERS = {"POST /v1/vms/{vm}/password", "POST /v1/vms/{vm}/ssh-keys"}  # their ``user`` is one in the guest

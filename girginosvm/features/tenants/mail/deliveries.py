@@ -129,7 +129,7 @@ class BeginMail(Command, frozen=True, kw_only=True):
             return []
         if mail.kind == "invitation":
             first = self.link_hashes[0]
-            return [first] if users.copy_invitation(tx, mail.about, mail.version, first) else []
+            return [first] if users.copy_invitation(tx, mail.about, mail.occasion, first) else []
         pairs = list(zip(records.resettable_users(tx, mail.about), self.link_hashes, strict=False))
         for user, secret_hash in pairs:
             users.add_reset_link(tx, user, secret_hash, RESET_LINK_MS)
@@ -142,7 +142,7 @@ def _is_still_true(tx: Tx, mail: StoredMail) -> bool:
         return False
     if mail.kind.startswith("maintenance"):
         row = maintenance_records.find_maintenance(tx, mail.about)
-        is_current = row is not None and row.revision == mail.version
+        is_current = row is not None and row.revision == mail.occasion
         is_concerned = mail.kind == "maintenance-cancelled" or maintenance_records.vms_of(tx, mail.customer, mail.about)
         return is_current and bool(is_concerned)
     customer = get_customer(tx, mail.customer)
@@ -151,7 +151,7 @@ def _is_still_true(tx: Tx, mail: StoredMail) -> bool:
     ):
         return False
     if mail.kind == "suspension":
-        return causes.suspended_since_ms(tx, customer, mail.about) == mail.version
+        return causes.suspended_since_ms(tx, customer, mail.about) == mail.occasion
     if mail.kind == "suspension-end":
         return not customer.is_suspended and not causes.suspended_since_ms(tx, customer, mail.about)
     return mail.kind != "traffic" or vm_facts.low_traffic(tx, mail.about, tx.log_time_ms) is not None

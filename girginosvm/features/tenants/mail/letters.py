@@ -107,7 +107,7 @@ def _link_letter(reader: Reader, channel: StoredChannel, mail: StoredMail, secre
         for user, secret in found
     ]
     if mail.kind == "invitation":
-        paragraphs = [*links, writer.say("invitation.end", time=writer.time(mail.version))]
+        paragraphs = [*links, writer.say("invitation.end", time=writer.time(mail.occasion))]
     else:
         paragraphs = [writer.say("password"), *links, writer.say("password.end", minutes=RESET_LINK_MS // 60_000)]
     return writer.letter(mail.kind, paragraphs, mail.recipient, f"{mail.id}.{mail.attempt}", True)
@@ -151,7 +151,7 @@ def _new_vm_lines(writer: _Writer, vm: str) -> Iterator[str]:
 
 def _maintenance(writer: _Writer, mail: StoredMail) -> Iterator[str]:
     row = maintenance_records.find_maintenance(writer.reader, mail.about)
-    if row is None or row.revision != mail.version:
+    if row is None or row.revision != mail.occasion:
         return
     yield writer.say(mail.kind)
     yield writer.say("maintenance.time", start=writer.time(row.starts_at_ms), end=writer.time(row.ends_at_ms))

@@ -25,7 +25,7 @@ def add(
     customer: Customer,
     kind: MailKind,
     about: str,
-    version: int,
+    occasion: int,
     *,
     expires_at_ms: int,
     recipient: str = "",
@@ -36,8 +36,8 @@ def add(
     Without ``recipient`` it goes to the customer's own address.
     """
     if tx.value(
-        "SELECT 1 FROM mail WHERE customer = ? AND about = ? AND kind = ? AND version = ?",
-        (customer.id, about, kind, version),
+        "SELECT 1 FROM mail WHERE customer = ? AND about = ? AND kind = ? AND occasion = ?",
+        (customer.id, about, kind, occasion),
     ):
         return False
     is_allowed = limits.take(tx, *uses)
@@ -51,7 +51,7 @@ def add(
         customer=customer.id,
         kind=kind,
         about=about,
-        version=version,
+        occasion=occasion,
         recipient=recipient or customer.email,
         state="pending",
         created_at_ms=tx.log_time_ms,

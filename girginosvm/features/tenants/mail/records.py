@@ -53,7 +53,7 @@ class MailSettings(Record, frozen=True, kw_only=True):
 class StoredMail(Record, frozen=True, kw_only=True):
     """One e-mail. ``about`` is the ID of a user, VM, customer or maintenance, or the address of a forgotten password.
 
-    ``version`` tells e-mails about the same object apart: the end of an invitation, the revision of a maintenance, or
+    ``occasion`` tells e-mails about the same object apart: the end of an invitation, the revision of a maintenance, or
     the time of the cause. ``attempt`` names the attempt in progress, and ``links`` has the hashes of its links.
     """
 
@@ -61,7 +61,7 @@ class StoredMail(Record, frozen=True, kw_only=True):
     customer: str
     kind: MailKind
     about: str
-    version: int
+    occasion: int
     recipient: str
     state: MailState
     created_at_ms: int

@@ -597,7 +597,7 @@ CREATE TABLE machine_state (
 ) STRICT;
 CREATE TABLE mail (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, customer TEXT NOT NULL, kind TEXT NOT NULL, about TEXT NOT NULL,
-  version INTEGER NOT NULL, recipient TEXT NOT NULL, state TEXT NOT NULL, created_at_ms INTEGER NOT NULL,
+  occasion INTEGER NOT NULL, recipient TEXT NOT NULL, state TEXT NOT NULL, created_at_ms INTEGER NOT NULL,
   expires_at_ms INTEGER NOT NULL, next_ms INTEGER NOT NULL DEFAULT 0, ended_at_ms INTEGER NOT NULL DEFAULT 0,
   attempts INTEGER NOT NULL DEFAULT 0, attempt TEXT NOT NULL DEFAULT '', links TEXT NOT NULL DEFAULT '',
   error TEXT NOT NULL DEFAULT ''

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 import ssl
 from pathlib import Path
 
@@ -9,6 +10,8 @@ import pytest
 from playwright.sync_api import Browser, Page, expect
 
 from tests.panel.test_real_daemon import sign_in_first_time
+from tests.support.accessibility import check
+from tests.support.pebble import Pebble
 from tests.support.portal import PortalNode, run_portal
 from tests.support.public_ca import PublicCa
 
@@ -68,3 +71,35 @@ def test_administrator_changes_disables_and_enables_the_portal(
         click(page, "Serve portal")
         expect(page.get_by_role("link", name="https://portal.example.net")).to_be_visible()
         assert errors == []
+
+
+def test_administrator_orders_the_certificate_and_sees_why_an_order_fails(
+    chromium: Browser, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    with (
+        Pebble(tmp_path / "pebble") as pebble,
+        run_portal(
+            tmp_path_factory.mktemp("portal"),
+            SSL_CERT_FILE=str(pebble.api_ca),
+            GIRGINOSVM_ACME_PORT=str(pebble.http_port),
+        ) as node,
+        chromium.new_context(
+            ignore_https_errors=True, locale="en-US", viewport={"width": 390, "height": 844}
+        ) as context,
+    ):
+        node.call("POST", "/v1/portal/enable", {"public_url": "https://portal.example.net"})
+        page = context.new_page()
+        sign_in_first_time(page, node.root)
+        page.goto(page.url.partition("#")[0] + "#/customers/portal")
+        with socket.create_server(("127.0.0.1", pebble.http_port)):
+            click(page, "Order by ACME…")
+            page.fill("dialog [name=directory]", pebble.url)
+            page.check("dialog [name=agree]")
+            click(page, "Order certificate")
+            expect(page.locator("main .bad")).to_contain_text("Address already in use", timeout=60_000)
+        page.locator("main .bad").scroll_into_view_if_needed()
+        assert check(page, "portal-acme") == []
+        click(page, "Order by ACME…")
+        expect(page.locator("dialog [name=directory]")).to_have_value(pebble.url)
+        click(page, "Order certificate")
+        expect(page.locator("main")).to_contain_text("Renewal")

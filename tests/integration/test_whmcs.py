@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 import subprocess
 import zlib
 from concurrent.futures import ThreadPoolExecutor
@@ -30,7 +31,7 @@ class Service:
     """A new service of a new client. Each call checks that no secret is logged or shown."""
 
     def __init__(self, node, server, **params):
-        self.node = node
+        self.node, self.constants, self.tables = node, {}, {}
         self.params = server | {"serviceid": next(NUMBERS), "userid": next(NUMBERS), "clientsdetails": CLIENT}
         self.params |= {
             "configoption1": "small",
@@ -42,8 +43,10 @@ class Service:
         self.customer = f"whmcs-client-{self.params['userid']}"
 
     def call(self, function, area="ADMINAREA", timeout_s=60, **params):
-        constants = {area: True, "GIRGINOSVM_TIMEOUT": timeout_s}
-        request = json.dumps({"function": function, "params": self.params | params, "constants": constants})
+        constants = {area: True, "GIRGINOSVM_TIMEOUT": timeout_s} | self.constants
+        request = json.dumps(
+            {"function": function, "params": self.params | params, "constants": constants, "tables": self.tables}
+        )
         command = [*PHP, REPO / "tests/support/whmcs.php"]
         php = subprocess.run(command, input=request, capture_output=True, text=True, check=False)
         assert (php.returncode, php.stderr) == (0, "")
@@ -62,6 +65,26 @@ class Service:
 
     def wait_for(self, state):
         return self.node.wait_for(self.path, lambda vm: vm["state"] == state)
+
+    def record(self, *statuses, client="Active"):
+        """Give the client these services in the database of WHMCS, this one first, and one of another module."""
+        owner, first = self.params["userid"], self.params["serviceid"]
+        services = [(first + 1000 * number, 1, status) for number, status in enumerate(statuses)] + [(-1, 2, "Active")]
+        self.tables = {
+            "tblclients": [{"id": owner, "status": client}],
+            "tblproducts": [{"id": 1, "servertype": "girginosvm"}, {"id": 2, "servertype": "cpanel"}],
+            "tblhosting": [
+                {"id": number, "userid": owner, "packageid": product, "domainstatus": status}
+                for number, product, status in services
+            ],
+        }
+        return self
+
+    def has_asked_for_the_end(self):
+        return re.search(r"POST /v1/customers/\S+/end", self.output["log"]) is not None
+
+    def wait_for_the_end(self):
+        self.node.wait_for(f"/v1/customers/{self.customer}", lambda answer: answer.get("code") == "customer-missing")
 
     def vms_of_client(self):
         return [vm["name"] for vm in self.node.call("GET", f"/v1/vms?customer={self.customer}")["items"]]
@@ -153,6 +176,9 @@ def test_order_takes_text_as_people_type_it(node, order):
     [
         ({"configoption1": ""}, "the product has no Plan"),
         ({"configoptions": {"Image": "<i>"}}, "&lt;i&gt;"),
+        ({"configoptions": {"Extra disk": "1.5 TB"}}, "Extra disk must be a whole number of GB or TB"),
+        ({"configoptions": {"Extra addresses": "2 GB"}}, "Extra addresses must be a number"),
+        ({"configoptions": {"Location": "Mars"}}, "mars"),
         ({"password": SECRET * 30}, "password"),
         ({"customfields": {"SSH keys": "my key"}}, "key"),
         ({"customfields": {"SSH keys": f"-----BEGIN OPENSSH PRIVATE KEY-----\n{SECRET}"}}, "private key"),
@@ -234,6 +260,82 @@ def test_plan_changes_in_both_directions_and_the_disk_only_grows(order):
     assert service.run("Reboot").vm()["restart_needed"] is False
     vm = service.run("ChangePackage").vm()
     assert (vm["plan"], vm["vcpu"], vm["memory_mb"], vm["disk_gb"]) == ("small", 1, 64, 2)
+
+
+def test_options_of_the_order_are_delivered_and_follow_a_change_of_package(node, order):
+    (name,) = (each["name"] for each in node.call("GET", "/v1/nodes")["items"])
+    node.call("POST", f"/v1/nodes/{name}/tags", {"tags": ["istanbul", "ankara"]})
+    for plan, size in (("sold", 1), ("sold-large", 4)):
+        node.call("POST", "/v1/plans", {"name": plan, "vcpu": 1, "memory_mb": 64, "disk_gb": size})
+        node.call("POST", f"/v1/plans/{plan}/contents", {"locations": ["istanbul", "ankara"]})
+        node.call("POST", f"/v1/plans/{plan}/traffic", {"volume_gb": 1, "throttled_mbit_s": 10, "period": "order"})
+    options = {
+        "Extra addresses": 2,
+        "Extra disk": "1 GB",
+        "Extra traffic": "1TB",
+        "Extra Backups": "4",
+        "Location": "İstanbul",
+    }
+    service = order(configoption1="sold", configoptions=options, serverusername="options").run("CreateAccount")
+    path = f"/v1/vms/external:options-service-{service.params['serviceid']}"
+
+    def delivered():
+        found = node.call("GET", f"{path}/order")
+        return (
+            len(found["addresses"]),
+            found["disk_gb"],
+            found["extra_traffic_gb"],
+            found["extra_backups"],
+            found["location"],
+        )
+
+    assert delivered() == (3, 2, 1024, 4, "istanbul")
+    ((_, _, usage),) = service.run("UsageUpdate").output["updates"]
+    assert usage["bwlimit"] == 1025 * 1024
+    options |= {"Extra addresses": "None", "Extra disk": "2", "Extra traffic": 0}
+    service.run("ChangePackage", "ChangePackage", configoption1="sold-large")
+    assert delivered() == (1, 6, 0, 4, "istanbul")
+    node.call("POST", f"/v1/nodes/{name}/tags", {"tags": ["istanbul"]})
+    answer = service.call("ChangePackage", configoption1="sold-large", configoptions={"Location": "Ankara"})
+    assert "does not run in ankara yet" in answer
+    assert delivered() == (1, 6, 0, 4, "ankara")
+
+
+def test_customer_ends_with_its_last_service_only_if_that_is_switched_on(order):
+    service = order(configoption5="0").run("CreateAccount").record("Active")
+    assert not service.run("TerminateAccount").has_asked_for_the_end()
+    service.constants = {"GIRGINOSVM_END_CUSTOMERS": "yes"}
+    assert "must be after-last-service" in service.call("TerminateAccount")
+    service.constants = {"GIRGINOSVM_END_CUSTOMERS": "after-last-service"}
+    for statuses in ((), ("Active", "Pending"), ("Active", "Suspended")):
+        assert not service.record(*statuses).run("TerminateAccount").has_asked_for_the_end()
+    service.record("Active", "Cancelled").run("TerminateAccount").wait_for_the_end()
+    assert service.run("TerminateAccount", "CreateAccount").vm()["state"] == "running"
+
+
+def test_customer_outlasts_its_vms_its_retained_disks_and_its_self_service(node, order):
+    service = order(domain="lasting").run("CreateAccount").record("Cancelled", client="Closed")
+    service.constants, path = {"GIRGINOSVM_END_CUSTOMERS": "after-last-service"}, f"/v1/customers/{service.customer}"
+    for function in ("UsageUpdate", "TerminateAccount", "UsageUpdate"):
+        assert not service.run(function).has_asked_for_the_end()
+    (disk,) = (each for each in node.call("GET", "/v1/disks")["items"] if each["vm"] == "lasting")
+    node.call("DELETE", f"/v1/disks/{disk['id']}/file")
+    node.wait_for(f"{path}/end", lambda rest: not rest["retained_disks"])
+    node.call("POST", f"{path}/settings", {"self_service": True})
+    assert not service.run("UsageUpdate").has_asked_for_the_end()
+    node.call("POST", f"{path}/settings", {"self_service": False})
+    service.run("UsageUpdate").wait_for_the_end()
+
+
+def test_closed_client_loses_its_customer_with_the_vms(order):
+    service, other = order().run("CreateAccount"), order().run("CreateAccount")
+    service.constants = {"GIRGINOSVM_END_CUSTOMERS": "when-closed"}
+    for status, client in (("Cancelled", "Inactive"), ("Active", "Closed")):
+        assert not service.record(status, client=client).run("UsageUpdate").has_asked_for_the_end()
+    service.record("Cancelled", client="Closed")
+    assert not service.run("UsageUpdate", serverusername="staging").has_asked_for_the_end()
+    service.run("UsageUpdate").wait_for_the_end()
+    assert (service.vm()["code"], other.vm()["state"]) == ("vm-missing", "running")
 
 
 def test_password_reaches_the_guest_unchanged(node, order, host):

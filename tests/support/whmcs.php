@@ -25,6 +25,18 @@ namespace WHMCS\Database {
             return $this;
         }
 
+        public function get(): \ArrayIterator
+        {
+            $matches = fn (array $row) => array_intersect_key($row, $this->conditions) == $this->conditions;
+            $rows = array_filter($GLOBALS['input']['tables'][$this->table] ?? [], $matches);
+            return new \ArrayIterator(array_map(fn (array $row) => (object) $row, $rows));
+        }
+
+        public function value(string $column): mixed
+        {
+            return $this->get()->current()?->$column;
+        }
+
         public function update(array $values): void
         {
             $GLOBALS['output']['updates'][] = [$this->table, $this->conditions, $values];

@@ -4,13 +4,14 @@
 
 declare(strict_types=1);
 
-use Girginosvm\{Call, ClientArea, Problem, Product, Usage};
+use Girginosvm\{Call, ClientArea, CustomerEnd, Problem, Product, Usage};
 
 defined('WHMCS') || exit('This file is a module of WHMCS.');
 
 require_once __DIR__ . '/lib/Api.php';
 require_once __DIR__ . '/lib/Call.php';
 require_once __DIR__ . '/lib/ClientArea.php';
+require_once __DIR__ . '/lib/CustomerEnd.php';
 require_once __DIR__ . '/lib/Problem.php';
 require_once __DIR__ . '/lib/Product.php';
 require_once __DIR__ . '/lib/Server.php';
@@ -84,7 +85,10 @@ function girginosvm_ChangePackage(array $params): string
 
 function girginosvm_UsageUpdate(array $params): string
 {
-    return Call::command('usage', $params, fn (Call $call) => Usage::update($call->api(), (int) $params['serverid']));
+    return Call::command('usage', $params, function (Call $call) use ($params): void {
+        Usage::update($call->api(), (int) $params['serverid']);
+        (new CustomerEnd($call->api()))->endAll();
+    });
 }
 
 function girginosvm_ChangePassword(array $params): string

@@ -49,18 +49,36 @@ final class Api
         return $rows;
     }
 
-    /** Sends a change, and waits until its operation has succeeded. */
-    public function run(string $method, string $path, array $body = []): void
+    /** Sends a change, and waits until its operation has succeeded. Returns the answer to the change. */
+    public function run(string $method, string $path, array $body = []): array
     {
-        $id = $this->send($method, $path, $body)['operation'] ?? '';
+        $answer = $this->send($method, $path, $body);
+        $id = $answer['operation'] ?? '';
         if ($id === '') {
-            return;
+            return $answer;
         }
         $operation = $this->waitWhile("/v1/operations/$id", ['running']);
         if ($operation['state'] !== 'done') {
             throw empty($operation['problem'])
                 ? new Problem('operation-ended', "operation $id has ended as {$operation['state']}; try again")
                 : Problem::fromDetails($operation['problem']);
+        }
+        return $answer;
+    }
+
+    /** Like run(), but waits for a VM that is busy, as when its node slows it down after its volume was lowered. */
+    public function runWhenIdle(string $path, array $body): array
+    {
+        $deadline = hrtime(true) + $this->timeoutSeconds * 1e9;
+        while (true) {
+            try {
+                return $this->run('POST', $path, $body);
+            } catch (Problem $problem) {
+                if ($problem->kind !== 'vm-busy' || hrtime(true) >= $deadline) {
+                    throw $problem;
+                }
+                usleep(500_000);
+            }
         }
     }
 

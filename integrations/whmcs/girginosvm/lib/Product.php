@@ -16,6 +16,14 @@ final class Product
         'Keep disks' => ['Type' => 'text', 'SimpleMode' => true, 'Default' => '7', 'Description' => 'days after the end'],
     ];
 
+    /** The configurable options that add to a plan, by their field in the API. */
+    private const EXTRAS = [
+        'extra_addresses' => 'Extra addresses',
+        'extra_disk_gb' => 'Extra disk',
+        'extra_traffic_gb' => 'Extra traffic',
+        'extra_backups' => 'Extra backups',
+    ];
+
     public function __construct(private readonly array $params)
     {
     }
@@ -38,7 +46,21 @@ final class Product
             'network' => $this->option('Network'),
             'pool' => $this->option('Storage pool'),
             'ssh_keys' => array_values(preg_grep('/^[^#]/', $keys)),
-        ];
+        ] + array_filter($this->order());
+    }
+
+    /** Returns the fields of the VM's order, for those configurable options that the product has. */
+    public function order(): array
+    {
+        $options = array_change_key_case($this->params['configoptions'] ?? []);
+        $order = [];
+        foreach (self::EXTRAS as $field => $name) {
+            if (array_key_exists(strtolower($name), $options)) {
+                $order[$field] = $this->amount($name, isSize: str_ends_with($field, '_gb'));
+            }
+        }
+        $location = Text::lower($this->chosen('configoptions', 'location'));
+        return $location === '' ? $order : $order + ['location' => $location];
     }
 
     /** Returns the fields of the request that deletes the VM. */
@@ -60,6 +82,20 @@ final class Product
         }
         return self::OPTIONS[$name]['Default']
             ?? throw new Problem('settings-invalid', "the product has no $name; choose one in its module settings");
+    }
+
+    /** Reads a quantity, or a choice such as "2" or "50 GB". Other text is refused, since it may be something sold. */
+    private function amount(string $name, bool $isSize): int
+    {
+        $text = Text::lower($this->chosen('configoptions', strtolower($name)));
+        if ($text === '' || $text === 'none') {
+            return 0;
+        }
+        if (!preg_match($isSize ? '/^(\d{1,8}) ?(?:gi?b|(ti?b))?$/D' : '/^(\d{1,8})$/D', $text, $match)) {
+            $expected = $isSize ? 'a whole number of GB or TB' : 'a number';
+            throw new Problem('settings-invalid', "the configurable option $name must be $expected, not $text");
+        }
+        return (int) $match[1] * (empty($match[2]) ? 1 : 1024);
     }
 
     private function chosen(string $group, string $name): string

@@ -69,20 +69,32 @@ final class Service
 
     public function terminate(): void
     {
+        $customerEnd = new CustomerEnd($this->api);
         if ($vm = $this->findVm()) {
             $this->api->run('DELETE', "/v1/vms/{$vm['id']}", $this->product->deletion());
         }
         $this->params['model']->serviceProperties->save(['Dedicated IP' => '']);
+        $customerEnd->afterTermination($this->customerExternalId, (int) $this->params['serviceid']);
     }
 
-    /** Gives the VM the plan of the product. The disk comes last, because its growth cannot be undone. */
+    /** Gives the VM the plan of the product, and the options of the order. Its disk grows last, since that is final. */
     public function changePlan(): void
     {
-        [$vm, $plan] = [$this->vm(), $this->product->plan()];
-        $this->api->run('POST', "/v1/vms/{$vm['id']}/settings", ['plan' => $plan]);
+        [$plan, $order, $path] = [$this->product->plan(), $this->product->order(), "/v1/vms/{$this->vm()['id']}"];
+        $this->api->runWhenIdle("$path/settings", ['plan' => $plan]);
+        if ($order && $this->api->runWhenIdle("$path/order", $order)['repeat']) {
+            $this->api->runWhenIdle("$path/order", $order);
+        }
         $sizeGb = array_column($this->api->rows('/v1/plans'), 'disk_gb', 'name')[$plan];
-        if ($sizeGb > $vm['disks'][0]['size_gb']) {
-            $this->api->run('POST', "/v1/vms/{$vm['id']}/disks/resize", ['size_gb' => $sizeGb]);
+        if ($sizeGb > ($vm = $this->vm())['disks'][0]['size_gb']) {
+            $this->api->runWhenIdle("$path/disks/resize", ['size_gb' => $sizeGb]);
+        }
+        if (isset($order['location']) && $this->api->get("$path/order")['outside_location']) {
+            throw new Problem(
+                'outside-location',
+                "all is changed, but the VM does not run in {$order['location']} yet; move it, and repeat the command: "
+                . "girginosvm vm migrate {$vm['project']}/{$vm['name']}",
+            );
         }
     }
 

@@ -31,8 +31,13 @@ final class Text
     /** Returns a name for a VM, which leaves room for a number. It is empty if the text has no usable character. */
     public static function name(mixed $value): string
     {
-        $lower = strtolower(strtr(self::plain($value), self::TURKISH_LETTERS));
-        return trim(substr(preg_replace('/[^a-z0-9]+/', '-', $lower), 0, 50), '-');
+        return trim(substr(preg_replace('/[^a-z0-9]+/', '-', self::lower($value)), 0, 50), '-');
+    }
+
+    /** Returns plain text in lower case, with Turkish letters replaced by those of ASCII. */
+    public static function lower(mixed $value): string
+    {
+        return strtolower(strtr(self::plain($value), self::TURKISH_LETTERS));
     }
 
     public static function html(string $text): string

@@ -6,7 +6,7 @@ namespace Girginosvm;
 
 use WHMCS\Database\Capsule;
 
-/** Writes the disk size and this month's traffic of each VM to its service. WHMCS counts both in megabytes. */
+/** Writes the disk size of each VM, and the traffic of its month, to its service. WHMCS counts megabytes. */
 final class Usage
 {
     private const MIB = 1024 * 1024;

@@ -237,7 +237,7 @@ def test_owner_invites_a_user_changes_the_role_and_removes_the_user(visits: Visi
     assert faults_of(guest, "invitation") == []
     send_form(guest, new=PASSWORD, repeated=PASSWORD)
     guest.get_by_role("link", name="Hesap").click()
-    expect(guest.locator(".tabs a")).to_have_text(["Profil", "API token'ları"])
+    expect(guest.locator(".tabs a")).to_have_text(["Profil", "Oturumlar", "SSH anahtarları", "API token'ları"])
     expect(guest.locator(".facts")).to_contain_text("Üye")
     assert faults_of(guest, "account") == []
 

@@ -39,7 +39,7 @@ def test_every_change_that_needs_a_session_needs_more_unless_it_gives_no_access(
         "ConfirmOwnIdentity",
         *(f"{verb}OwnSecondFactor" for verb in ("Begin", "Confirm", "Remove")),
     }
-    assert names - with_own_proof == {"SignOut", "RemoveOwnToken"}
+    assert names - with_own_proof == {"SignOut", "RemoveOwnToken", "SetOwnLanguage", "SetOwnCustomerLanguage"}
 
 
 async def test_old_session_alone_changes_no_user_and_creates_no_token(portal):

@@ -16,7 +16,7 @@ import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
 import { bridgeNote, offerBridges } from "./node/host_network.js";
 import { offerModels } from "./node/processors.js";
 import { offerMirrorImages } from "./storage/mirror_catalogue.js";
-import { LIMITS, planNote, sizeText } from "./vm/plans.js";
+import { LIMITS, planNote, sizeText } from "./vm/plan_texts.js";
 import { offerUsedKeys, rememberKeys } from "./vm/ssh_keys.js";
 
 const findByName = (kind, name) => [...rowsOf(kind).values()].find((row) => row.name === name);

@@ -5,7 +5,7 @@ import { loadedList } from "../../components/lists/loaded_list.js";
 import { vmState } from "../../components/status.js";
 import { t } from "../../i18n.js";
 import { to } from "../../router.js";
-import { sizeText } from "../vm/plans.js";
+import { sizeText } from "../vm/plan_texts.js";
 import { suspensionMarks } from "./customer_frame.js";
 import { vmSuspensionItem } from "./suspension_dialogs.js";
 

@@ -1,35 +1,17 @@
-// Plans, the named sizes of VMs: their texts, and their page.
+// The page of plans, the named sizes of VMs, with the orders beyond them.
 import { h } from "../../components/dom.js";
 import { actionDialog } from "../../components/forms/action_dialog.js";
 import { editDialog } from "../../components/forms/edit_dialog.js";
 import { storedList } from "../../components/lists/stored_list.js";
 import { toast } from "../../components/toast.js";
-import { mebibytes, number, t } from "../../i18n.js";
-import { lazyModule } from "../../lazy_modules.js";
+import { number, t } from "../../i18n.js";
 import { mayOpenForm } from "../../permissions.js";
 import { to } from "../../router.js";
 import { reloadSoon } from "../../store.js";
+import { changeContents, orderList } from "../usage/order.js";
+import { LIMITS, limitsText, sizeText } from "./plan_texts.js";
 import { changeButton, showFailure } from "./vm_dialog.js";
 import { changePlanTraffic } from "./vm_traffic.js";
-
-const orders = lazyModule("pages/usage/order.js");
-
-export const LIMITS = ["disk_iops", "disk_mib_s", "network_mbit_s"];
-
-/** The vCPUs and the memory of a plan or a VM. */
-export const sizeText = (row) => `${number(row.vcpu)} vCPU, ${mebibytes(row.memory_mb)}`;
-
-/** The limits that are set, as one text. */
-export const limitsText = (limits = {}) =>
-  LIMITS.filter((name) => limits[name])
-    .map((name) => t(`limit.${name}`, { n: number(limits[name]) }))
-    .join(", ");
-
-/** What a chosen plan means besides its size, for the note beside the field. */
-export const planNote = (plan) =>
-  [t(plan.dedicated ? "vm-plan.dedicated.say" : "vm-plan.shared.say"), limitsText(plan)]
-    .filter(Boolean)
-    .join(` ${t("group.limits")}: `);
 
 function changePlan(plan) {
   editDialog({
@@ -59,11 +41,6 @@ function deletePlan({ name }) {
     },
   }).catch(showFailure);
 }
-
-/** Open the dialog for what a VM has beyond its plan. */
-export const changeOrder = (vm) => orders.load().then((module) => module.changeOrder(vm), showFailure);
-
-const changeContents = (plan) => orders.load().then((module) => module.changeContents(plan), showFailure);
 
 /** What a plan states besides its size. */
 function contentsTexts({ snapshots = null, backups = null, addresses, locations = [], backup_policies: policies = [] }) {
@@ -106,21 +83,19 @@ export function plansPage() {
     emptyText: t("vm-plan.none"),
     create,
   });
-  const stack = h("div", { class: "stack" }, list.element, h("p", { class: "muted small" }, t("plans.say")));
-  const sold = orders.load().then((module) => module.orderList(), showFailure);
-  sold.then((part) => part?.element && stack.append(part.element));
+  const orders = orderList();
   return {
     element: h(
       "div",
       { class: "page" },
       h("div", { class: "head" }, h("h1", { class: "same" }, title)),
-      stack,
+      h("div", { class: "stack" }, list.element, h("p", { class: "muted small" }, t("plans.say")), orders.element),
     ),
     crumbs: () => [[title, ""]],
     create: mayOpenForm(create.address) ? create.address : undefined,
     end() {
       list.end();
-      sold.then((part) => part?.end?.());
+      orders.end();
     },
   };
 }

@@ -10,14 +10,19 @@ import { isAllowed } from "../../permissions.js";
 import { handoverNode } from "../../replica_state.js";
 import { go, to } from "../../router.js";
 import { rowsOf } from "../../store.js";
-import { changeOrder } from "./plans.js";
 import { resetUefi } from "./uefi_reset.js";
 import * as power from "./vm_actions.js";
 import { showFailure } from "./vm_dialog.js";
 import { createImage } from "./vm_exports.js";
 import { addSshKeys, editUserData, rebuildVm, setPassword } from "./vm_guest.js";
 import { backToList, listAddress, tabAddress } from "./vm_navigation.js";
-import { changeSettings, cloneVm } from "./vm_settings.js";
+
+// These dialogs are not part of the first view.
+const settings = lazyModule("pages/vm/vm_settings.js");
+const orders = lazyModule("pages/usage/order.js");
+const changeSettings = (vm) => settings.load().then((module) => module.changeSettings(vm), showFailure);
+const cloneVm = (vm) => settings.load().then((module) => module.cloneVm(vm), showFailure);
+const changeOrder = (vm) => orders.load().then((module) => module.changeOrder(vm), showFailure);
 
 // False until the nodes are loaded, so that in a cluster an open menu does not change when they arrive.
 const isOnlyNode = () => rowsOf("nodes").size === 1;

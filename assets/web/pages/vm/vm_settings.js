@@ -6,7 +6,7 @@ import { get } from "../../http.js";
 import { t } from "../../i18n.js";
 import { reloadSoon, rowsOf } from "../../store.js";
 import { loadModels, loadProcessor, modelChoices } from "../node/processors.js";
-import { LIMITS, planNote, sizeText } from "./plans.js";
+import { LIMITS, planNote, sizeText } from "./plan_texts.js";
 import { path } from "./vm_actions.js";
 import { described, showFailure, vmDialog } from "./vm_dialog.js";
 

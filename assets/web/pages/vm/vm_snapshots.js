@@ -3,9 +3,12 @@ import { h } from "../../components/dom.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { time } from "../../components/time.js";
 import { bytes, dateTime, t } from "../../i18n.js";
+import { lazyModule } from "../../lazy_modules.js";
 import { path } from "./vm_actions.js";
-import { changeButton, described, vmDialog } from "./vm_dialog.js";
-import { cloneVm } from "./vm_settings.js";
+import { changeButton, described, showFailure, vmDialog } from "./vm_dialog.js";
+
+const settings = lazyModule("pages/vm/vm_settings.js");
+const cloneVm = (...values) => settings.load().then((module) => module.cloneVm(...values), showFailure);
 
 export function createSnapshot(vm) {
   const without = ["running", "paused"].includes(vm.state) ? [] : ["memory"];

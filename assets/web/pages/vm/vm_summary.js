@@ -15,7 +15,7 @@ import { failoverSection } from "../ha/vm_failover.js";
 import { guestProbeSection } from "../ha/vm_guest_probe.js";
 import { takeoverLink } from "../ha/vm_replicas.js";
 import { modelText } from "../node/processors.js";
-import { limitsText, sizeText } from "./plans.js";
+import { limitsText, sizeText } from "./plan_texts.js";
 import { migrationOf } from "./vm_actions.js";
 import { accessSection } from "./vm_addresses.js";
 import { loadSection } from "./vm_load.js";

@@ -112,3 +112,22 @@ def test_pages_are_accessible(open_panel: OpenPanel, node: Node, look: tuple[int
     expect(page.get_by_role("link", name="web")).to_be_visible()
     assert check(page, f"customer-{look[0]}") == []
     node.call("POST", "/v1/customers/acme/unsuspend", {})
+
+
+def test_customer_is_ended_with_its_vms_after_its_name_was_typed(open_panel: OpenPanel, node: Node) -> None:
+    node.call("POST", "/v1/customers", {"name": "leaving", "email": "ops@leaving.example"})
+    for name in ("shop", "vault"):
+        run_operation(node, "POST", "/v1/vms", {"name": name, "image": "tiny", "project": "leaving", "memory_mb": 64})
+    node.call("POST", "/v1/vms/vault/settings", {"delete_protection": True})
+    page = open_panel("#/customers/leaving")
+    choose(page.locator(".head").first, "End with all data")
+    expect(page.locator("dialog")).to_contain_text("VMs (2): leaving/shop, leaving/vault")
+    expect(page.locator("dialog")).to_contain_text("Protected VMs: leaving/vault")
+    submit(page, typed="leaving")
+    expect(line_of(page, "leaving")).to_contain_text("Being ended")
+    node.wait_for("/v1/customers/leaving/end", lambda left: left["vms"] == ["leaving/vault"])
+    choose(line_of(page, "leaving"), "End with all data")
+    page.check("dialog [name=include_protected]")
+    submit(page, typed="leaving")
+    expect(line_of(page, "leaving")).to_have_count(0)
+    assert [vm["name"] for vm in node.call("GET", "/v1/vms")["items"]] == ["web"]

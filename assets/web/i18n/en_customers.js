@@ -40,7 +40,7 @@ export default {
   "customer-end.say": "Its VMs are powered off and deleted with their disks. This cannot be undone. Its usage ends now, and stays on record.",
   "customer-end.do": "End {name}",
   "customer-end.said": "{name} was ended.",
-  "customer-end.deleted": "Deleted",
+  "customer-end.deleted": "To be deleted",
   "customer-end.waits": "The customer stays as long as it has these",
   "customer-end.vms": "VMs ({n}): {list}",
   "customer-end.snapshots": "Snapshots: {n}",

@@ -149,7 +149,7 @@ export default {
   "field.traffic-volume": "Monthly volume",
   "hint.traffic-volume": "For each VM, such as 500 or 2 TiB.",
   "field.traffic-counts": "What counts",
-  "hint.traffic-counts": "Traffic in VPCs never counts.",
+  "hint.traffic-counts": "In a VPC, only what passes its gateway counts.",
   "field.traffic-speed": "Speed above the limit",
   "hint.traffic-speed": "Mbit/s. Empty: the speed stays the same.",
 };

@@ -149,7 +149,7 @@ export default {
   "field.traffic-volume": "Aylık trafik",
   "hint.traffic-volume": "Her sanal makine için; örneğin 500 ya da 2 TiB.",
   "field.traffic-counts": "Sayılan trafik",
-  "hint.traffic-counts": "VPC trafiği hiçbir zaman sayılmaz.",
+  "hint.traffic-counts": "VPC'de yalnızca ağ geçidinden geçen trafik sayılır.",
   "field.traffic-speed": "Aşıldığında hız",
   "hint.traffic-speed": "Mbit/s. Boş: hız değişmez.",
 };

@@ -37,7 +37,7 @@ from tests.support.feature_engine import NODE
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.former_customer import HISTORY, USAGE, tables_with, words_of
 from tests.support.node_records import add_node
-from tests.support.self_service import BILLING, OPERATOR, Hosting
+from tests.support.self_service import BILLING, OPERATOR, SSH_KEY, Hosting
 from tests.support.usage_records import billed_now
 
 NODE_ACTOR = replace(OPERATOR, kind="node", id=f"node:{NODE}", name="node")
@@ -92,9 +92,11 @@ async def test_only_usage_and_events_of_a_former_customer_are_left(hosting: Host
     hosting.run(SetReverseName(vm=hosting.vm, name="mail.acme.example"))
     hosting.run(ReportTraffic(node=NODE, vms=((inner, 1, 2),)))
     retain_disk(hosting, "acme-old", "acme-lab")
+    assert (await hosting.ada.send("POST", "/v1/ssh-keys", {"public_key": SSH_KEY})).status == 201
     words = words_of(hosting.engine, hosting.acme) - {
         "acme"
     }  # plans, images and networks of the fixture have that, too
+    words |= set(SSH_KEY.split()[1:])
     assert len(tables_with(hosting.engine, words)) > 25
 
     operation = end(hosting)

@@ -29,7 +29,9 @@ async def wait_for_the_end(run, known):
             await run.do("wait", seconds=5)
     assert outcome(run, "customer.end") == "done"
     await run.do("wait", seconds=5)
-    assert tables_with(run.cluster.engine, known) - HISTORY - USAGE <= DELETED_BACKUPS
+    assert run.cluster.engine.rows("SELECT * FROM availability_interval WHERE customer <> ''") == []
+    of_operator = {"availability_interval"}  # from the time before the VM was the customer's
+    assert tables_with(run.cluster.engine, known) - HISTORY - USAGE - of_operator <= DELETED_BACKUPS
     assert ([node.host.running_vms() for node in run.world.nodes], run.cluster.list("ListDisks")) == ([[], []], [])
 
 

@@ -20,7 +20,7 @@ function textOf(preview, key) {
 
 function group(title, preview, keys) {
   const items = keys.flatMap((key) => textOf(preview, key)).map((text) => h("li", {}, text));
-  return items.length ? [h("section", { class: "section" }, h("strong", {}, title), h("ul", {}, ...items))] : [];
+  return items.length ? [h("div", { class: "section-head" }, h("h3", {}, title)), h("ul", {}, ...items)] : [];
 }
 
 /** Open the dialog. The user has to type the name of the customer. */

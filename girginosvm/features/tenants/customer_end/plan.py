@@ -21,9 +21,8 @@ VM_IS_PROTECTED: Final = f"id IN {_PROTECTED_VMS}"
 BACKUP_IS_PROTECTED: Final = f"(protected OR vm IN (SELECT id FROM vm WHERE {OWN} AND {VM_IS_PROTECTED}))"
 # An image that was uploaded, or made from another VM, is the provider's even if only this customer may use it.
 IMAGE_IS_OWN: Final = "origin IN (SELECT 'vm:' || name FROM usage_interval WHERE customer = ?1)"
-# The VMs that were the customer's when they were deleted or lost.
-FORMER_VMS: Final = "SELECT vm FROM vm_owner o WHERE customer = ?1 AND NOT EXISTS (SELECT 1 FROM vm WHERE id = o.vm)"
-_DELETED_VMS: Final = f"""{FORMER_VMS}
+_FORMER_VMS: Final = "SELECT vm FROM vm_owner o WHERE customer = ?1 AND NOT EXISTS (SELECT 1 FROM vm WHERE id = o.vm)"
+_DELETED_VMS: Final = f"""{_FORMER_VMS}
   UNION SELECT vm FROM vm_deletion d WHERE {OWN} AND NOT EXISTS (SELECT 1 FROM vm WHERE id = d.vm)"""
 # The nodes that have yet to delete something. A copy of a deleted VM's disks may still become a retained disk.
 _BUSY_NODES: Final = f"""SELECT node FROM vm WHERE {OWN} AND doomed <> ''
@@ -82,6 +81,11 @@ def next_steps(db: Database, ending: Ending, now_ms: int) -> list[Step]:
         for kind, rows in _RIPE.items()
         for object_id in db.column(f"SELECT id FROM {rows} ORDER BY id LIMIT ?4", values)
     ]
+
+
+def former_vms(db: Database, customer: str) -> list[str]:
+    """Return the IDs of the VMs that were the customer's when they were deleted or lost."""
+    return db.column(f"{_FORMER_VMS} ORDER BY vm", (customer,))
 
 
 def busy_nodes(db: Database, customer: str) -> list[str]:

@@ -38,13 +38,16 @@ _VERSIONS: Final[dict[plan.Kind, int]] = {"vm": 3, "backup": 1, "disk": 1, "vpc"
 
 def advance(tx: Tx, command: Command, ending: plan.Ending) -> None:
     """Take the next steps, and delete the customer if nothing is left. A refused step waits for a later call."""
-    sql = "SELECT id FROM operation WHERE subject_id = ? AND kind = ? ORDER BY created_index DESC, id LIMIT 1"
-    operation, taken = tx.value(sql, (ending.customer, KIND)) or "", 0
+    taken = 0
+    operation = tx.value(
+        "SELECT id FROM operation WHERE subject_id = ? AND kind = ? ORDER BY created_index DESC, id LIMIT 1",
+        (ending.customer, KIND),
+    )
     for step in plan.next_steps(tx, ending, tx.log_time_ms):
         if taken < _STEPS_IN_AN_ENTRY:
             with contextlib.suppress(Problem), tx.savepoint(), tx.as_version(_VERSIONS[step.kind]):
                 _take(tx, step)
-                attribute_events(tx, operation, Subject(_RESOURCES.get(step.kind, step.kind), step.id))
+                attribute_events(tx, operation or "", Subject(_RESOURCES.get(step.kind, step.kind), step.id))
                 taken += 1
     if plan.is_empty(tx, ending.customer):
         tx.check_changes(command)  # the last objects have to leave the quotas before these are deleted
@@ -84,7 +87,7 @@ def _delete_customer(tx: Tx, customer: str) -> None:
         raise InUse(
             "customer-in-use", phrase("cannot delete customer {name}: {reason}", name=name, reason=obstacle.reason)
         )
-    for vm in tx.column(f"{plan.FORMER_VMS} ORDER BY vm", (customer,)):
+    for vm in plan.former_vms(tx, customer):
         lost_settings.forget(tx, vm)
         forget_decisions(tx, vm)
     backups.forget_ended_holds(tx)

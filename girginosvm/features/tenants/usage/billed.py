@@ -51,6 +51,11 @@ def as_billed(db: Database, use: Use) -> Use:
     return _unbilled(use) if db.one("SELECT 1 FROM customer_end WHERE customer = ?", (use.customer,)) else use
 
 
+def _facts_of(db: Database, vm: str) -> _VmFacts:
+    (facts,) = db.load(_VmFacts, _VM_FACTS, (vm,))
+    return facts
+
+
 def _unbilled(use: Use) -> Use:
     return replace(use, kind=UNBILLED + use.kind) if use.is_billed else use
 
@@ -64,7 +69,7 @@ def _corrected(db: Database, use: Use) -> Use:
 
 
 def _corrected_vm(db: Database, use: Use) -> Use:
-    (facts,) = db.load(_VmFacts, _VM_FACTS, (use.object,))
+    facts = _facts_of(db, use.object)
     if facts.is_cancelled:  # its disks are billed again when they are retained
         return _unbilled(use)
     if facts.has_failed and not use.running:
@@ -74,7 +79,7 @@ def _corrected_vm(db: Database, use: Use) -> Use:
 
 def _forgive_creation(tx: Tx, vm: str) -> None:
     """The time of a failed attempt is not billed either. An older VM may only have lost its domain."""
-    (facts,) = tx.load(_VmFacts, _VM_FACTS, (vm,))
-    has_run = tx.one("SELECT 1 FROM usage_interval WHERE object = ? AND running LIMIT 1", (vm,))
+    facts = _facts_of(tx, vm)
+    has_run = tx.one("SELECT 1 FROM usage_interval WHERE object = ? AND running ORDER BY until_ms LIMIT 1", (vm,))
     if facts.has_failed and not has_run and tx.log_time_ms - facts.created_at_ms < _CREATION_MS:
         tx.execute(f"UPDATE usage_interval SET kind = '{UNBILLED}vm' WHERE object = ?", (vm,))

@@ -18,6 +18,7 @@ DRIVER_FILES = (
     "hypervisor/backup/",
     "hypervisor/conntrack/",
     "hypervisor/port_forwarding/",
+    "hypervisor/metering/",
     "hypervisor/disks/",
     "hypervisor/drbd/",
     "hypervisor/fake/",

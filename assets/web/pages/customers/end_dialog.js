@@ -15,7 +15,7 @@ function textOf(preview, key) {
   const [value, names] = [preview[key], Array.isArray(preview[key]) ? preview[key] : []];
   const count = key === "vms" ? preview.vm_count : (value.length ?? value);
   const list = [...names.slice(0, MAX_NAMES), ...(names.length > MAX_NAMES ? ["…"] : [])].join(", ");
-  return count ? [t(`customer-end.${key}`, { n: number(count), list })] : [];
+  return count ? [t(`customer.has.${key}`, { n: number(count), list })] : [];
 }
 
 function group(title, preview, keys) {

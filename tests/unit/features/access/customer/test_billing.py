@@ -42,7 +42,7 @@ OPEN_ROUTES = {
     "GET /v1/vms/{vm}/availability",
     *("GET /v1/vms/{vm}/traffic", "GET /v1/traffic-volumes", "GET /v1/offers"),
     *(f"{method} /v1/vms/{{vm}}/order" for method in ("GET", "POST", "DELETE")),
-    "GET /v1/portal/default-quota",
+    *("GET /v1/portal/default-quota", "GET /v1/port-offers"),
 }
 
 

@@ -126,8 +126,6 @@ REFUSED = {
     "POST /v1/auth/link": "link-invalid",
     "POST /v1/auth/login": "sign-in-failed",
     "POST /v1/auth/reset": "provider-only",
-    "POST /v1/mail/language": "request-failed",  # these two need feature level 4
-    "POST /v1/mail/customer-language": "request-failed",
     "POST /v1/auth/totp/confirm": "second-factor-missing",
     "POST /v1/auth/totp/disable": "second-factor-missing",
     "POST /v1/users/{user}/invitation": "invitation-own",
@@ -284,5 +282,5 @@ async def test_readers_change_nothing(hosting: Hosting) -> None:
 
 def test_the_manual_has_every_route_about_vms() -> None:
     manual = (Path(__file__).parents[5] / "docs/automate/portal-api.md").read_text(encoding="utf-8")
-    own = {route for route, kind in ROUTES.items() if re.search(r"\.(self_service|mail)\.", kind.__module__)}
+    own = {route for route, kind in ROUTES.items() if re.search(r"\.(self_service|availability|mail)\.", kind.__module__)}
     assert set(re.findall(r"`([A-Z]+ /v1/[a-z{}/-]+)`", manual)) == own

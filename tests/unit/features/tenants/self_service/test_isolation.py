@@ -282,5 +282,7 @@ async def test_readers_change_nothing(hosting: Hosting) -> None:
 
 def test_the_manual_has_every_route_about_vms() -> None:
     manual = (Path(__file__).parents[5] / "docs/automate/portal-api.md").read_text(encoding="utf-8")
-    own = {route for route, kind in ROUTES.items() if re.search(r"\.(self_service|availability|mail)\.", kind.__module__)}
+    own = {
+        route for route, kind in ROUTES.items() if re.search(r"\.(self_service|availability|mail)\.", kind.__module__)
+    }
     assert set(re.findall(r"`([A-Z]+ /v1/[a-z{}/-]+)`", manual)) == own

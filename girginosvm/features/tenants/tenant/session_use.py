@@ -27,7 +27,7 @@ CONFIRMATION_MS: Final = 5 * 60_000
 IDLE_LIMIT_MS: Final = 30 * 60_000
 # Each record of a use is an entry in the log. So the stored time is up to this much too early.
 RECORD_INTERVAL_MS: Final = 5 * 60_000
-_SESSIONS: Final = """SELECT s.id, s.address, s.created_at_ms, s.expires_at_ms,
+_SESSIONS: Final = """SELECT s.id, s.user, s.address, s.created_at_ms, s.expires_at_ms,
   ifnull(u.used_at_ms, s.created_at_ms) AS used_at_ms, ifnull(u.confirmed_at_ms, s.created_at_ms) AS confirmed_at_ms
   FROM tenant_session s LEFT JOIN tenant_session_use u ON u.session = s.id"""
 
@@ -36,6 +36,7 @@ class Session(Record, frozen=True, kw_only=True):
     """A session of a tenant. ``address`` is that of the sign-in."""
 
     id: str
+    user: str
     address: str
     created_at_ms: int
     expires_at_ms: int
@@ -105,8 +106,8 @@ class RecordTenantSessionUse(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         service.check_sender(tx, self.customer, is_about_sign_in=True)
         user = get_user(tx, self.customer, self.user)
-        session = tx.load_one(Session, f"{_SESSIONS} WHERE s.id = ? AND s.user = ?", (self.session, user.id))
-        if session is None:
+        session = find_session(tx, self.session)
+        if session is None or session.user != user.id:
             return {}
         if self.code != NO_CODE:
             use_code(tx, user.id, self.code)

@@ -154,7 +154,7 @@ def test_link_opens_a_vm_whose_console_follows_its_power(visits: Visits, node: P
 
 def test_password_and_keys_reach_the_guest_and_rebuild_needs_the_name(visits: Visits, node: PortalNode) -> None:
     page, vm = open_vm(visits, node, "guest", "manage")
-    expect(page.locator(".row-title")).to_have_text(["Password", "SSH keys", "Rebuild"])  # without self-service
+    expect(page.locator(".row-title")).to_have_text(["Name", "Password", "SSH keys", "Rebuild"])  # without self-service
     press(page, "Set…")
     confirm(page, "The password in guest was set.", password="şifre with blanks")
     press(page, "Add…")

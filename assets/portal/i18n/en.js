@@ -431,7 +431,7 @@ export default {
   "rebuild.loses": "All data on the first disk of {name} is lost. Its addresses and other disks stay.",
   "rebuild.same": "As before",
   "rebuild.too-large": "Needs a larger disk",
-  "rebuild.keys.say": "Without keys here, the new system gets those that the present one was installed with.",
+  "rebuild.keys.say": "If you give no keys, the new system gets those that the present one was installed with.",
   "rebuild.do": "Rebuild",
   "rebuild.done": "{name} was rebuilt.",
   // Snapshots and backups

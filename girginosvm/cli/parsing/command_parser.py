@@ -229,6 +229,8 @@ def accepts_several(command: CliCommand) -> bool:
     """Return whether the command can be given several names: it changes one object, which its path names."""
     if command["name"] == "vm import":  # the files of one VM
         return True
+    if command["name"] == "vm rebuild":  # it took several VMs before it had an option with a secret
+        return True
     if command["kind"] != "command" or len(command["positionals"]) != 1:
         return False
     name = command["positionals"][0]

@@ -25,6 +25,7 @@ NEVER_DONE = {
     "SetCertificate",
     "SetPortalCertificate",
     "OrderCertificate",
+    "OrderPortalCertificate",
     "PrepareVm",
     "StartClusterSelftest",
     "StartImport",

@@ -107,5 +107,5 @@ WARNINGS: Final = {
     "shared-name": "the portal's URL or certificate has the host name of the panel; give it a name of its own, since "
     "browsers send the cookies of operators to every port of a host",
     "other-name": "the certificate is not valid for the public URL: girginosvm portal certificate set",
-    "self-signed": "browsers warn about the self-signed certificate: girginosvm portal certificate acme",
+    "self-signed": "browsers warn about the self-signed certificate: girginosvm portal certificate set",
 }

@@ -12,7 +12,8 @@ from girginosvm import __version__
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from tests.integration.test_update import hold_at_restart, serve_turn
 from tests.integration.test_upgrade import Writer, have_equal_state, releases, token_names
-from tests.support.node_cluster import StartNode, start_voters
+from tests.support.center_archives import recovery_key, restore
+from tests.support.node_cluster import StartNode, join, start_voters
 from tests.support.node_processes import REPO, Node, create_qcow2
 from tests.support.old_release import PREVIOUS, prefix_for, unpack_old_release
 from tests.support.releases import Publisher, install_bundle
@@ -67,6 +68,44 @@ def test_update_is_rolled_back_without_a_loss_and_raises_the_level_once_it_is_co
     first.wait_until(lambda: have_equal_state(list(nodes.values())), "all nodes to be equal")
     assert token_names(first) >= set(writer.acknowledged)
     assert [power_of(first, vm) for vm in vms] == ["running", "running"]
+
+
+@pytest.mark.soak
+def test_way_back_after_the_level_has_risen_keeps_every_guest_running(start_node: StartNode, tmp_path: Path) -> None:
+    """The steps of "After the level has risen" in docs/operate/updates.md."""
+    old, installed, publisher = tmp_path / "old", tmp_path / "installed", Publisher(tmp_path / "publisher")
+    unpack_old_release(PREVIOUS, old)
+    installed.symlink_to(old)
+    host = start_node("n1", prefix=prefix_for(installed)).ready()
+    install_bundle(publisher.bundle(PREVIOUS.version), host.root / "var/lib/girginosvm")
+    hold_at_restart(host)
+    host.upload_image("tiny", create_qcow2(tmp_path / "tiny.qcow2"))
+    vms, key = [_create_vm(host, "before")], recovery_key(host)
+    uploaded = _accepted(host, "update/bundles", publisher.bundle(__version__).read_bytes())
+    _accepted(host, "update/apply", {"bundle": uploaded["bundle"]})
+    installed.unlink()
+    installed.symlink_to(REPO)
+    serve_turn({"n1": host}, "girginosvm")
+    archive = host.wait_for("/v1/update", lambda status: status.get("state") == "installed")["backup"]
+    _accepted(host, "update/confirm", {})
+    host.wait_for("/v1/membership", lambda status: status["level"] == HIGHEST_SUPPORTED)
+    vms.append(_create_vm(host, "after"))
+    assert host.call("POST", "/v1/update/rollback", {})["status"] == 409
+    events = host.host_state()["happened"]["events"]
+
+    fresh = start_node("fresh", prefix=prefix_for(old)).ready()
+    restore(fresh, host.root / "var/backups" / archive, key=key, replace_cluster=True)
+    join(host, fresh, "n1", confirm=True)
+    for vm in vms:
+        fresh.wait_for(f"/v1/vms/{vm}", lambda shown: shown.get("state") == "running")
+    host.stop()
+    host = start_node("n1", again=True, prefix=prefix_for(old)).ready()
+
+    previous = dict.fromkeys(("fresh", "n1"), (PREVIOUS.version, PREVIOUS.level))
+    fresh.wait_until(lambda: releases(fresh) == previous, "both nodes to have the old release")
+    assert [event for event in host.host_state()["happened"]["events"][len(events) :] if event[1] in vms] == []
+    assert wait_for_end(fresh, _accepted(fresh, "vms/after/reboot", {}))["state"] == "done"
+    fresh.wait_until(lambda: have_equal_state([fresh, host]), "both nodes to be equal")
 
 
 def _accepted(node: Node, path: str, body: Any) -> Any:

@@ -41,6 +41,7 @@ class Copy(Record, frozen=True, kw_only=True):
     policy: str  # if it is not empty, only its backups are copied, and its retention for copies applies
     bandwidth_bytes_s: int
     copied: int = 0
+    sequence: int = 0
 
 
 def find_copy(db: Database, operation: str) -> Copy | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.fields import field
+from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.texts.messages import event_text, message
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.center_backup import rows as archives
@@ -58,9 +58,13 @@ class BeginBackupCopy(Command, frozen=True, kw_only=True):
     copy: OperationId
     node: NodeId
     backup: SourceId
+    sequence: ReportNumber = 0
 
     def apply(self, tx: Tx) -> Answer:
         copy, row = _get_own_copy(tx, self.copy, self.node), find_backup(tx, self.backup)
+        if self.sequence < copy.sequence:  # a late repetition: the next copy has begun
+            return {"copy": self.copy}
+        tx.execute("UPDATE backup_copy SET sequence = ? WHERE operation = ?", (self.sequence, copy.operation))
         _set_repository(tx, copy, row.repository if row else "")
         if row is not None and not row.deleter:
             hold_backup(tx, row.id, copy.operation)

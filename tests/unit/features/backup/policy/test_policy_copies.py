@@ -61,14 +61,19 @@ def test_each_backup_is_copied_once_and_the_copies_have_their_own_retention(clus
     assert (shown.copy_to, shown.copy_keep) == ("cloud", keep.replace(" ", ""))
 
 
-def test_late_report_does_not_end_the_hold_on_the_next_backup(cluster: PolicyCluster):
+@pytest.mark.parametrize("late", ["begin", "report"])
+def test_late_report_does_not_end_the_hold_on_the_next_backup(cluster: PolicyCluster, late):
     vm, _ = prepare(cluster)
     for _ in range(2):
         cluster.run_window()
     first, second = cluster.column("SELECT id FROM vm_backup ORDER BY created_index")
     ids = {"copy": cluster.value("SELECT operation FROM backup_copy WHERE vm = ?", vm), "node": NODE}
     report = ReportBackupCopy(**ids, backup=first, snapshot="1" * 64)
-    for command in (BeginBackupCopy(**ids, backup=first), report, BeginBackupCopy(**ids, backup=second), report):
+    begin, begin_next = (
+        BeginBackupCopy(**ids, backup=first, sequence=1),
+        BeginBackupCopy(**ids, backup=second, sequence=2),
+    )
+    for command in (begin, report, begin_next, begin if late == "begin" else report):
         cluster.engine.run(command)
     assert cluster.column("SELECT backup FROM backup_use") == [second]
     assert cluster.value("SELECT repository FROM backup_copy WHERE operation = ?", ids["copy"])

@@ -7,7 +7,10 @@ import random
 import pytest
 
 from girginosvm.backup.restic import program
-from tests.support.repositories import PASSWORD, directory_store, open_repository, restic
+from girginosvm.backup.stores import open_destination
+from girginosvm.core.errors import HostError
+from tests.support.backup_servers import run_server
+from tests.support.repositories import PASSWORD, WatchedStore, directory_store, open_repository, restic
 
 pytestmark = pytest.mark.host
 
@@ -26,3 +29,30 @@ def test_copies_stay_complete_when_either_repository_is_pruned(tmp_path):
     restic(stores[1], "check", "--read-data")
     kept = [each.id for each in target.snapshots()]
     assert [restic(stores[1], "dump", snapshot, "/disk") == copies[snapshot] for snapshot in kept] == [True, True]
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("kinds", [("sftp", "minio"), ("minio", "rest-appending"), ("rest", "webdav")], ids="-to-".join)
+def test_copy_between_servers_continues_after_the_second_one_was_away(tmp_path, kinds):
+    data = random.Random(2).randbytes(40 << 20)
+    with run_server(kinds[0]) as first, run_server(kinds[1]) as second, open_destination(first.spec()) as from_place:
+        source = open_repository(from_place.repository("repository"))
+        snapshot = source.write_snapshot({}, {"disk": data}).snapshot_id
+
+        def stop_server(kind):
+            if kind == "index":
+                second.stop()
+
+        with open_destination(second.spec(), retry_s=0) as to_place, pytest.raises(HostError) as failure:
+            open_repository(WatchedStore(to_place.repository("repository"), stop_server)).copy_snapshot(
+                source, snapshot
+            )
+        assert failure.value.code == "destination-unreachable"
+        second.start()
+        with open_destination(second.spec()) as to_place:
+            target = open_repository(to_place.repository("repository"))
+            copy = target.copy_snapshot(source, snapshot).snapshot_id
+            back = directory_store(tmp_path)
+            restored = open_repository(back).copy_snapshot(target, copy).snapshot_id
+    restic(back, "check", "--read-data")
+    assert restic(back, "dump", restored, "/disk") == data

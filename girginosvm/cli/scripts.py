@@ -56,7 +56,7 @@ def run(root: str, invocation: Invocation, client: Client, console: Console, *, 
     unrecorded = _record(client, {"name": name})
     exit_code = _execute(scripts[name], ["--", *vms], root, console)
     if (reason := _record(client, {"name": name, "exit_code": exit_code})) and unrecorded:
-        console.print_message(f"{console.prog}: warning: this run is in the journal, but is no event: {reason}")
+        console.print_message(f"{console.prog}: warning: this run is in the journal, but is not an event: {reason}")
     return exit_code
 
 

@@ -239,7 +239,7 @@ def action(
         )
         unknown_fields = set(kind.action.path_fields) - set(kind.__struct_fields__)
         if unknown_fields:
-            raise TypeError(f"{kind.__name__}: the path names {sorted(unknown_fields)}, which are no fields")
+            raise TypeError(f"{kind.__name__}: the path names {sorted(unknown_fields)}, which are not fields")
         return kind
 
     return attach

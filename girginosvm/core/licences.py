@@ -86,7 +86,7 @@ def parse(text: str) -> Licence:
     try:
         return msgspec.json.decode(text.removeprefix("\ufeff"), type=Licence)
     except (msgspec.MsgspecError, RecursionError) as error:
-        detail = phrase("the file is no licence, or it was changed: {reason}", reason=str(error)[:200])
+        detail = phrase("the file is not a licence, or it was changed: {reason}", reason=str(error)[:200])
         raise invalid_licence(detail) from error
 
 

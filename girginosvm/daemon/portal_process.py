@@ -26,7 +26,7 @@ from girginosvm.daemon.process import raise_open_file_limit
 from girginosvm.http.portal.server import PortalServer
 
 _CHECK_INTERVAL_S: Final = 0.25
-_DISABLED: Final = "this node is no center, or the portal is not enabled"
+_DISABLED: Final = "this node is not a center, or the portal is not enabled"
 
 
 def main(argv: list[str]) -> int:

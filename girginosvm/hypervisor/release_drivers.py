@@ -1,6 +1,6 @@
 """The driver that updates girginosvm itself. The rules of ``drivers.py`` apply.
 
-It is no part of ``Host``, because a witness needs it, too.
+It is not part of ``Host``, because a witness needs it, too.
 """
 
 from __future__ import annotations

@@ -84,7 +84,7 @@ class Leadership:
         self._carry_out(self._timer.on_pre_vote(now_ms, peer, nonce, voters=voters, flush_ms=flush_ms))
 
     def on_timeout_now(self, leader: str, now_ms: int) -> bool:
-        """The leader transfers leadership to this node. Returns False if it is no voter or cannot apply entries."""
+        """The leader transfers leadership to this node. Returns False if it is not a voter or cannot apply entries."""
         parts, apply_loop = self._parts, self._parts.apply_loop
         if parts.member not in parts.core.voters or apply_loop.needs_snapshot or apply_loop.halt_reason:
             return False

@@ -14,7 +14,7 @@ ABOUT_DRBD = {
     "ha/drill/reconciler.py": "It compares the copies.",
     "ha/drill/trial_boot.py": "It boots from snapshots of a copy.",
     "ha/failover/commands.py": "They create, delete, promote and connect copies.",
-    "ha/failover/failed_starts.py": "The wait for the other copy after a boot is no failure.",
+    "ha/failover/failed_starts.py": "The wait for the other copy after a boot is not a failure.",
     "ha/failover/handlers.py": "It creates the secret of DRBD's connection.",
     "ha/failover/policy_commands.py": "When are copies replaced?",
     "ha/failover/queries.py": "When are copies replaced?",

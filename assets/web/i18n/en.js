@@ -2667,7 +2667,7 @@ export default {
   "field.site-restore_test": "Restore test every",
   "hint.site-restore_test": "Such as 7d, or off.",
   "site.title": "Destinations of other clusters",
-  "site.none": "This cluster is no second site.",
+  "site.none": "This cluster is not a second site.",
   "site.note": "A second site scans the destination of another cluster, tests its backups, and can bring all its VMs up. Add that destination read-only, and its recovery key, first.",
   "site.scanned": "scanned {time}",
   "site.not-scanned": "the last scan has not ended, or has failed",

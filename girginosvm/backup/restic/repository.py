@@ -73,7 +73,7 @@ class Repository:
     ) -> Summary:
         """Save a complete backup. The ``changed_ranges`` of the disks must cover all changes since ``parent``.
 
-        A parent that is gone or damaged is no error: everything is read then. Progress counts the bytes to read.
+        A parent that is gone or damaged is not an error: everything is read then. Progress counts the bytes to read.
         """
         time = datetime.now(UTC)
         with locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:

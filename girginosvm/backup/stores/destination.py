@@ -301,5 +301,5 @@ def _checked(path: str) -> str:
     """Return a path without a slash at its end. Raises ValueError if it does not lead below the destination."""
     path = path.removesuffix("/")
     if not {"", ".", ".."}.isdisjoint(path.split("/")):
-        raise ValueError(f"{path!r} is no path below a destination")
+        raise ValueError(f"{path!r} is not a path below a destination")
     return path

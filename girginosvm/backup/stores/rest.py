@@ -150,7 +150,7 @@ class RestFiles:
                 raise
 
     def _listed(self, directory: str, kind: str) -> dict[str, _Entry]:
-        """Return the entries of a list by their files on the server. Files that are no entries are left out."""
+        """Return the entries of a list by their files on the server. Files that are not entries are left out."""
         place, entries = f"{_list_of(directory)}/{kind}", {}
         for checksum, size in self._client.list(place).items():
             if checksum not in self._entries and _CHECKSUM.fullmatch(checksum) and size <= _MAX_ENTRY_BYTES:

@@ -9,7 +9,7 @@ from girginosvm.cli.errors import usage_error
 
 
 def with_since(conditions: str, since: str, prog: str) -> str:
-    """Add the earliest time of an event to a filter. Raises CliError (exit code 2) if ``since`` is no time."""
+    """Add the earliest time of an event to a filter. Raises CliError (exit code 2) if ``since`` is not a time."""
     try:
         since_s = parse_since(since, time.time())
     except ValueError as error:

@@ -1,4 +1,4 @@
-"""Asks a node for names that are no objects of the cluster, for completion: bridges, CPU models and the like."""
+"""Asks a node for names that are not objects of the cluster, for completion: bridges, CPU models and the like."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ Deletion = Literal["refused", "locked", "allowed", "unknown"]
 
 
 class DestinationSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The settings of a destination that are no secrets. Each kind uses some of them.
+    """The settings of a destination that are not secrets. Each kind uses some of them.
 
     ``host_key`` is the pinned key of an SFTP server, as type and Base64. ``shared`` is true for a directory on a
     network file system. ``connections`` is how many each node may open; 0 is no limit. ``read_only`` leaves

@@ -52,7 +52,7 @@ def parse_keys(text: str) -> tuple[str, ...]:
     compact = re.sub("[^A-Z0-9]", "", "".join(lines).upper())
     _, *candidates = compact.split(_BARE_PREFIX)
     if not candidates:
-        raise _invalid(phrase("this is no recovery key: a key begins with {prefix}", prefix=PREFIX))
+        raise _invalid(phrase("this is not a recovery key: a key begins with {prefix}", prefix=PREFIX))
     return tuple(dict.fromkeys(_checked(candidate[:_LENGTH].translate(_LOOK_ALIKES)) for candidate in candidates))
 
 

@@ -16,7 +16,7 @@ class ReplicaNode(msgspec.Struct, frozen=True):
 class ReplicaDisk(msgspec.Struct, frozen=True):
     """A replicated disk. QEMU uses ``/dev/drbd<minor>``; the data is in ``backing``, a raw file or a block device.
 
-    ``is_spare``: no guest uses it yet, or any more. Its state is no part of that of the copy.
+    ``is_spare``: no guest uses it yet, or any more. Its state is not part of that of the copy.
     """
 
     number: int

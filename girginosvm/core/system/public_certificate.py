@@ -85,7 +85,7 @@ def read_certificate(certificates: str, key: str, *, now_ms: int = 0) -> PublicC
 
 
 def server_context(chain: str, key: str) -> ssl.SSLContext:
-    """Return a TLS context with this certificate, for clients that are no nodes. Raises SSLError.
+    """Return a TLS context with this certificate, for clients that are not nodes. Raises SSLError.
 
     OpenSSL reads the key from a file. That file is in memory only, and has no name.
     """

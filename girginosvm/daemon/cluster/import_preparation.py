@@ -56,7 +56,7 @@ async def _try(context: NodeContext, cleanup: Awaitable[None]) -> None:
 
 
 async def _may_exist(context: NodeContext, disk: ImportDisk, pools: tuple[AddPool, ...]) -> bool:
-    """Whether the host has a volume, or cannot tell. Files with saved memory are no volumes of their pool."""
+    """Whether the host has a volume, or cannot tell. Files with saved memory are not volumes of their pool."""
     path = context.host_path(disk.path)
     pool = next((pool for pool in pools if pool.name == disk.pool), None)
     if pool is None or Path(path).exists():

@@ -283,8 +283,8 @@ async def import_node(
 ) -> None:
     """Propose the commands of the plan at ``path`` and delete it. Runs at each start until the file is gone.
 
-    What an interrupted run has imported is no conflict. A command that the cluster refuses, because it changed after it
-    admitted the node, does not stop the rest: such a VM keeps running as a libvirt domain that can be adopted.
+    What an interrupted run has imported is not a conflict. A command that the cluster refuses, because it changed after
+    it admitted the node, does not stop the rest: such a VM keeps running as a libvirt domain that can be adopted.
     """
     if not path.exists():
         return

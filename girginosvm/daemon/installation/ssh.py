@@ -54,7 +54,7 @@ class Target(NamedTuple):
 
 
 class Credentials:
-    """What a user signs in with. It is no struct, so that no log or error can show it."""
+    """What a user signs in with. It is not a struct, so that no log or error can show it."""
 
     def __init__(self, user: str, *, password: str = "", private_key: str = "", passphrase: str = "") -> None:
         self.user = user

@@ -48,7 +48,7 @@ class SplitClusterDetector:
         return None
 
     async def _unreachable_members(self, status: Status) -> frozenset[str]:
-        """Empty without a leader: then this is no working cluster, and ``check_if_removed`` asks the other members."""
+        """Empty without a leader: then the cluster does not work, and ``check_if_removed`` asks the other members."""
         if status.role != "leader" and status.leader not in status.connected:
             return frozenset()
         not_monitored = frozenset(status.not_monitored)

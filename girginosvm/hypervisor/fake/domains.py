@@ -250,7 +250,7 @@ class FakeDomains:
         return {mac: tuple(addresses) for mac, addresses in self._state.section("guest_addresses").get(vm, {}).items()}
 
     async def disk_sizes(self, vm: str) -> dict[str, int]:
-        """Return the size of each disk; 10 GiB for one that is no volume of ours."""
+        """Return the size of each disk; 10 GiB for one that is not a volume of ours."""
         await self._state.apply_faults("domains.disk_sizes")
         volumes = self._state.section("volumes")
         record = _require_domain(self._state.section("domains"), vm)

@@ -40,7 +40,7 @@ SHARED_RULE: Final = "ether type vmap { ip : jump all_ipv4, ip6 : jump all_ipv6,
 
 
 def rules_of(spec: InterfaceFilter) -> list[str]:
-    """Return the rules for frames from one tap. Raises HostError ``guard-invalid`` for text that is no single token."""
+    """Return the rules for frames from one tap. Raises HostError ``guard-invalid`` unless text is a single token."""
     if not _TAP.fullmatch(spec.tap) or not _MAC.fullmatch(spec.mac):
         detail = f"cannot create an anti-spoofing filter for {spec.tap!r} with MAC address {spec.mac!r}"
         raise HostError("guard-invalid", detail)

@@ -43,7 +43,7 @@ BLOCKED_UDP_PORTS: Final = _port_set(_UDP_RANGES)
 
 
 def management_rules(management: ManagementEndpoints) -> str:
-    """Return the chains of the family bridge. Raises HostError ``guard-invalid`` for text that is no single token."""
+    """Return the chains of the family bridge. Raises HostError ``guard-invalid`` unless the text is a single token."""
     invalid = [name for name in (*management.taps, *management.api_taps) if not DEVICE.fullmatch(name)]
     if invalid:
         raise HostError("guard-invalid", f"cannot block the management ports: invalid interface name {invalid[0]!r}")

@@ -137,7 +137,7 @@ def parse_segment_name(name: str) -> tuple[int, int, bytes]:
     """First index, first sequence number and salt. HostError `journal-stranger` for the name of another file."""
     match = _SEGMENT_NAME.fullmatch(name)
     if match is None:
-        raise HostError("journal-stranger", f"{name!r} lies in the journal's directory and is no segment of it")
+        raise HostError("journal-stranger", f"{name!r} lies in the journal's directory and is not a segment of it")
     index, sequence, salt = match.groups()
     return int(index), int(sequence), bytes.fromhex(salt or "")
 

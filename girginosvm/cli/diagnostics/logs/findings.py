@@ -24,7 +24,7 @@ class Finding(msgspec.Struct):
 
 
 class Source(msgspec.Struct):
-    """How far a log was read. With a ``problem``, causes may be missing; a ``note`` is no fault."""
+    """How far a log was read. With a ``problem``, causes may be missing; a ``note`` is not a fault."""
 
     name: str
     entries: int = 0

@@ -35,7 +35,7 @@ class CodeChecker:
 
     async def use(self, factor: SecondFactor, code: str, actor: Actor) -> bool:
         """Return whether the log accepts a code or recovery code. Raises Unauthenticated ``locked-out``."""
-        # Text that is no recovery code stays out of the log: it may be a password in the wrong field.
+        # Text that is not a recovery code stays out of the log: it may be a password in the wrong field.
         code_hash = recovery_codes.digest(code)
         if await self._context.read(lambda reader: service.has_recovery_code(reader, factor.user, code_hash)):
             command = UseCode(user=factor.user, factor=factor.id, recovery_hash=code_hash)

@@ -123,6 +123,6 @@ def _parse_roles(names: tuple[str, ...]) -> list[str]:
         return []
     for name in roles:
         if name not in USER_ROLES:
-            detail = phrase("{name} is no role; the roles are {roles}", name=repr(name), roles=", ".join(USER_ROLES))
+            detail = phrase("{name} is not a role; the roles are {roles}", name=repr(name), roles=", ".join(USER_ROLES))
             raise Invalid("body-invalid", detail, errors=(field_error("/require_totp", detail),))
     return roles

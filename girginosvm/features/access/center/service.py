@@ -19,7 +19,7 @@ _LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?")
 class DesiredCenter(Record, frozen=True):
     """The desired center of a node, and what the node last reported about it."""
 
-    bind: str  # IP:port; empty if the node is no center
+    bind: str  # IP:port; empty if the node is not a center
     public_url: str
     reported_bind: str
     reported_problem: str

@@ -37,7 +37,7 @@ class StoreIdentityProvider(Command, frozen=True, kw_only=True):
     id: ProviderId = ""
     revision: Revision = 0
     name: Name
-    settings: Annotated[ProviderSettings, field("What is no secret.")]
+    settings: Annotated[ProviderSettings, field("What is not secret.")]
     secret: Annotated[str, field("Client secret or bind password.", secret="seal", max_length=8192)] = ""
 
     def needs_version(self) -> int:

@@ -30,7 +30,7 @@ class GroupRole(msgspec.Struct, frozen=True):
 
 
 class ProviderSettings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Everything about a provider that is no secret. ``server`` is the issuer, or the URL of the LDAP server."""
+    """Everything about a provider that is not secret. ``server`` is the issuer, or the URL of the LDAP server."""
 
     kind: ProviderKind
     server: str = ""

@@ -46,7 +46,7 @@ def _parse_before(text: str) -> int:
     try:
         return max(1, parse_time_ms(text)) if text else 0
     except ValueError as error:
-        detail = phrase("{value} is no time; example: 2026-05-18T03:00:00Z", value=repr(text))
+        detail = phrase("{value} is not a valid time; example: 2026-05-18T03:00:00Z", value=repr(text))
         raise Invalid("body-invalid", detail, errors=(field_error("/before", detail),)) from error
 
 

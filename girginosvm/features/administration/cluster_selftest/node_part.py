@@ -79,7 +79,7 @@ class NodePart:
         return phrase("VMs run with {acceleration}", acceleration=facts.acceleration.value.upper())
 
     async def _check_selinux(self) -> Message:
-        """A denial is no failure: the policy logs some for libvirt on healthy hosts. The runner lists them."""
+        """A denial is not a failure: the policy logs some for libvirt on healthy hosts. The runner lists them."""
         try:
             found = await self._context.host.trials.denials(self.runner.started_s)
         except HostError as error:

@@ -36,7 +36,7 @@ StepKind = Literal[
 ]
 ObjectKind = Literal["vm", "network", "image", "repository"]
 NAME_PREFIX: Final = "selftest-"
-# Subjects that are no objects of users: the networks between the nodes, and the test's own VPC.
+# Subjects that are not objects of users: the networks between the nodes, and the test's own VPC.
 CLUSTER_NETWORK, REPLICATION_NETWORK, OWN_VPC = OWN_SUBJECTS = ("(cluster)", "(replication)", "(VPC)")
 _Name = Annotated[str, msgspec.Meta(max_length=300)]
 _HOSTS_SQL: Final = """SELECT id, name, os, kernel, qemu, libvirt,

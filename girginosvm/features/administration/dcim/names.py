@@ -55,7 +55,7 @@ def port_named(layout: Layout, text: str, pointer: str) -> tuple[StoredDevice, s
     """Return the device and the port of ``device:port``, both of which may contain colons. ``pointer`` is the field."""
     readings = list(_splits(text, ":"))
     if not readings:
-        detail = phrase("{text} is no end of a cable: write DEVICE:PORT, such as h1:eth0", text=repr(text))
+        detail = phrase("{text} is not the end of a cable: write DEVICE:PORT, such as h1:eth0", text=repr(text))
         raise Invalid("body-invalid", detail, errors=(field_error(pointer, detail),))
     for name, port in reversed(readings):
         if device := device_named(layout, name):

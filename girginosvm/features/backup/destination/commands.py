@@ -39,7 +39,7 @@ class StoreDestination(Command, frozen=True, kw_only=True):
 
     id: Annotated[str, field("ID of the destination to change; empty: a new one.", max_length=64)] = ""
     name: Name
-    settings: Annotated[DestinationSettings, field("What is no secret.")]
+    settings: Annotated[DestinationSettings, field("What is not secret.")]
     secrets: Annotated[dict[str, str], field("Passwords and keys.", secret="seal")] = {}
 
     def needs_version(self) -> int:

@@ -30,7 +30,7 @@ class StoredDestination(
 
     @property
     def settings(self) -> DestinationSettings:
-        """What is no secret."""
+        """What is not secret."""
         return msgspec.json.decode(self.settings_json, type=DestinationSettings)
 
     @property

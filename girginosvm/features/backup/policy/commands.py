@@ -266,7 +266,7 @@ def _stored_zone(text: str) -> str:
     try:
         return "" if parse_zone(text).name == "UTC" else text
     except ValueError:
-        detail = phrase("{value} is no time zone that this node knows, such as Europe/Istanbul", value=repr(text))
+        detail = phrase("{value} is not a time zone that this node knows, such as Europe/Istanbul", value=repr(text))
         raise _invalid("/time_zone", detail, "timedatectl list-timezones") from None
 
 
@@ -326,7 +326,7 @@ def _window_ms(text: str) -> int:
     seconds = _seconds(text)
     if not _MIN_WINDOW_S <= seconds <= _MAX_WINDOW_S:
         raise _invalid(
-            "/window", phrase("the window {value} is no duration from 1m to 7d, such as 6h", value=repr(text))
+            "/window", phrase("the window {value} is not a duration from 1m to 7d, such as 6h", value=repr(text))
         )
     return 1000 * seconds
 

@@ -60,7 +60,7 @@ def parse_zone(text: str) -> TimeZone:
         return TimeZone()
     name, _, rule = text.partition(" ")
     if not (match := _RULE.fullmatch(rule)):
-        raise ValueError(f"{rule!r} is no rule of a time zone")
+        raise ValueError(f"{rule!r} is not a rule of a time zone")
     standard, summer, first_day, first_time, last_day, last_time = match.groups()
     standard_ms = -_duration_ms(standard)  # POSIX counts to the west
     if not first_day:

@@ -58,7 +58,9 @@ def get_site(db: Database, destination: str) -> Site:
     """Return the row of a destination. Raises NotFound ``second-site-missing``."""
     if site := find_site(db, destination):
         return site
-    detail = phrase("this cluster is no second site for destination {name}", name=get_destination(db, destination).name)
+    detail = phrase(
+        "this cluster is not a second site for destination {name}", name=get_destination(db, destination).name
+    )
     raise NotFound("second-site-missing", detail, hint="girginosvm backup site list")
 
 

@@ -39,8 +39,8 @@ _Answer = dict[str, int]
     levels=(3,),
 )
 class ReportCauses(Command, frozen=True, kw_only=True):
-    """Sent by the leader. The rules are no part of the log, so a release can change them. A report is ignored if alerts
-    have changed since its sender read the database."""
+    """Sent by the leader. The rules are not part of the log, so a release can change them. A report is ignored if
+    alerts have changed since its sender read the database."""
 
     rule: Annotated[str, field("Name of the rule.", min_length=1, max_length=63)]
     settings: Annotated[RuleSettings, field("Its settings.")]

@@ -33,7 +33,7 @@ class StoreAlertChannel(Command, frozen=True, kw_only=True):
     id: Annotated[str, field("ID of the channel to change; empty: a new one.", max_length=64)] = ""
     revision: Annotated[int, field("The revision that the change is based on.", ge=0, le=2**63 - 2)] = 0
     name: Name
-    settings: Annotated[ChannelSettings, field("What is no secret.")]
+    settings: Annotated[ChannelSettings, field("What is not secret.")]
     secrets: Annotated[dict[str, str], field("URLs, passwords and keys.", secret="seal")] = {}
 
     def needs_version(self) -> int:

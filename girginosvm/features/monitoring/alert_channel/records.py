@@ -23,7 +23,7 @@ ChannelRef = Annotated[str, field("Channel, by name or ID.", resource="channel",
 
 
 class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings of a channel that are no secrets. ``origin`` and ``proxy_origin`` are scheme, host and port of URLs
+    """The settings of a channel that are not secrets. ``origin`` and ``proxy_origin`` are scheme, host and port of URLs
     whose other parts are secret."""
 
     kind: ChannelKind
@@ -44,7 +44,7 @@ class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def target(self) -> str:
-        """Where its messages go, as far as that is no secret."""
+        """Where its messages go, as far as that is not secret."""
         return ", ".join(self.to) or self.origin
 
     @property
@@ -86,7 +86,7 @@ class StoredChannel(Record, frozen=True, kw_only=True, rename={"settings_json": 
 
     @property
     def settings(self) -> ChannelSettings:
-        """What is no secret."""
+        """What is not secret."""
         return msgspec.json.decode(self.settings_json, type=ChannelSettings)
 
     @property

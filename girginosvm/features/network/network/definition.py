@@ -365,7 +365,7 @@ def _with_ipv6(command: NetworkFields, network: NetworkDefinition) -> NetworkDef
 
 
 def check_name_servers(command: NetworkFields) -> None:
-    """Raise Invalid if a DNS server is no address that the guests of the network can reach."""
+    """Raise Invalid if a DNS server is not an address that the guests of the network can reach."""
     for server in command.dns:
         if ":" in server:
             _ipv6_address("/dns", server)

@@ -63,7 +63,7 @@ def _requested_number(tx: Tx, network: Network, net: ipaddress.IPv6Network, requ
         raise Invalid("address-invalid", detail, errors=(field_error("/address6", detail),)) from error
     if address not in net or (address == net[0] and not _bits(network)):
         detail = phrase(
-            "{address} is no address for a VM in network {network}: {net}",
+            "{address} is not an address for a VM in network {network}: {net}",
             address=address,
             network=network.name,
             net=net,

@@ -44,8 +44,8 @@ SPLIT_VMDK: Final = (
     "join the files of this VMDK on your computer, and upload the result: qemu-img convert -O qcow2 DISK.vmdk new.qcow2"
 )
 _NO_IMAGE: Final = (
-    "the file is no image: neither qcow2, VMDK in one file, VHDX, VHD, VDI, OVA, ISO, nor a raw disk with a partition "
-    "table"
+    "the file is not an image: neither qcow2, VMDK in one file, VHDX, VHD, VDI, OVA, ISO, nor a raw disk with a "
+    "partition table"
 )
 _REASONS: Final = {
     **{
@@ -60,11 +60,11 @@ _REASONS: Final = {
     **dict.fromkeys(
         (*COMPRESSIONS, "tar"), "the file is packed several times; unpack it, and upload the disk that is in it"
     ),
-    "vmdk-descriptor": f"the file is no image, only the descriptor of a VMDK in several files; {SPLIT_VMDK}",
+    "vmdk-descriptor": f"the file is not an image, only the descriptor of a VMDK in several files; {SPLIT_VMDK}",
     "vmdk-delta": HAS_PARENT,
     "vma": "the file is a backup of Proxmox; unpack it with: vma extract FILE DIRECTORY, and upload its disk",
     "luks": "the image is encrypted; upload a copy without encryption",
-    "ovf": "the file is no image, only the description of a VM (OVF); upload the disk that it names, or the OVA",
+    "ovf": "the file is not an image, only the description of a VM (OVF); upload the disk that it names, or the OVA",
 }
 
 

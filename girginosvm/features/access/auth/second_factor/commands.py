@@ -59,7 +59,7 @@ class BeginSecondFactor(Command, frozen=True, kw_only=True):
     levels=(3,),
 )
 class UseCode(Command, frozen=True, kw_only=True):
-    """Answers whether the code is accepted. A wrong code is no refusal, which would undo its count."""
+    """Answers whether the code is accepted. A wrong code is not a refusal, which would undo its count."""
 
     user: UserId
     factor: FactorId

@@ -58,7 +58,7 @@ async def get(url: str, ca_cert: str, *, authorization: str = "") -> dict[str, A
 def require_https(url: str) -> None:
     """Raise SendError unless the text is an https URL."""
     if not (url.isascii() and url.isprintable() and host_of(url) and urlsplit(url).scheme == "https"):
-        raise SendError(phrase("the provider names {url}, which is no https URL", url=repr(url[:200])))
+        raise SendError(phrase("the provider names {url}, which is not an https URL", url=repr(url[:200])))
 
 
 def _send(

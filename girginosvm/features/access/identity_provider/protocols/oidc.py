@@ -181,7 +181,7 @@ async def discover(settings: ProviderSettings) -> Metadata:
     try:
         metadata = msgspec.convert(answer.body, Metadata)
     except msgspec.ValidationError:
-        raise SendError(_with_advice(phrase("{url} is no discovery document of OpenID Connect", url=url))) from None
+        raise SendError(_with_advice(phrase("{url} is not a discovery document of OpenID Connect", url=url))) from None
     if "{tenantid}" in metadata.issuer:
         raise SendError(phrase("this address is for all tenants of Entra ID; put the ID of your tenant into it"))
     if metadata.issuer.rstrip("/") != settings.server.rstrip("/"):

@@ -210,7 +210,7 @@ def test_archive_of_level_3_gives_its_settings_to_the_vm():
 
 def test_batch_leaves_out_the_backups_from_after_a_time(engine, site):
     scan(engine, site.policies.destination, later_backup(site, after_ms=3_600_000))
-    with pytest.raises(Problem, match="is no time"):
+    with pytest.raises(Problem, match="is not a valid time"):
         engine.run(RestoreVms(before="yesterday"), node=FIRST)
     engine.run(RestoreVms(before="2027-01-15T08:30:00Z"), node=FIRST)
     assert restored_backups(engine) == [site.backup]

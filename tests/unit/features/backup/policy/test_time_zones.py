@@ -68,7 +68,7 @@ def test_days_can_be_given_by_their_number(rule: str, time: str, hours: int):
 
 @pytest.mark.parametrize("text", ["Mars/Base", "Europe", "../../etc/passwd", "localtime", "zone.tab", "X UTC0", " "])
 def test_text_that_is_no_zone_is_refused(cluster: PolicyCluster, text: str):
-    with pytest.raises(Invalid, match="is no time zone"):
+    with pytest.raises(Invalid, match="is not a time zone"):
         cluster.set(all_vms=True, time_zone=look_up(text))
 
 

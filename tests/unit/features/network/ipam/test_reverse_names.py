@@ -107,7 +107,7 @@ def test_records_are_those_of_the_named_zone(engine, vm, cidr, name, owners):
     ],
 )
 def test_zone_that_can_have_no_record_of_the_network_is_refused(engine, cidr, name):
-    with pytest.raises(Problem, match="is no reverse zone of"):
+    with pytest.raises(Problem, match="is not a reverse zone of"):
         ShowReverseZone(cidr=cidr, zone=name).fetch(engine.reader)
 
 

@@ -1,4 +1,7 @@
-"""The job of a backup or restore in a process of its own, as in a worker, so that its usage can be measured."""
+"""The job of a backup or restore in a process of its own, as in a worker, so that its usage can be measured.
+
+Like a worker, it imports no modules of other jobs.
+"""
 
 from __future__ import annotations
 
@@ -10,14 +13,11 @@ from collections.abc import Iterator
 
 import msgspec
 
-from girginosvm.core.backup.copy_jobs import CopyBackup
 from girginosvm.core.backup.destinations import DestinationSpec, RepositorySpec
 from girginosvm.core.backup.disks import DiskSource
 from girginosvm.core.backup.exports import ExportedDisk, NbdExport
-from girginosvm.core.backup.restores import RestoreDisks, TargetDisk
 from girginosvm.core.backup.vm_jobs import WriteBackup
-from girginosvm.daemon.worker.jobs import copies, vm_backups
-from girginosvm.daemon.worker.jobs import restore as restore_job
+from girginosvm.daemon.worker.jobs import vm_backups
 from girginosvm.hypervisor.backup.reader import open_disk
 
 DISK = "disk0.raw"
@@ -46,6 +46,9 @@ def back_up_export(repository: RepositorySpec, _size_bytes: int, parent: str, ex
 
 
 def restore(repository: RepositorySpec, size_bytes: int, snapshot: str, path: str, disk_format: str) -> None:
+    from girginosvm.core.backup.restores import RestoreDisks, TargetDisk
+    from girginosvm.daemon.worker.jobs import restore as restore_job
+
     disk = TargetDisk(name=DISK, path=path, format=disk_format, size_bytes=size_bytes)
     job = RestoreDisks(repository=repository, snapshot=snapshot, disks=(disk,), files=())
     restore_job.restore_disks(job, lambda *_: None)
@@ -53,6 +56,9 @@ def restore(repository: RepositorySpec, size_bytes: int, snapshot: str, path: st
 
 def copy(repository: RepositorySpec, size_bytes: int, snapshot: str, directory: str) -> None:
     """Print the ID of the snapshot in the second directory."""
+    from girginosvm.core.backup.copy_jobs import CopyBackup
+    from girginosvm.daemon.worker.jobs import copies
+
     second = DestinationSpec(id="", name="second", kind="local", path=directory)
     target = RepositorySpec(second, repository.path, repository.password)
     print(copies.copy_backup(CopyBackup(source=repository, target=target, snapshot=snapshot), lambda *_: None).snapshot)

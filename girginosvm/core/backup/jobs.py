@@ -14,7 +14,6 @@ and then blocks until it is cancelled.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any, ClassVar, Final, Generic, NamedTuple, TypeVar, get_args, get_origin
@@ -74,6 +73,8 @@ class Workers:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
+        import asyncio  # a worker imports this module too, and starts sooner without it
+
         self._slots = asyncio.Semaphore(MAX_LONG_JOBS)
         # Restores have places of their own: a user waits for them, and backups may keep theirs for hours.
         self.restore_slots = asyncio.Semaphore(MAX_LONG_JOBS)

@@ -37,7 +37,8 @@ from girginosvm.hypervisor.qemu_monitor import block_nodes, has_backup_job, job_
 
 _CHANGES: Final = "girginosvm-changes"  # the copy of a bitmap that is exported
 _ABORT_TIMEOUT_S: Final = 60
-_POLL_S: Final = 0.05
+_FIRST_POLL_S: Final = 0.005
+_LONGEST_POLL_S: Final = 0.1
 _WORKING: Final = ("running", "paused")  # QEMU pauses its jobs briefly, and they protect the data meanwhile
 
 
@@ -142,7 +143,7 @@ def abort_job(domain: Any, directory: Path) -> None:
     """End the job whose socket is in ``directory``, and wait for that. One of another program stays.
 
     This also waits while libvirt is still beginning a job for a process that was killed."""
-    deadline_s = time.monotonic() + _ABORT_TIMEOUT_S
+    deadline_s, pause_s = time.monotonic() + _ABORT_TIMEOUT_S, _FIRST_POLL_S
     while has_backup_job(domain):
         if (socket := job_socket(domain)) is not None:
             if socket.parent != directory:
@@ -152,7 +153,8 @@ def abort_job(domain: Any, directory: Path) -> None:
         if time.monotonic() > deadline_s:
             detail = f"libvirt has not ended the backup job of {domain.name()} within {_ABORT_TIMEOUT_S} s"
             raise HostError("libvirt-timeout", detail)
-        time.sleep(_POLL_S)
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, _LONGEST_POLL_S)
 
 
 def remove_bitmaps(domain: Any, destination: str, is_obsolete: Callable[[str], bool]) -> None:

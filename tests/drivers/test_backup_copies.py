@@ -9,7 +9,8 @@ import pytest
 from girginosvm.backup.restic import program
 from girginosvm.backup.stores import open_destination
 from girginosvm.core.errors import HostError
-from tests.support.backup_servers import run_server
+from tests.drivers.test_append_only_destinations import policy_with
+from tests.support.backup_servers import MinIo, run_server
 from tests.support.repositories import PASSWORD, WatchedStore, directory_store, open_repository, restic
 
 pytestmark = pytest.mark.host
@@ -36,6 +37,9 @@ def test_copies_stay_complete_when_either_repository_is_pruned(tmp_path):
 def test_copy_between_servers_continues_after_the_second_one_was_away(tmp_path, kinds):
     data = random.Random(2).randbytes(40 << 20)
     with run_server(kinds[0]) as first, run_server(kinds[1]) as second, open_destination(first.spec()) as from_place:
+        for server in (first, second):
+            if isinstance(server, MinIo):
+                server.allow(policy_with())
         source = open_repository(from_place.repository("repository"))
         snapshot = source.write_snapshot({}, {"disk": data}).snapshot_id
 
@@ -47,7 +51,7 @@ def test_copy_between_servers_continues_after_the_second_one_was_away(tmp_path, 
             open_repository(WatchedStore(to_place.repository("repository"), stop_server)).copy_snapshot(
                 source, snapshot
             )
-        assert failure.value.code == "destination-unreachable"
+        assert failure.value.code == "destination-failed"
         second.start()
         with open_destination(second.spec()) as to_place:
             target = open_repository(to_place.repository("repository"))

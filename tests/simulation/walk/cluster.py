@@ -24,7 +24,7 @@ from girginosvm.features.registry import REGISTRY
 from tests.simulation.walk import imports
 from tests.simulation.walk.loop import Process
 from tests.simulation.walk.node import Node
-from tests.support.feature_engine import FACTS, Engine
+from tests.support.feature_engine import FACTS, START_MS, Engine
 
 _LEADER = Actor(kind="node", id="node:witness", name="witness", role=Role.ADMIN)
 
@@ -136,7 +136,7 @@ class Cluster:
         return executor
 
     async def _append(self, node, data):
-        self.engine.ahead_ms = max(0, self._world.monotonic_ms() - len(self.engine.log))
+        self.engine.ahead_ms = max(0, self._world.wall_ms() - START_MS - len(self.engine.log))
         return self.engine.append(data, node)
 
     def _notify(self, tables, vms):

@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import ImageFacts
+from girginosvm.core.host.vm_types import Counters
 from girginosvm.core.parsing.units import GIB
 from girginosvm.hypervisor.backup.reader import open_disk
 from girginosvm.hypervisor.fake import replicas as fake_replicas
@@ -55,6 +56,26 @@ class Domains(FakeDomains):
 
     def _emit(self, vm, what):
         self.on_event(vm)
+
+
+class Usage:
+    """Only the bytes that a test lets pass are counted. The counters of a guest end when a reading misses it."""
+
+    def __init__(self, host):
+        self._host, self._bytes = host, {}
+
+    def transfer(self, vm, received, sent):
+        """Let bytes pass the first interface of a guest."""
+        before = self._bytes.get(vm, (0, 0))
+        self._bytes[vm] = (before[0] + received, before[1] + sent)
+
+    async def read(self):
+        self._bytes = {vm: self._bytes.get(vm, (0, 0)) for vm in self._host.running_vms()}
+        idle = dict.fromkeys((field.name for field in msgspec.structs.fields(Counters) if field.required), 0)
+        return {
+            vm: Counters(**idle, interfaces=tuple((nic.tap, *counted) for nic in self._host.guest(vm).nics[:1]))
+            for vm, counted in self._bytes.items()
+        }
 
 
 class Volumes(FakeVolumes):

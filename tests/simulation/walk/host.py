@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.pool_paths import path_on_host
 from girginosvm.core.settings import Settings
+from girginosvm.features.tenants.availability.reconciler import NOTE
 from girginosvm.hypervisor.fake.devices import FakeBridges
 from girginosvm.hypervisor.fake.disk_exports import FakeDiskExports
 from girginosvm.hypervisor.fake.facts import FakeFacts
@@ -47,7 +48,7 @@ class Host:
         self.disk_exports = FakeDiskExports(state, self.domains, self.replicas)
         self.overlays = FakeOverlays(state)
         self.warm_standbys = FakeWarmStandbys(state, self.domains)
-        self.trials = drivers.Trials(self)
+        self.trials, self.usage = drivers.Trials(self), drivers.Usage(self)
         self.lease_files, self.frame_filter = LeaseFiles(self.settings.path("leases")), FakeFrameFilter(state, world)
         self.open_for_agent()
 
@@ -115,3 +116,4 @@ class Host:
                 copy.up = False
         forget_network(self.state)
         shutil.rmtree(self.settings.path("leases"), ignore_errors=True)
+        self.settings.runtime_path(NOTE).unlink(missing_ok=True)

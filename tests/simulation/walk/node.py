@@ -144,7 +144,8 @@ class Node:
         reporter.start(self.cluster.engine.reader.applied_index)
         context = self.context = self.create_context(reporter.report)
         self.host.domains.on_event = controllers.notify_domain
+        left_out = set(_LEFT_OUT).difference(self._world.further_reconcilers)
         async with asyncio.TaskGroup() as group:
             for without_quorum in (True, False):
                 reconcilers = feature_reconcilers(REGISTRY, context, without_quorum=without_quorum)
-                controllers.start(group, [each for each in reconcilers if each.name not in _LEFT_OUT])
+                controllers.start(group, [each for each in reconcilers if each.name not in left_out])

@@ -28,6 +28,8 @@ class World:
     def __init__(self, directory, seed):
         self.root = f"/proc/self/root{directory}"  # of all hosts; a pool below /dev would be a volume group
         self.seed = seed
+        self.skipped_ms = 0  # by which the clocks on the wall and of the log are ahead; no timer notices that
+        self.further_reconcilers = ()  # the names of those that run although ``node.py`` leaves them out
         self.timing, self._bytes = Random(f"timing {seed}"), Random(f"bytes {seed}")
         self.blocked, self.resyncs_stall = [], False  # see ``incidents``
         self.links = defaultdict(self._new_link)
@@ -51,7 +53,7 @@ class World:
         return int(self.now_s * 1000)
 
     def wall_ms(self):
-        return START_MS + self.monotonic_ms()
+        return START_MS + self.skipped_ms + self.monotonic_ms()
 
     def random_bytes(self, count):
         return self._bytes.randbytes(count)

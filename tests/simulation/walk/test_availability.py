@@ -52,11 +52,12 @@ def test_vm_is_unknown_to_a_restored_center_until_its_host_is_back():
     async def sequence(run):
         backup, hosts = back_up(run), lose_cluster(run)
         await run.do("wait", seconds=600)
+        restored_s = run.world.now_s
         await bring_back(run, backup, hosts, "h2", "h1")
         await confirm(run)
         statement = await statement_later(run)
         (lost,) = statement.interruptions
         assert (lost.cause, lost.reason, lost.duration_s > 600) == ("unknown", "restore", True)
-        assert 0 < statement.up_s < 100
+        assert 0 < statement.up_s <= run.world.now_s - restored_s
 
     run_sequence(sequence)

@@ -23,13 +23,13 @@ function vmTable({ vms }) {
 function interruptionTable(statement, withNames) {
   const [shown, more] = newestInterruptions(statement);
   if (!shown.length) return h("p", { class: "muted pad" }, t("availability.no-interruption"));
-  const titles = ["since", "until", "length", "cause", "node"].map((name) => t(`availability.col.${name}`));
+  const titles = ["cause", "length", "since", "until", "node"].map((name) => t(`availability.col.${name}`));
   const cells = (each) => [
     ...(withNames ? [each.name] : []),
+    [causeName(each), h("span", { class: "muted" }, ` · ${reasonText(each)}`)],
+    lengthText(each.duration_s),
     dateTime(each.since),
     dateTime(each.until),
-    lengthText(each.duration_s),
-    [causeName(each), h("span", { class: "muted" }, ` · ${reasonText(each)}`)],
     each.node,
   ];
   const table = figures(t("availability.interruptions"), withNames ? [t("usage.object"), ...titles] : titles, shown.map(cells));

@@ -26,8 +26,11 @@ def record_changes(tx: Tx, command: Command) -> None:
         if vm.vm in before or not vm.is_deleting:
             _follow(tx, vm, before.get(vm.vm))
     for old in (before[vm] for vm in gone):
-        is_awaited = old.vm in awaited and old.reason not in (NEW, DELETING)
-        _succeed(tx, old, replace(old, node="", reason="restore", is_starting=False) if is_awaited else None)
+        if old.vm in awaited and old.reason not in (NEW, DELETING):
+            _succeed(tx, old, replace(old, node="", reason="restore", is_starting=False))
+        else:  # only the statements of customers show a deleted VM
+            _succeed(tx, old, None)
+            tx.execute("DELETE FROM availability_interval WHERE vm = ? AND +customer = ''", (old.vm,))
 
 
 def _follow(tx: Tx, vm: VmFacts, old: Interval | None) -> None:

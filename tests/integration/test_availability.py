@@ -45,6 +45,3 @@ def test_power_failure_of_a_single_node_is_a_failure_from_its_last_sign_of_life(
             assert json.loads(girginosvm(booted, "vm", "availability", "web", "-f", "json"))["available_percent"] < 100
             assert "host-failed" in girginosvm(booted, "vm", "availability", "web")
             assert booted.call("GET", "/v1/vms/web/availability?month=2026-13")["code"] == "query-invalid"
-            print(girginosvm(booted, "vm", "availability", "web"))
-            for c in (("vm", "availability", "web"), ("customer", "availability", "acme"), ("vm", "availability", "web", "--month", "13")):
-                print(subprocess.run(["script", "-qc", " ".join([sys.executable, "-m", "girginosvm", "--root", str(node.root), *c]), "/dev/null"], capture_output=True, text=True, stdin=subprocess.DEVNULL).stdout)

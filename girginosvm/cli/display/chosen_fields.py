@@ -52,7 +52,7 @@ NESTED_FIELDS: Final[dict[tuple[str, str], tuple[str, ...]]] = {
     ("vm show", "nics"): ("number", "network", "address", "address6", "secondary_addresses", "mac", "bridge"),
     ("vm availability", "interruptions"): ("since", "until", "duration_s", "cause", "reason", "node"),
     ("customer availability", "vms"): ("name", "available_percent", "maintenance_s", "failure_s", "unknown_s"),
-    ("customer availability", "interruptions"): ("name", "since", "until", "duration_s", "cause", "reason", "node"),
+    ("customer availability", "interruptions"): ("name", "since", "until", "duration_s", "cause"),
     ("vm show", "operations"): ("kind", "state", "created_at", "actor", "problem", "id"),
 }
 _MAX_OPERATIONS: Final = 5

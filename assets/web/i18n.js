@@ -225,3 +225,9 @@ export function duration(seconds) {
   if (total < 3600) return t("unit.min-s", { min: Math.floor(total / 60), s: total % 60 });
   return t("unit.h-min", { h: number(Math.floor(total / 3600)), min: Math.floor((total % 3600) / 60) });
 }
+
+const PERIOD_UNITS = { d: "unit.d", h: "unit.h", m: "unit.min", s: "unit.s" };
+
+/** A time in the form of the API, such as "1d12h", with the units of the language. */
+export const period = (text) =>
+  text.replace(/(\d+)([dhms])/g, (_, n, unit) => `${t(PERIOD_UNITS[unit], { n: number(Number(n)) })} `).trim();

@@ -138,7 +138,7 @@ const LISTS_BY_TABLE = {
   deleted_backup: [],
   deletion_rules: [],
   second_site: [],
-  scan_result: ["restored"],
+  scan_result: ["restored", "backupStatus"],
   restore_test_status: [],
   vm_export: [],
   cluster_restore: ["restored", "restoreState"],

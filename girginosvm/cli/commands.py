@@ -325,8 +325,9 @@ def translate_error(command: CliCommand, error: CliError, commands: Sequence[Cli
         for pointer, _ in error.field_errors
     }
     if error.code in ("body-invalid", "query-invalid") and error.field_errors:
+        named = [(_option_name(command, fields[pointer], pointer), detail) for pointer, detail in error.field_errors]
         details = [
-            f"{_option_name(command, fields[pointer], pointer)}: {detail}" for pointer, detail in error.field_errors
+            text if name[:2] == "--" and text.startswith(f"{name} ") else f"{name}: {text}" for name, text in named
         ]
         error.detail, error.field_errors = "; ".join(details), ()
         if error.hint == f"girginosvm explain {error.code}":  # the server has sent none

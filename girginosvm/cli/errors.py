@@ -59,6 +59,9 @@ _HINTS: Final = {
 _HINTS_BY_CODE: Final = {
     "no-fresh-read": "to see which nodes are reachable: girginosvm quorum; then retry",
     "destination-failed": "girginosvm explain destination-failed",
+    "destination-full": "girginosvm explain destination-full",
+    "backup-damaged": "girginosvm explain backup-damaged",
+    "repository-key-wrong": "add the key that the backups were made with: girginosvm backup key add --key-file FILE",
     "code-required": "add --code with the code that your app shows now",
     "code-wrong": "repeat the command with --code and the next code of your app",
 }

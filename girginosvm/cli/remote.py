@@ -121,6 +121,9 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     if command["name"] == "alert rule set":
         with contextlib.suppress(CliError):
             value |= _rule_settings(client, value["rule"])
+    if command["name"] == "backup policy set":
+        with contextlib.suppress(CliError):
+            value = _with_policy_settings(client, value)
     is_plain_table = invocation.is_table and not console.stdout_is_tty
     print_answer(_with_given_names(value, invocation) if is_plain_table else value, invocation, client, console)
     print_disk_hint(invocation, console)
@@ -183,6 +186,15 @@ def _rule_settings(client: Client, name: str) -> dict[str, Any]:
     """Return the settings of an alert rule. The answer to a change lacks them: the log does not know the defaults."""
     rules = client.get("/v1/alert-rules").value["items"]
     return {key: rule[key] for rule in rules if rule["name"] == name for key in ("enabled", "severity", "delay")}
+
+
+def _with_policy_settings(client: Client, answer: dict[str, Any]) -> dict[str, Any]:
+    """Add the settings of a backup policy that the answer to a change lacks, with the whole retention in one place."""
+    policy = client.get(f"/v1/backup-policies/{answer['name']}").value
+    kept = ("last", "hourly", "daily", "weekly", "monthly", "yearly", "within")
+    names = [*(f"keep_{name}" for name in kept), "time_zone", "verify", "copy_to", "copy_keep"]
+    settings = {name: policy[name] for name in names if name in policy}
+    return {name: value for name, value in answer.items() if name not in settings} | settings
 
 
 def _install_node(invocation: Invocation, client: Client, console: Console) -> int:

@@ -40,7 +40,7 @@ def _preview(invocation: Invocation, client: Client) -> dict[str, Any]:
 def _ask(invocation: Invocation, client: Client, console: Console) -> None:
     preview = _preview(invocation, client)
     if refused := preview.pop("refused"):
-        if "rehearsal" in refused:
+        if "rehearsal" in refused.partition("; ")[0]:  # the hint follows the reason
             raise CliError("Unsafe", "backup-other-line", refused)
         raise CliError("Unsafe", "cluster-running", refused)
     if not confirmation.can_ask(console):
@@ -87,9 +87,12 @@ def restore_all(invocation: Invocation, client: Client, console: Console, send: 
         console.print_result(results, invocation)
     for result in results["items"] if invocation.is_table else ():
         outcome = f"failed: {result['problem']['detail']}" if result["problem"] else f"restored on {result['node']}"
-        console.print_line("\n  ".join((f"{result['name']}: {outcome}", *result["remarks"])))
+        console.print_line(f"{result['name']}: {outcome}")
+        hint = (result["problem"] or {}).get("hint")
+        for remark in (*result["remarks"], *([f"hint: {hint}"] if hint else [])):
+            console.print_line(f"  {remark}")
     if failure:
-        failure.hint = "correct the causes, and repeat the command; it leaves the restored VMs alone"
+        failure.hint = "follow the advice for each VM that has failed, then repeat the command; restored VMs stay"
         raise failure
     return 0
 
@@ -108,8 +111,6 @@ def _ask_for_all(invocation: Invocation, client: Client, console: Console) -> No
         detail = f"{invocation.command['name']} needs confirmation, but stdin is not a terminal"
         raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
     items = _preview_all(invocation, client)["items"]
-    if not items:
-        return  # the node says so
     for item in items:
         outcome = f"will be refused: {item['problem']}" if item["problem"] else f"backup of {item['backup_at']}"
         console.stderr.write(f"{item['project']}/{item['name']}: {outcome}\n")

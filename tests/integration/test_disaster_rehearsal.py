@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from pathlib import Path
 from typing import Any
@@ -73,14 +74,23 @@ def test_rehearsal_changes_nothing_at_the_destination_and_can_be_repeated(
     add_destination(host, share)
     before = files_in(share)
 
+    archive = download(host, listed(host, "?destination=nas")[0]["name"])["path"]
+    forgotten = host.call("POST", "/v1/backups/restore", {"file": archive, "key": key, "confirm": True})
+    assert (forgotten["code"], "--rehearsal" in forgotten["hint"]) == ("cluster-running", True)
+    misplaced = {"file": str(back_up(original)), "confirm": True, "rehearsal": True}
+    assert "--replace-cluster" not in original.call("POST", "/v1/backups/restore", misplaced)["hint"]
     restore_center(host, key, rehearsal=True)
     assert "web: restored on rehearsal" in restore_all(host)
+    for words in (("set", "nas", "--no-read-only"), ("create", "more", "--kind", "local", "--path", f"{share}/more")):
+        assert "(cluster-rehearsal)" in run_cli(host, "backup", "destination", *words).stderr
+    assert not (share / "more").exists()
     host.call("POST", "/v1/cluster/restored", {"confirm": True})
     assert host.call("POST", "/v1/backups", {"destination": "nas"})["code"] == "destination-restricted"
     host.call("POST", f"{POLICY}/run", {})
     host.call("DELETE", f"/v1/vm-backups/{newest_backup(host)}", {})
     assert "is a rehearsal" in host.call("POST", "/v1/alert-channels/hook/test", {})["detail"]
-    assert "is a rehearsal of a recovery" in run_cli(host, "doctor").stdout
+    diagnosis = run_cli(host, "doctor").stdout
+    assert ("is a rehearsal of a recovery" in diagnosis, "credentials" in diagnosis) == (True, False)
 
     own = {"file": str(back_up(host)), "key": key, "confirm": True}
     assert host.call("POST", "/v1/backups/restore", own)["detail"] == "a rehearsal has written this archive"
@@ -134,11 +144,25 @@ def test_archive_that_the_destination_has_lost_leaves_the_list(start_node: Start
     assert len(node.call("GET", "/v1/events?filter=kind=backup.missing")["items"]) == 1
 
 
+def test_command_line_shows_the_whole_policy_and_the_way_back_from_a_deletion(
+    start_node: StartNode, tmp_path: Path
+) -> None:
+    node = start_original(start_node, tmp_path / "nas")
+    shown = run_cli(node, "backup", "policy", "set", "nightly", "--keep-hourly", "24", "--time-zone", "Etc/GMT-3")
+    assert re.search(r"keep.hourly\W+24\n.*Etc/GMT-3", shown.stdout, re.DOTALL | re.IGNORECASE), shown.stdout
+    node.call("POST", "/v1/backup-deletion", {"keep": "7d"})
+    backup = newest_backup(node)
+    wrong = run_cli(node, "vm", "backup", "restore", backup, "--disk", "0").stderr
+    assert ("--disk needs --replace" in wrong, "--disk: " in wrong) == (True, False)
+    assert run_cli(node, "vm", "backup", "delete", backup, "--yes").returncode == 0
+    assert f"backup undelete {backup}" in run_cli(node, "vm", "backup", "restore", backup[:-2]).stderr
+    assert "girginosvm backup undelete" in run_cli(node, "vm", "backup", "undelete", backup).stderr
+
+
 def test_second_site_tests_the_copies_and_takes_the_vms_over(start_node: StartNode, tmp_path: Path) -> None:
     share = tmp_path / "nas"
     original, second = start_original(start_node, share), start_node("second").ready()
     before = files_in(share)
-    second.call("POST", "/v1/backup-keys", {"recovery_key": recovery_key(original)})
     for words in (
         ("backup", "destination", "create", "first", "--kind", "local", "--path", str(share), "--read-only"),
         ("net", "add", "spare", "--bridge", "br-spare"),
@@ -146,6 +170,11 @@ def test_second_site_tests_the_copies_and_takes_the_vms_over(start_node: StartNo
     ):
         result = run_cli(second, *words)
         assert result.returncode == 0, result.stderr
+    second.wait_for("/v1/backup-sites", lambda sites: "has failed" in sites["items"][0]["problem"])
+    assert "backup key add" in run_cli(second, "backup", "site", "status").stderr
+    assert "hint: add the key" in run_cli(second, "backup", "scan", "first").stderr
+    assert "backup site status first" in run_cli(second, "doctor").stdout
+    second.call("POST", "/v1/backup-keys", {"recovery_key": recovery_key(original)})
     second.wait_for("/v1/backup-site-vms", lambda vms: [vm["restore_test"] for vm in vms["items"]] == ["passed"])
     (copy,) = json.loads(run_cli(second, "backup", "site", "status", "--json").stdout)
     assert (copy["name"], copy["state"], copy["backup"]) == ("web", "ready", newest_backup(original))

@@ -288,7 +288,7 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     changes = {"window": "2h", "keep_deleted": "90d", "time_zone": "Europe/Istanbul", "keep_within": "2d"}
     submit(page, tags="gold", **changes)
     assert node.call("GET", "/v1/backup-policies/nightly") == created | changes | {"tags": ["gold"]}
-    expect(line).to_contain_text("deleted VMs: kept for 90d")
+    expect(line).to_contain_text("deleted VMs: kept for 90 d")
 
     press(line, "Run now…")
     submit(page)
@@ -402,7 +402,7 @@ def test_second_site_is_set_up_and_takes_the_vms_over(chromium: Browser, node: B
         )
         choose(page.locator(".entry-line").first, "Edit…")
         submit(page, max_age="8h")
-        expect(page.locator(".entry-line").first).to_contain_text("copies of up to 8h")
+        expect(page.locator(".entry-line").first).to_contain_text("copies may be up to 8 h old")
         violations = []
         for look in LOOKS:
             other = open_panel("#/backups/site", look=look)
@@ -435,7 +435,7 @@ def test_backups_are_copied_and_a_deleted_one_is_brought_back(open_panel: Any, n
     press(page, "Edit…")
     page.get_by_label("Keep deleted backups for").fill("14d")
     submit(page)
-    expect(page.locator(".entry-line").first).to_contain_text("can be brought back for 14d")
+    expect(page.locator(".entry-line").first).to_contain_text("can be brought back for 14 d")
     node.finish("DELETE", f"/v1/vm-backups/{backup}")
     press(page.locator(".entry-line", has_text="copied"), "Bring back…")
     submit(page)

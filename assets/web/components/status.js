@@ -63,6 +63,7 @@ const STATUS_KINDS = {
   damaged: "fault",
   deleting: "work",
   overdue: "fault",
+  unreachable: "fault",
   "no-policy": "attn",
   "own-disk": "attn",
   "not-wanted": "stop",

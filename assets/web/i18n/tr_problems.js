@@ -577,6 +577,7 @@ export default {
   "title.archive-failed": "Düğüm, merkezin arşivini yazamıyor ya da okuyamıyor",
   "title.backup-ambiguous": "Merkezin bu yedeği birden çok yerde var",
   "title.backup-missing": "Merkezin yedeği bulunamadı",
+  "title.cluster-rehearsal": "Bu işlem bir provada yapılamaz",
   "title.cluster-running": "Küme hâlâ çalışıyor",
   "title.second-site-missing": "Küme bu hedefin ikinci lokasyonu değil",
   "title.backup-other-line": "Yedek bir provaya ait olabilir",

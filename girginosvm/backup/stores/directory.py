@@ -162,6 +162,10 @@ class DirectoryFiles:
         try:
             (self._root / MARKER_NAME).stat()
         except FileNotFoundError:
+            if any(self._root.glob("*_vm_*")) or any(self._root.glob("*/*_vm_*")):
+                reason = phrase("{path} has the files of a REST server, which have another layout", path=self._root)
+                hint = phrase("serve them with a REST server, and add that with --kind rest --read-only")
+                raise TransferError(reason, is_permanent=True, hint=hint) from None
             raise TransferError(
                 phrase("the file {path} is missing; is the share mounted?", path=self._root / MARKER_NAME)
             ) from None

@@ -17,6 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 _CONNECT_TIMEOUT_S: Final = 15
 _TIMEOUT_S: Final = 120
 _UNKNOWN_ISSUER: Final = (18, 19, 20, 21)  # OpenSSL's codes for a certificate that no trusted CA has signed
+_NOT_TLS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # what its versions make of an answer in plain text
 
 
 class WebClient:
@@ -48,6 +49,10 @@ class WebClient:
             hint = phrase("name the certificate of its CA with --ca-cert") if is_unknown else ""
             raise TransferError(f"{self.host}: {error.verify_message}", is_permanent=True, hint=hint) from error
         except OSError as error:
+            if isinstance(error, ssl.SSLError) and error.reason in _NOT_TLS:
+                hint = phrase("check the port; a server without TLS needs an endpoint with http://, and --insecure")
+                reason = phrase("{host} does not answer with TLS", host=self.host)
+                raise TransferError(reason, is_permanent=True, hint=hint) from error
             raise TransferError(f"{self.host}: {error.strerror or error}") from error
         except http.client.HTTPException as error:  # its text could be anything that the server has sent
             raise TransferError(f"{self.host}: {type(error).__name__}") from error

@@ -15,6 +15,10 @@ def result_warnings(command: str, result: Any) -> list[str]:
             "Warning: this node has no leader, so this list is outdated. Without a quorum no alert starts or ends. "
             "To see why: girginosvm quorum"
         ]
+    if command == "backup site status":
+        return [f"Warning: {warning}" for warning in result.get("warnings", ())]
+    if command == "backup site list":
+        return [f"Warning: {site['problem']}" for site in result.get("items", ()) if site.get("problem")]
     return []
 
 
@@ -138,7 +142,7 @@ def _restore_notes(result: dict[str, Any]) -> list[str]:
     other = "Another line has newer backups of some VMs, perhaps a rehearsal: girginosvm explain backup-other-line"
     return [
         *([other] if any(vm.get("other_line") for vm in result.get("missing", ())) else []),
-        *([join] if result["absent_nodes"] else []),
+        *([join] if result["absent_nodes"] and not result.get("rehearsal") else []),
         *([scan] if result["vms_missing"] else []),
         "Schedules and backup policies are paused. Check the lists, then: girginosvm cluster restored --confirm",
     ]

@@ -232,7 +232,7 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup policy run": "The backup policy {name} has begun. To follow it: girginosvm backup policy show {name}",
     "backup policy set": "The backup policy {name} was stored.[ It runs next at {next_at}.]",
     "backup report set": "The report on backups was set for channel {name}.[ The next one is sent at {next_at}.]",
-    "backup rm": "The backup {name} was deleted.",
+    "backup rm": "The backup {name} was deleted. To see whether it can be brought back: girginosvm backup deleted list",
     "backup run": "The center was backed up as {name}.",
     "backup scan": {
         "removed=0": "The destination {destination} was scanned. Backups added: {added}, marked as damaged: {marked}.",
@@ -246,7 +246,8 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "vm backup cancel": "The backup of {vm} is being cancelled.",
     "vm backup protect": {"off": "The backup is no longer protected.", "": "The backup is protected from deletion."},
     "vm backup restore": "{vm} was restored[ and {status}].",
-    "vm backup rm": "The backup was deleted.",
+    "vm backup rm": "The backup was deleted. While `backup deleted list` has it, this brings it back: "
+    "girginosvm backup undelete {backup}",
     "vm backup run": "{vm} was backed up[ to {destination}]. The backup is {backup}.",
     "vm backup verify": "The data of the backup is intact.",
     "retention set": "Events are kept for {event_days}, and operations for {operation_days}.",

@@ -26,6 +26,8 @@ _COMMAND_ALIASES: Final = {
     **dict.fromkeys(("snapshot", "snapshot create"), "vm snapshot create"),
     **dict.fromkeys(("vm rollback", "vm snapshot rollback", "vm snapshot restore"), "vm snapshot revert"),
     "snapshot list": "vm snapshot list",
+    **{f"vm backup {verb}": f"backup {verb}" for verb in ("undelete", "scan", "copy")},
+    "vm backup deleted": "backup deleted list",
     "vm copy": "vm clone",
     "vm attach": "vm disk add",
     "vm detach": "vm disk rm",

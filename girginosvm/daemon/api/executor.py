@@ -36,6 +36,7 @@ from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
 from girginosvm.daemon.id_prefix import find_by_id_prefix, is_too_short_to_delete
 from girginosvm.daemon.secrets import HashingLimiter, Keyring
 from girginosvm.features.access.customer.billing import require_billing_scope
+from girginosvm.features.backup.deleted.records import refuse_deleted
 from girginosvm.http.backend import Result
 from girginosvm.state import sqlite as dbs
 from girginosvm.state.reader import Reader, ReaderPool, Viewpoint
@@ -364,6 +365,8 @@ class Executor:
         if resource_id is None and (objects := self._registry.object_names.get(resource)):
             resource_id = find_by_id_prefix(reader, resource, objects, text, deletes=deletes)
         if resource_id is None:
+            if resource == "vm-backup":
+                refuse_deleted(reader, text)
             detail = phrase(
                 "{resource} {value} does not exist", resource="VM" if resource == "vm" else resource, value=repr(text)
             )

@@ -128,20 +128,31 @@ class RestoreService:
             return SafetyCheckFailed("backup-other-line", obstacle, hint="girginosvm cluster restored")
         has_others = any(row.id != context.node for row in snapshot.view.rows)
         has_quorum = bool(snapshot.view.leader) and not self._membership.removed
+        elsewhere = phrase("rehearse on a spare host that is not a member of a working cluster")
         if has_others and has_quorum and await context.read(lambda reader: load_policy(reader).armed):
             return SafetyCheckFailed(
                 "cluster-running",
                 phrase("failover is armed, so the other nodes would take over the VMs of this host"),
-                hint=phrase("run girginosvm ha disarm, then repeat the command with --replace-cluster"),
+                hint=elsewhere
+                if request.rehearsal
+                else phrase("run girginosvm ha disarm, then repeat the command with --replace-cluster"),
             )
         if request.replace_cluster:
             return None
-        hint = phrase("to replace it by the backup, and lose all changes since then: --replace-cluster")
         # A new host is a cluster of its own, which has nothing to lose but its users.
         if has_quorum and (has_others or cluster.id == context.cluster) and not await context.read(is_rehearsal):
-            return SafetyCheckFailed("cluster-running", phrase("the cluster of this node has a quorum"), hint=hint)
+            hint = phrase(
+                "to practise, use a spare host and --rehearsal; --replace-cluster replaces this cluster by the backup, "
+                "and all changes since then are lost"
+            )
+            detail = phrase("the cluster of this node has a quorum")
+            return SafetyCheckFailed("cluster-running", detail, hint=elsewhere if request.rehearsal else hint)
         if not request.rehearsal and (running := await _running_members(cluster, snapshot.addresses.api)):
             detail = phrase("the cluster of the backup is still running on {names}", names=", ".join(running))
+            hint = phrase(
+                "to practise beside it, add --rehearsal; for a real recovery, switch those hosts off first, or see "
+                "girginosvm explain cluster-running"
+            )
             return SafetyCheckFailed("cluster-running", detail, hint=hint)
         return None
 

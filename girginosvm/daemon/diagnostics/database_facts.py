@@ -20,8 +20,14 @@ from girginosvm.features.administration.dcim.shared_risks import SharedRisk, fin
 from girginosvm.features.backup.check import records as backup_checks
 from girginosvm.features.backup.cluster_restore.queries import count_missing
 from girginosvm.features.backup.destination.records import confirms_first, current_key, waiting_key
-from girginosvm.features.backup.policy.status import LatePolicy, late_policies, own_disk_policies
+from girginosvm.features.backup.policy.status import (
+    LatePolicy,
+    late_policies,
+    own_disk_policies,
+    unreachable_policy_destinations,
+)
 from girginosvm.features.backup.restore_test import records as restore_tests
+from girginosvm.features.backup.second_site.queries import unready_sites
 from girginosvm.features.cluster.membership import service as members
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
@@ -75,6 +81,8 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     tokens_without_expiry: tuple[str, ...] | None = None
     late_policies: tuple[LatePolicy, ...] | None = None
     own_disk_policies: tuple[tuple[str, str], ...] = ()
+    unreachable_destinations: tuple[str, ...] = ()
+    unready_sites: tuple[str, ...] = ()
     alert_channels: tuple[ChannelHealth, ...] | None = None
     token_weakness: str = ""
     center_bind: str = ""
@@ -148,6 +156,8 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
         shared_risks=find_shared_risks(reader),
         late_policies=late_policies(reader),
         own_disk_policies=own_disk_policies(reader),
+        unreachable_destinations=unreachable_policy_destinations(reader),
+        unready_sites=unready_sites(reader, now_ms),
         alert_channels=channel_health(reader, now_ms),
         running_operations=tuple(
             facts.RunningOperation(

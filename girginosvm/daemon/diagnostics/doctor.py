@@ -209,6 +209,8 @@ class Doctor:
             shared_risks=tables.shared_risks,
             late_policies=tables.late_policies,
             own_disk_policies=tables.own_disk_policies,
+            unreachable_destinations=tables.unreachable_destinations,
+            unready_sites=tables.unready_sites,
             alert_channels=tables.alert_channels,
             tokens_without_expiry=tables.tokens_without_expiry,
             token_weakness=tables.token_weakness,

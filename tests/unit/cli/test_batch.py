@@ -144,3 +144,15 @@ def test_migration_prints_its_target(agent: Any, run_cli: Callable[..., Any]) ->
     agent.on("GET", "/v1/operations/op", (200, {"id": "op", "kind": "vm.migrate", "node": "h1", "state": "done"}))
     agent.on("GET", "/v1/nodes/id-2", (200, {"name": "h2"}))
     assert json.loads(run_cli("vm migrate a --json").stdout)["node"] == "h2"
+
+
+def test_restore_of_all_vms_gives_each_remark_and_hint_a_line(agent: Any, run_cli: Callable[..., Any]) -> None:
+    results = [
+        {"name": "db", "node": "n1", "problem": None, "remarks": ["it is suspended"]},
+        {"name": "web", "node": "", "problem": {"detail": "it is in doubt", "hint": "decide"}, "remarks": []},
+    ]
+    agent.on("POST", "/v1/batches/restore", (202, {"operation": "o1"}))
+    agent.on("GET", "/v1/operations/o1", (200, {"state": "done"}))
+    agent.on("GET", "/v1/operations/o1/results", (200, {"items": results}))
+    printed = run_cli("vm backup restore-all --yes").stdout
+    assert printed == "db: restored on n1\n  it is suspended\nweb: failed: it is in doubt\n  hint: decide\n"

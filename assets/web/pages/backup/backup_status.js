@@ -10,7 +10,7 @@ import { go, to } from "../../router.js";
 import { backupCrumbs, backupHeader } from "./backup_frame.js";
 
 // The most urgent state comes first.
-const STATES = ["overdue", "no-policy", "own-disk", "waiting", "unsupported"];
+const STATES = ["overdue", "unreachable", "no-policy", "own-disk", "waiting", "unsupported"];
 
 const address = (vm) => to("machines", vm.id, "backups");
 const stateText = (state) => t(`backups.status.${state}`);
@@ -39,7 +39,7 @@ export function backupStatusPage() {
     header: { element: backupHeader("status"), end() {} },
     views: [
       { id: "all", label: t("backups.view.all"), matches: () => true },
-      ...STATES.slice(0, 2).map((id) => ({ id, label: stateText(id), matches: (vm) => vm.state === id })),
+      ...["overdue", "no-policy"].map((id) => ({ id, label: stateText(id), matches: (vm) => vm.state === id })),
     ],
     columns: columns(),
     sort: "state",

@@ -6,7 +6,7 @@ import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { liveAnswer } from "../../components/live_answer.js";
 import { stateMark } from "../../components/status.js";
-import { dateTime, number, t } from "../../i18n.js";
+import { dateTime, number, period, t } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { backupPage } from "./backup_frame.js";
 
@@ -31,9 +31,9 @@ const change = (rules) =>
 function rulesLine(rules) {
   const { keep, next_keep: next, next_keep_at: nextAt } = rules;
   const notice = () =>
-    t(next === "off" ? "deletion-rules.ends" : "deletion-rules.next", { keep: next, time: dateTime(nextAt) });
+    t(next === "off" ? "deletion-rules.ends" : "deletion-rules.next", { keep: period(next), time: dateTime(nextAt) });
   return line(
-    keep === "off" ? t("deletion-rules.final") : t("deletion-rules.kept", { keep }),
+    keep === "off" ? t("deletion-rules.final") : t("deletion-rules.kept", { keep: period(keep) }),
     [],
     [
       next && h("p", { class: "backup-warning" }, stateMark("attention", notice())),

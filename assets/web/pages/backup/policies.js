@@ -4,7 +4,7 @@ import { keyedDialog } from "../../components/forms/keyed_dialog.js";
 import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { stateMark } from "../../components/status.js";
-import { dateTime, number, t } from "../../i18n.js";
+import { dateTime, number, period, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { withDestinations } from "./backup_dialog.js";
@@ -118,9 +118,15 @@ function selectionText(policy) {
 function retentionText(policy) {
   const rules = RULES.filter((rule) => policy[`keep_${rule}`]);
   const counts = rules.map((rule) => t(`policy.keeps.${rule}`, { n: number(policy[`keep_${rule}`]) }));
-  if (policy.keep_within !== "off") counts.push(t("policy.keeps.within", { time: policy.keep_within }));
+  if (policy.keep_within !== "off") counts.push(t("policy.keeps.within", { time: period(policy.keep_within) }));
   const zone = policy.time_zone === "UTC" ? "" : ` (${policy.time_zone})`;
   return t("policy.keeps", { rules: counts.join(", ") }) + zone;
+}
+
+function copyRetention(policy) {
+  const counts = policy.copy_keep.split(",").map((pair) => pair.split("="));
+  const rules = counts.map(([rule, count]) => t(`policy.keeps.${rule}`, { n: number(Number(count)) }));
+  return t("policy.keeps", { rules: rules.join(", ") });
 }
 
 function lastWindow({ last_at: lastAt, last_result: result }) {
@@ -149,17 +155,17 @@ function policyLine(policy) {
       detail(
         t("policy.to", { name: policy.destination }),
         [h("span", { class: "mono" }, policy.cron), " UTC"],
-        t("policy.window", { window: policy.window }),
+        t("policy.window", { window: period(policy.window) }),
         policy.bandwidth_mib_s && `${number(policy.bandwidth_mib_s)} MiB/s`,
         retentionText(policy),
         policy.keep_deleted === "forever"
           ? t("policy.deleted.forever")
-          : t("policy.deleted", { time: policy.keep_deleted }),
+          : t("policy.deleted", { time: period(policy.keep_deleted) }),
         policy.verify && t("policy.verify"),
-        policy.restore_test !== "off" && t("policy.restore-test", { interval: policy.restore_test }),
+        policy.restore_test !== "off" && t("policy.restore-test", { interval: period(policy.restore_test) }),
       ),
       policy.copy_to &&
-        detail(t("policy.copies", { name: policy.copy_to }), policy.copy_keep !== "same" && policy.copy_keep),
+        detail(t("policy.copies", { name: policy.copy_to }), policy.copy_keep !== "same" && copyRetention(policy)),
       policy.keep_inherited && detail(t("policy.inherited")),
       next && detail(next()),
       lastWindow(policy),

@@ -5,7 +5,7 @@ import { detail, line, moreMenu } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { stateMark } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
-import { dateTime, number, t, translateMessage } from "../../i18n.js";
+import { dateTime, number, period, t, translateMessage } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { withDestinations } from "./backup_dialog.js";
@@ -26,6 +26,9 @@ function create(choices) {
   siteDialog("SetSecondSite", "second-site-create", {}, { formOptions });
 }
 
+const problemNote = ({ problem, problem_said: said }) =>
+  problem && h("p", { class: "bad" }, translateMessage(said) ?? problem);
+
 function siteLine(site) {
   const fixed = { destination: site.destination };
   const formOptions = { overrides: siteFields(FIELDS, site) };
@@ -34,13 +37,16 @@ function siteLine(site) {
   return line(
     site.destination,
     [],
-    detail(
-      t("site.count", { n: number(site.vms) }),
-      site.scanned_at ? t("site.scanned", { time: dateTime(site.scanned_at) }) : t("site.not-scanned"),
-      t("site.max-age", { age: site.max_age }),
-      ...site.networks,
-      ...site.pools,
-    ),
+    [
+      detail(
+        t("site.count", { n: number(site.vms) }),
+        site.scanned_at ? t("site.scanned", { time: dateTime(site.scanned_at) }) : t("site.not-scanned"),
+        t("site.max-age", { age: period(site.max_age) }),
+        ...site.networks,
+        ...site.pools,
+      ),
+      problemNote(site),
+    ],
     [
       site.vms > 0 && restoreAllButton(site.vms, site),
       moreMenu(site.destination, [
@@ -56,10 +62,10 @@ const vmLine = (vm) =>
     detail(
       vm.project,
       vm.destination,
-      vm.backup && h("a", { class: "link", href: to("backups", vm.backup) }, t("site.age", { age: vm.age })),
+      vm.backup && h("a", { class: "link", href: to("backups", vm.backup) }, t("site.age", { age: period(vm.age) })),
       t(`site.test.${vm.restore_test || "none"}`),
     ),
-    vm.problem && h("p", { class: "bad" }, translateMessage(vm.problem_said) ?? vm.problem),
+    problemNote(vm),
   ]);
 
 /** The page. */

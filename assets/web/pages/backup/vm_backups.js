@@ -69,7 +69,7 @@ function backupDetails(backup) {
   const verified = backup.verified_at ? dateTime(backup.verified_at) : t("backup.unverified");
   const isAboutIt = ({ id, subject_id: subject }) => id === backup.operation || subject === backup.id;
   return [
-    runningOperations(isAboutIt).map(workNote),
+    runningOperations(isAboutIt).map((operation) => workNote(operation)),
     backup.other_line && statusNote("attn", t("backup.other-line"), t("backup.other-line.say", backup)),
     backup.damage && statusNote("fault", t("backup.damaged"), causeText(backup.damage)),
     h(

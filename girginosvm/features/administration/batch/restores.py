@@ -7,7 +7,7 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import Command, Query, action
-from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, field_error
+from girginosvm.core.errors import Conflict, Invalid, Problem, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
@@ -58,6 +58,7 @@ def _to_mapping(db: Database, request: RestoreVms | PreviewRestores) -> Mapping:
         tuple(value.split(",")) if isinstance(value, str) else value or ()
         for value in (request.networks, request.pools, request.left_out)
     )
+    absent_vms.require_known(db, request.destination, absent_vms.parse_names(left_out))
     return Mapping(
         networks=stored.networks | absent_vms.parse_pairs("/networks", networks),
         pools=stored.pools | absent_vms.parse_pairs("/pools", pools),
@@ -67,7 +68,11 @@ def _to_mapping(db: Database, request: RestoreVms | PreviewRestores) -> Mapping:
 
 
 def _wanted(db: Database, destination: str, mapping: Mapping) -> list[AbsentVm]:
-    return [vm for vm in absent_vms.absent_vms(db, destination) if not mapping.leaves_out(vm.id, vm.name, vm.project)]
+    """Return the VMs to restore. Raises NotFound if there are none."""
+    vms = [vm for vm in absent_vms.absent_vms(db, destination) if not mapping.leaves_out(vm.id, vm.name, vm.project)]
+    if not vms:
+        raise absent_vms.nothing_to_restore(db, destination)
+    return vms
 
 
 @action(
@@ -108,9 +113,6 @@ class RestoreVms(Command, frozen=True, kw_only=True):
         )
         absent_vms.require_targets(tx, given)  # a stored name that is gone concerns only the VMs that need it
         vms = _wanted(tx, self.destination, mapping)
-        if not vms:
-            hint = phrase("a destination may have further backups: girginosvm backup scan DESTINATION")
-            raise NotFound("vm-backup-missing", phrase("there is no VM to restore"), hint=hint)
         name = f"{len(vms)} VM{'s' * (len(vms) > 1)}"
         batch = operations.start(
             tx, kind="vm.restore", resource="batch", subject_id=tx.new_id(), name=name, node="", generation=1

@@ -6,8 +6,9 @@ begins a *line*, which is named after its time, and each backup and archive name
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterable
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
@@ -23,6 +24,8 @@ from girginosvm.state.versions import since
 
 # What to do with a newer backup of another line: refuse the VM, take an older backup, or take that one.
 OtherLines = Literal["refuse", "skip", "use"]
+# If the original of a new line still runs, it has made a backup by the end of this time.
+_DOUBT_MS: Final = 2 * 86_400_000
 
 
 def line_name(line_s: int | None) -> str:
@@ -70,17 +73,22 @@ class Lines:
         self._cluster = own_cluster(db)
         self._own = db.mapping("SELECT line_s, until_ms FROM line_ancestor ORDER BY line_s") | {present_line(db): 0}
         seen = db.all("SELECT cluster, line_s, last_ms FROM line_seen ORDER BY cluster, line_s")
-        self._overlapping = overlapping_lines((row["cluster"], row["line_s"], row["last_ms"]) for row in seen)
+        self._doubted = overlapping_lines((row["cluster"], row["line_s"], row["last_ms"]) for row in seen) | {
+            (row["cluster"], row["line_s"])
+            for older, row in itertools.pairwise(seen)
+            if older["cluster"] == row["cluster"] and row["last_ms"] < 1000 * row["line_s"] + _DOUBT_MS
+        }
 
     def is_other(self, cluster: str, line_s: int | None, taken_at_ms: int) -> bool:
         """Return whether a backup may have the data of a rehearsal.
 
-        The cluster knows which lines it comes from. Of another one it doubts a line that has run beside an older one.
+        The cluster knows which lines it comes from. Of another one it doubts a line that has run beside an older one,
+        or that is too young to tell.
         """
         if line_s is None:
             return False
         if cluster != self._cluster:
-            return (cluster, line_s) in self._overlapping
+            return (cluster, line_s) in self._doubted
         return line_s not in self._own or 0 < self._own[line_s] < taken_at_ms
 
     def newest(self, vm: str, destination: str = "") -> tuple[NewestBackup | None, NewestBackup | None]:

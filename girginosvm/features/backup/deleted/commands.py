@@ -68,7 +68,7 @@ class UndeleteBackup(Command, frozen=True, kw_only=True):
     examples=("girginosvm backup deletion set --keep 7d --admin-only",),
 )
 class SetDeletionRules(Command, frozen=True, kw_only=True):
-    """A longer time applies at once. A shorter one applies only when the present time has passed once more, so that
+    """A longer time applies at once. A shorter one applies only after a wait as long as the old time, so that
     no token can destroy backups sooner. Backups that are deleted already keep their time."""
 
     keep: Annotated[str, field("How long deleted backups are kept: 1h to 365d, or off.", max_length=40)] = ""

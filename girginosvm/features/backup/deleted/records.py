@@ -74,6 +74,14 @@ def get_deleted(db: Database, backup: str) -> DeletedRow:
     return row
 
 
+def refuse_deleted(db: Database, text: str) -> None:
+    """Raise NotFound, with the way back, if a text is the ID of a deleted backup or at least 8 characters of it."""
+    prefix, sql = text.strip().lower(), "SELECT min(id) FROM deleted_backup WHERE kind = 'vm' AND id >= ? AND id < ?"
+    if len(prefix) >= 8 and db.has_table("deleted_backup") and (backup := db.value(sql, (prefix, f"{prefix}g"))):
+        hint = phrase("to bring it back: girginosvm backup undelete {backup}", backup=backup)
+        raise NotFound("vm-backup-missing", phrase("backup {backup} was deleted", backup=backup), hint=hint)
+
+
 def deleted_in(db: Database, destination: str, repository: str) -> list[DeletedRow]:
     """Return the deleted backups in one repository. The archives of the center have an empty one."""
     sql = "SELECT * FROM deleted_backup WHERE destination = ? AND repository = ? ORDER BY taken_at_ms, id"

@@ -13,7 +13,7 @@ from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination import records
-from girginosvm.features.backup.destination.service import DestinationRef, store_settings
+from girginosvm.features.backup.destination.service import DestinationRef, require_mode_allowed, store_settings
 from girginosvm.features.backup.destination.validation import parse_time
 from girginosvm.features.cluster.node.service import delete_report_numbers
 from girginosvm.state import removals
@@ -49,6 +49,7 @@ class StoreDestination(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         _require_free_name(tx, self.name, self.id)
+        require_mode_allowed(tx, self.settings)
         if self.settings.at_ms > tx.log_time_ms:  # the bucket would still change
             detail = phrase("the time {time} has not come yet; without a zone it is UTC", time=self.settings.at)
             raise Invalid("destination-invalid", detail, errors=(field_error("/at", detail),))

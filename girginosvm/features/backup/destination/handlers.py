@@ -123,6 +123,7 @@ async def _try_settings(
     context: NodeContext, spec: DestinationSpec, is_new_place: bool, clusters: tuple[str, ...] = ()
 ) -> DestinationSpec:
     """Return the destination with what only this test finds out: the host key, the marker, a shared directory."""
+    await context.read(lambda reader: service.require_mode_allowed(reader, spec.settings))  # the test would write
     if spec.kind == "sftp" and " " not in spec.host_key:
         spec = msgspec.structs.replace(spec, host_key=await _confirmed_host_key(context, spec))
     if is_new_place:

@@ -11,6 +11,7 @@ from girginosvm.features.backup.destination import records
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
 from girginosvm.features.backup.destination.service import storable, to_spec
+from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.state.records import Database
 
 _MAX_NAME_LENGTH: Final = 63
@@ -39,4 +40,5 @@ def as_new_destination(db: Database, command: StoreDestination) -> StoreDestinat
     while name in known:
         number += 1
         name = f"{command.name[: _MAX_NAME_LENGTH - len(str(number)) - 1]}-{number}"
-    return msgspec.structs.replace(command, name=name, settings=storable(db, command.settings))
+    settings = msgspec.structs.replace(command.settings, read_only=True) if is_rehearsal(db) else command.settings
+    return msgspec.structs.replace(command, name=name, settings=storable(db, settings))

@@ -12,10 +12,12 @@ from girginosvm.core.backup.recovery_keys import generate_key, key_id
 from girginosvm.core.errors import Conflict
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination import records
 from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
 from girginosvm.features.backup.destination.records import KeyOrigin, StoredDestination, StoredKey
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -53,6 +55,19 @@ def require_deletable(db: Database, destination: str) -> None:
 def _restricted(row: StoredDestination) -> Conflict:
     hint = f"girginosvm backup destination show {row.name}"
     return Conflict("destination-restricted", restriction(row.name, row.mode), hint=hint)
+
+
+def require_mode_allowed(db: Database, settings: DestinationSettings) -> None:
+    """Raise Conflict ``cluster-rehearsal`` if a rehearsal could write to a destination with these settings.
+
+    That holds for every place, since one of the original can have many addresses.
+    """
+    if settings.may_write and is_rehearsal(db):
+        raise Conflict(
+            "cluster-rehearsal",
+            phrase("this cluster is a rehearsal, so all its destinations stay read-only"),
+            hint=phrase("to read a further destination, add it with --read-only"),
+        )
 
 
 def make_read_only(tx: Tx, destination: str) -> None:

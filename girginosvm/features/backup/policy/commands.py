@@ -22,6 +22,7 @@ from girginosvm.features.backup.policy.queries import BackupPolicy, PolicyRef, d
 from girginosvm.features.backup.policy.records import RESOURCE, Policy, Selection, Settings, find_policy, get_policy
 from girginosvm.features.backup.policy.retention import Retention
 from girginosvm.features.backup.policy.time_zone import parse_zone
+from girginosvm.features.backup.restore_test.intervals import refuse_months
 from girginosvm.features.backup.vm_backup import runs
 from girginosvm.features.shared.restore_pause import is_paused, restored_at_index
 from girginosvm.features.vm.schedule.cron import parse_cron, to_stored_form
@@ -63,6 +64,11 @@ def _defaults(tx: Tx, settings: Settings, *, keeps_last: bool) -> Settings:
     """
     retention = msgspec.structs.replace(settings.retention, within_ms=UNSET if keeps_last else _DEFAULT_WITHIN_MS)
     return msgspec.structs.replace(settings, keep_utc_days=False, retention=retention)
+
+
+@since(version=2)
+def _check_interval(tx: Tx, restore_test: str) -> None:
+    refuse_months("/restore_test", restore_test)
 
 
 def _invalid(pointer: str, detail: Message, hint: str = "") -> Invalid:
@@ -110,9 +116,9 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         field("Back up these VMs.", flag="vm", resource="vm"),
     ] = None
     center: Annotated[bool | None, field("Back up the center.")] = None
-    cron: Annotated[str, field("When the window opens, as in crontab; UTC. At first: 0 1 * * *", max_length=100)] = ""
+    cron: Annotated[str, field("When the window opens, as in crontab; UTC. Default: 0 1 * * *", max_length=100)] = ""
     window: Annotated[
-        str, field("How long backups may run and are tried again, from 1m to 7d. At first: 6h.", max_length=40)
+        str, field("How long backups may run and are tried again, from 1m to 7d. Default: 6h.", max_length=40)
     ] = ""
     bandwidth_mib_s: Annotated[
         Annotated[int, msgspec.Meta(ge=0, le=100_000)] | None,
@@ -127,20 +133,18 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
     keep_within: Annotated[
         str,
         field(
-            "Keep all backups of this time: 1h to 30d, or off. At first: 24h, or off with --keep-last.",
+            "Keep all backups of this time: 1h to 30d, or off. Default: 24h, or off with --keep-last.",
             max_length=40,
             since=2,
         ),
     ] = ""
     time_zone: Annotated[
         str,
-        field(
-            "Where the days of the retention begin, such as Europe/Istanbul. At first: UTC.", max_length=200, since=2
-        ),
+        field("Where the days of the retention begin, such as Europe/Istanbul. Default: UTC.", max_length=200, since=2),
     ] = ""
     keep_deleted: Annotated[
         str,
-        field("How long backups stay after their VM is deleted: 1d to 3650d, or forever (at first).", max_length=40),
+        field("How long backups stay after their VM is deleted: 1d to 3650d, or forever (default).", max_length=40),
     ] = ""
     keep_inherited: Annotated[
         bool | None, field("Keep all backups from before the last restore of the center. Each restore sets this.")
@@ -154,11 +158,11 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
         str, field("Copy each new backup to this second destination.", resource="destination", max_length=63, since=2)
     ] = ""
     copy_keep: Annotated[
-        str, field("Retention of the copies, such as daily=7,monthly=12, or same (at first).", max_length=100, since=2)
+        str, field("Retention of the copies, such as daily=7,monthly=12, or same (default).", max_length=100, since=2)
     ] = ""
     copy: Annotated[bool | None, field("--no-copy ends the copying; the copies stay.", since=2)] = None
     restore_test: Annotated[
-        str, field("How often a backup of each VM is booted, from 1m to 365d, or off. At first: 30d.", max_length=40)
+        str, field("How often a backup of each VM is booted, from 1m to 365d, or off. Default: 30d.", max_length=40)
     ] = ""
     enabled: Annotated[bool | None, field("Whether it runs; --no-enabled also cancels its backups of VMs.")] = None
 
@@ -215,6 +219,7 @@ class SetBackupPolicy(Command, frozen=True, kw_only=True):
             raise _invalid("/name", phrase("there are {count} backup policies, which is the limit", count=MAX_POLICIES))
 
     def _settings(self, tx: Tx, old: Policy | None) -> Settings:
+        _check_interval(tx, self.restore_test)
         before = old.settings if old else _defaults(tx, _DEFAULTS, keeps_last=bool(self.keep_last))
         return Settings(
             selection=self._selection(tx, before.selection),

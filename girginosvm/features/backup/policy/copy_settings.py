@@ -49,7 +49,10 @@ def _parse_retention(text: str) -> Retention | None:
     parts = text.lower().split(",")
     counts = {match[1]: int(match[2]) for part in parts if (match := _RULE.fullmatch(part))}
     if len(counts) != len(parts) or not 0 < max(counts.values()) <= _MAX_COUNT:
-        detail = phrase("{value} is neither same nor counts up to 400, such as daily=7,monthly=12", value=repr(text))
+        detail = phrase(
+            "{value} is not a retention; write same, or counts of up to 400 such as daily=7,monthly=12",
+            value=repr(text),
+        )
         raise _invalid("/copy_keep", detail)
     return Retention(**{rule: count for rule, count in counts.items() if count})
 

@@ -29,7 +29,7 @@ class Selection(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CopySettings(msgspec.Struct, frozen=True):
-    """Where a policy copies its backups. Without a ``retention`` the copies follow that of the policy."""
+    """Where a policy copies its backups. A ``retention`` replaces the policy's counts, but not its ``within_ms``."""
 
     destination: str
     retention: Retention | None = None
@@ -88,7 +88,8 @@ class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_jso
         """Return the policy as its retention sees the second destination, or None if it has none."""
         if not (copy := self.settings.copy):
             return None
-        retention = copy.retention or self.settings.retention
+        own = self.settings.retention
+        retention = msgspec.structs.replace(copy.retention or own, within_ms=own.within_ms)
         settings = msgspec.structs.replace(self.settings, retention=retention, verify=msgspec.UNSET)
         encoded = msgspec.json.encode(settings).decode()
         return Policy(**msgspec.structs.asdict(self) | {"destination": copy.destination, "settings_json": encoded})

@@ -14,10 +14,11 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import Policy, all_policies
-from girginosvm.features.backup.policy.status import NO_BACKUP_TAG, vm_states
+from girginosvm.features.backup.policy.status import NO_BACKUP_TAG, unreachable_policy_destinations, vm_states
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
+from girginosvm.state.sqlite import Row
 
 HOUR_MS: Final = 3_600_000
 MAX_HOURS: Final = 7 * 24
@@ -27,7 +28,8 @@ _MAX_FAILURES: Final = 10
 _RUNS: Final = """SELECT *, subject_name AS name FROM operation INDEXED BY operation_ended
 WHERE finished_at_ms > ? AND kind = 'vm.backup' ORDER BY finished_at_ms, id"""
 _NAMES: Final = "SELECT min(vm_name) FROM vm_backup b WHERE deleter = '' AND {} GROUP BY vm ORDER BY 1"
-_IS_COPY: Final = "taken_at_ms > ? AND damage = '' AND id IN (SELECT id FROM backup_place)"
+_IS_COPY: Final = """taken_at_ms > ? AND damage = '' AND id IN (SELECT id FROM backup_place)
+AND vm NOT IN (SELECT vm FROM copy_debt)"""
 _IS_UNVERIFIED: Final = """(id IN (SELECT backup FROM backup_wish) OR id IN (SELECT backup FROM backup_check))
 AND taken_at_ms > ? AND NOT verified_at_ms"""
 _HAS_FAILED_CHECK: Final = (
@@ -36,6 +38,9 @@ _HAS_FAILED_CHECK: Final = (
 _TESTED: Final = """SELECT min(vm.name) FROM restore_test_status s CROSS JOIN vm ON vm.id = s.vm
 WHERE s.result = ? AND s.tested_ms > ? GROUP BY vm.id ORDER BY 1"""
 _NOT_COPIED: Final = """SELECT min(vm.name) FROM copy_debt d CROSS JOIN vm ON vm.id = d.vm GROUP BY vm.id ORDER BY 1"""
+_COPIES: Final = """SELECT * FROM operation INDEXED BY operation_ended
+WHERE finished_at_ms > ? AND kind = 'backup.copy' AND problem_code <> 'cancelled' ORDER BY finished_at_ms, id"""
+_OWED: Final = "SELECT name FROM destination WHERE id IN (SELECT destination FROM copy_debt)"
 _ARCHIVES: Final = "SELECT count(*) FROM center_backup WHERE state = 'ready' AND destination <> '' AND taken_at_ms > ?"
 _CHANNELS: Final = """SELECT c.name AS channel, r.minute, r.next_ms FROM backup_report r
 JOIN alert_channel c ON c.id = r.channel ORDER BY c.name"""
@@ -110,6 +115,7 @@ def make_report(reader: Reader, since_ms: int, now_ms: int) -> BackupReport:
         *_policy_lines(reader, policies),
         *_run_lines(reader, since_ms),
         *_check_lines(reader, since_ms),
+        *_failed_copy_lines(reader, since_ms),
         *_state_lines(reader, [policy for policy in policies if policy.settings.enabled]),
     ]
     lines.sort(key=lambda line: line.state == "ok")
@@ -138,6 +144,9 @@ def _policy_lines(reader: Reader, policies: list[Policy]) -> Iterator[BackupRepo
     if is_paused(reader):
         said = phrase("backup policies are paused until the restore of the center is confirmed")
         yield _line("paused", "warn", said, "cluster restored")
+    for name in unreachable_policy_destinations(reader):
+        said = phrase("destination {name} did not answer its last scan", name=name)
+        yield _line("destination-unreachable", "warn", said, f"backup scan {name}")
     for policy in policies:
         name, show = policy.name, f"backup policy show {policy.name}"
         if not policy.settings.enabled:
@@ -152,6 +161,20 @@ def _policy_lines(reader: Reader, policies: list[Policy]) -> Iterator[BackupRepo
             yield _line("center-overdue", "warn", said, "operation list --filter kind=backup.run")
 
 
+def _problem_of(run: Row) -> Message | str:
+    return (decode_message(run["problem_message"], "") if run["problem_message"] else None) or str(run["problem"])
+
+
+def _failed_copy_lines(reader: Reader, since_ms: int) -> Iterator[BackupReportLine]:
+    """Name the last failure at each destination, unless later copies have succeeded there and none is owed."""
+    runs, owed = reader.all(_COPIES, (since_ms,)), reader.column(_OWED)
+    last = {run["subject_name"]: run["state"] for run in runs}
+    for name, run in sorted({run["subject_name"]: run for run in runs if run["state"] == "failed"}.items()):
+        if name in owed or last[name] == "failed":
+            said = phrase("a copy to destination {name} has failed: {why}", name=name, why=_problem_of(run))
+            yield _line("copy-failed", "warn", said, "event list --filter kind=backup.copy-failed")
+
+
 def _run_lines(reader: Reader, since_ms: int) -> Iterator[BackupReportLine]:
     runs = reader.all(_RUNS, (since_ms,))
     done = {run["subject_id"]: run["name"] for run in runs if run["state"] == "done"}
@@ -159,8 +182,7 @@ def _run_lines(reader: Reader, since_ms: int) -> Iterator[BackupReportLine]:
     failed = sorted((run for run in last.values() if run["state"] == "failed"), key=lambda run: run["name"])
     events = "event list --filter kind=vm.backup-failed"
     for run in failed[:_MAX_FAILURES]:
-        why = decode_message(run["problem_message"], "") if run["problem_message"] else None
-        said = phrase("the last backup of VM {name} has failed: {why}", name=run["name"], why=why or run["problem"])
+        said = phrase("the last backup of VM {name} has failed: {why}", name=run["name"], why=_problem_of(run))
         yield _line("failed", "warn", said, events, [run["name"]])
     further = [run["name"] for run in failed[_MAX_FAILURES:]]
     yield from _vm_line("failed", "warn", phrase("further VMs whose last backup has failed"), further, events)
@@ -178,8 +200,8 @@ def _check_lines(reader: Reader, since_ms: int) -> Iterator[BackupReportLine]:
     def vms(condition: str, *values: int) -> list[str]:
         return reader.column(_NAMES.format(condition), values)
 
-    verified = vms("verified_at_ms > ? AND damage = ''", since_ms)
-    yield from _vm_line("verified", "ok", phrase("VMs of which backups were verified"), verified)
+    verified = vms(f"verified_at_ms > ? AND damage = '' AND NOT {_HAS_FAILED_CHECK}", since_ms)
+    yield from _vm_line("verified", "ok", phrase("VMs whose backups were verified"), verified)
     waiting = vms(_IS_UNVERIFIED, since_ms)
     yield from _vm_line("verifying", "ok", phrase("VMs whose new backup waits for its verification"), waiting)
     what, command = phrase("VMs whose last verification has failed"), "event list --filter kind=vm.backup-check-failed"
@@ -199,6 +221,7 @@ def _state_lines(reader: Reader, policies: list[Policy]) -> Iterator[BackupRepor
     vms = vm_states(reader, policies)
     kinds: tuple[tuple[str, State, Message], ...] = (
         ("overdue", "warn", phrase("VMs that the last window has left without a backup")),
+        ("unreachable", "warn", phrase("VMs whose destination does not answer")),
         ("no-policy", "warn", phrase("VMs that no enabled policy selects")),
         ("unsupported", "warn", phrase("adopted VMs, which cannot be backed up")),
         ("own-disk", "warn", phrase("VMs whose backups stay on the disk of their node")),

@@ -9,9 +9,10 @@ import msgspec
 from girginosvm.core.action import ListQuery, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.destination.records import all_destinations, get_destination
 from girginosvm.features.backup.policy import selection
-from girginosvm.features.backup.policy.records import Policy, all_policies
+from girginosvm.features.backup.policy.records import CENTER, Policy, all_policies
+from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
@@ -26,22 +27,28 @@ _COLUMNS: Final = {
     "last_backup_at": "last_backup_ms",
 }
 _SQL: Final = f"""SELECT *, CASE WHEN policies = '' AND is_exempt THEN 'not-wanted' WHEN adopted THEN 'unsupported'
-  WHEN policies = '' THEN 'no-policy' WHEN is_overdue THEN 'overdue' WHEN last_backup_ms = 0 THEN 'waiting'
-  WHEN leaves_host THEN 'ok' ELSE 'own-disk' END AS state
+  WHEN policies = '' THEN 'no-policy' WHEN is_overdue THEN 'overdue' WHEN is_unreachable THEN 'unreachable'
+  WHEN last_backup_ms = 0 THEN 'waiting' WHEN leaves_host THEN 'ok' ELSE 'own-disk' END AS state
 FROM (SELECT vm.id, vm.created_index, vm.name, vm.project, vm.adopted,
   EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value = '{NO_BACKUP_TAG}') AS is_exempt,
   (SELECT name FROM node WHERE node.id = vm.node) AS node, trim({{policies}}) AS policies,
-  {{is_overdue}} AS is_overdue, {{leaves_host}} AS leaves_host,
+  {{is_overdue}} AS is_overdue, {{is_unreachable}} AS is_unreachable, {{leaves_host}} AS leaves_host,
   ifnull((SELECT max(taken_at_ms) FROM vm_backup b WHERE b.vm = vm.id AND b.damage = ''), 0) AS last_backup_ms
   FROM vm WHERE vm.doomed = ''
     AND vm.id NOT IN ({activity.vms_with(activity.RESTORE_TEST, activity.IMPORT)})
     AND vm.id NOT IN (SELECT id FROM selftest_object))"""
+# The parameter is a list of destinations in JSON.
+_HAS_BACKUP_AT: Final = """EXISTS (SELECT 1 FROM vm_backup b INDEXED BY vm_backup_vm WHERE b.vm = vm.id
+  AND b.damage = '' AND b.deleter = '' AND b.destination IN (SELECT value FROM json_each(?)))"""
+_HAS_FAILED_COPY: Final = """EXISTS (SELECT 1 FROM copy_debt d WHERE d.vm = {vm} AND d.policy = ? AND (d.has_failed
+  OR NOT EXISTS (SELECT 1 FROM backup_copy c WHERE c.vm = d.vm AND c.policy = d.policy)))"""
 
 
 class VmBackupStatus(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: `overdue` if the last window of one of its ``policies`` has left it without a good backup, `waiting`
     for its first backup, `no-policy` if no enabled policy selects it, `unsupported` if it was adopted, `not-wanted` in
-    place of these two if it has the tag `no-backup`, `own-disk` if its policies keep all backups on its node, or `ok`.
+    place of these two if it has the tag `no-backup`, `unreachable` if the destination of a policy did not answer its
+    last scan, `own-disk` if its policies have kept its backups on its node so far, or `ok`.
     ``last_backup_at``: of its newest good backup at any destination. ``problem``: why the last attempt of a policy has
     failed, with code and values in ``problem_said``."""
 
@@ -99,15 +106,27 @@ def late_policies(reader: Reader) -> tuple[LatePolicy, ...] | None:
     return tuple(late for late in found if late.vm_count or late.lacks_center) if policies else None
 
 
+def unreachable_policy_destinations(reader: Reader) -> tuple[str, ...]:
+    """Return the names of the destinations of enabled policies that did not answer their last scan."""
+    used = {destination for policy in _enabled_policies(reader) for destination in _destinations(policy)}
+    return tuple(
+        sorted(get_destination(reader, each).name for each in unreachable_destinations(reader) if each in used)
+    )
+
+
 def own_disk_policies(reader: Reader) -> tuple[tuple[str, str], ...]:
-    """Return name and destination of each enabled policy with a VM, or the center, whose backups all stay on a node."""
-    enabled = _enabled_policies(reader)
-    local = [policy for policy in enabled if not _leaves_host(reader, policy)]
+    """Return name and destination of each enabled policy with a VM, or the center, whose backups all stay on a node.
+
+    What has no backup yet is no gap if a policy is set to take its backups off the node.
+    """
+    enabled, remote = _enabled_policies(reader), _remote_destinations(reader)
+    local = [policy for policy in enabled if get_destination(reader, policy.destination).is_on_own_disk]
     if not local:
         return ()
-    elsewhere = [policy for policy in enabled if policy not in local]
-    is_center_safe = any(policy.settings.selection.center for policy in elsewhere)
-    safe = _selected_by_any(elsewhere)
+    leaving = [policy for policy in enabled if not remote.isdisjoint(_destinations(policy))]
+    is_new = _selected_by_any(leaving, "NOT EXISTS (SELECT 1 FROM vm_backup b WHERE b.vm = vm.id)")
+    safe = _any_of([_has_left_host(leaving, remote), is_new])
+    is_center_safe = any(_is_center_safe(reader, policy, remote) for policy in leaving)
 
     def has_gap(policy: Policy) -> bool:
         exposed = selection.selected(policy.settings.selection).also(f"NOT ({safe.sql})", *safe.values)
@@ -116,10 +135,39 @@ def own_disk_policies(reader: Reader) -> tuple[tuple[str, str], ...]:
     return tuple((policy.name, get_destination(reader, policy.destination).name) for policy in local if has_gap(policy))
 
 
-def _leaves_host(reader: Reader, policy: Policy) -> bool:
+def _destinations(policy: Policy) -> tuple[str, ...]:
     copy = policy.settings.copy
-    destinations = (policy.destination, copy.destination) if copy else (policy.destination,)
-    return not all(get_destination(reader, destination).is_on_own_disk for destination in destinations)
+    return (policy.destination, copy.destination) if copy else (policy.destination,)
+
+
+def _remote_destinations(reader: Reader) -> set[str]:
+    """Return the destinations that outlast a node, and are not known to be away."""
+    return {row.id for row in all_destinations(reader) if not row.is_on_own_disk} - {*unreachable_destinations(reader)}
+
+
+def _has_left_host(policies: list[Policy], remote: set[str]) -> selection.Condition:
+    """Return the condition for the VMs that have a backup off their node, and a policy that keeps sending them."""
+    conditions = []
+    for policy in policies:
+        selected, copy = selection.selected(policy.settings.selection), policy.settings.copy
+        if policy.destination in remote:
+            conditions.append(selected.also(_HAS_BACKUP_AT, msgspec.json.encode(sorted(remote)).decode()))
+        elif copy and copy.destination in remote:
+            copied = selected.also(_HAS_BACKUP_AT, msgspec.json.encode([copy.destination]).decode())
+            conditions.append(copied.also(f"NOT {_HAS_FAILED_COPY.format(vm='vm.id')}", policy.name))
+    return _any_of(conditions)
+
+
+def _is_center_safe(reader: Reader, policy: Policy, remote: set[str]) -> bool:
+    """Return whether a policy has taken the center's archives off the nodes, or no policy has made one yet."""
+    if not policy.settings.selection.center:
+        return False
+    places = reader.column("SELECT DISTINCT destination FROM center_backup WHERE state = 'ready' AND policy <> ''")
+    if policy.destination not in remote and reader.value(
+        f"SELECT {_HAS_FAILED_COPY.format(vm='?')}", (CENTER, policy.name)
+    ):
+        return False
+    return not places or not remote.intersection(_destinations(policy)).isdisjoint(places)
 
 
 def _any_of(conditions: list[selection.Condition]) -> selection.Condition:
@@ -127,8 +175,8 @@ def _any_of(conditions: list[selection.Condition]) -> selection.Condition:
     return selection.Condition(sql, tuple(value for condition in conditions for value in condition.values))
 
 
-def _selected_by_any(policies: list[Policy]) -> selection.Condition:
-    return _any_of([selection.selected(policy.settings.selection) for policy in policies])
+def _selected_by_any(policies: list[Policy], also: str = "true") -> selection.Condition:
+    return _any_of([selection.selected(policy.settings.selection).also(also) for policy in policies])
 
 
 def vm_states(reader: Reader, policies: list[Policy]) -> list[VmState]:
@@ -145,9 +193,13 @@ def _status_query(reader: Reader, policies: list[Policy]) -> tuple[str, tuple[st
         names.append(f"iif({condition.sql}, ?, '')")
         values += (*condition.values, f"{policy.name} ")
     overdue = _any_of([selection.overdue(policy) for policy in policies if policy.expected_ms])
-    safe = _selected_by_any([policy for policy in policies if _leaves_host(reader, policy)])
-    sql = _SQL.format(policies=" || ".join(names), is_overdue=overdue.sql, leaves_host=safe.sql)
-    return sql, (*values, *overdue.values, *safe.values)
+    unreachable = unreachable_destinations(reader)
+    away = _selected_by_any([policy for policy in policies if policy.destination in unreachable])
+    safe = _has_left_host(policies, _remote_destinations(reader))
+    sql = _SQL.format(
+        policies=" || ".join(names), is_overdue=overdue.sql, is_unreachable=away.sql, leaves_host=safe.sql
+    )
+    return sql, (*values, *overdue.values, *away.values, *safe.values)
 
 
 def _to_response(reader: Reader, row: Row) -> VmBackupStatus:

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Annotated, Final
 
 import msgspec
 
 from girginosvm.core.errors import Invalid, NotFound, Problem, SafetyCheckFailed, field_error
 from girginosvm.core.fields import field
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.lines import Lines, NewestBackup, other_line_text, own_cluster
-from girginosvm.features.backup.second_site.records import Mapping
+from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.second_site.records import Mapping, all_sites
 from girginosvm.features.backup.vm_backup.records import get_backup
+from girginosvm.features.backup.vm_backup.scan_results import scan_failure
 from girginosvm.features.backup.vm_restore.new_vm_plan import plan_new_vm
 from girginosvm.features.backup.vm_restore.request import RestoreRequest
 from girginosvm.state.reader import Reader
@@ -41,6 +45,10 @@ _LOST: Final = """SELECT vm AS id, name, project FROM expected_vm WHERE state = 
     WHERE deleter = '' AND vm_deleted_at_ms = 0 AND vm NOT IN (SELECT vm FROM expected_vm WHERE state = 'missing')
     AND (vm IN (SELECT vm FROM lost_settings) OR cluster = ?1 AND EXISTS (SELECT 1 FROM cluster_restore r
       WHERE taken_at_ms BETWEEN r.backup_at_ms AND r.restored_at_ms)) GROUP BY vm)"""
+# ``?1`` is a name, project/name or ID, and ``?2`` the same without the project.
+_IS_KNOWN: Final = """SELECT 1 FROM vm_backup WHERE vm = ?1
+  UNION ALL SELECT 1 FROM vm_backup WHERE vm_name = ?2 AND ?1 IN (vm_name, lower(project) || '/' || vm_name)
+  UNION ALL SELECT 1 FROM expected_vm WHERE ?1 IN (vm, name, lower(project) || '/' || name) LIMIT 1"""
 
 
 class AbsentVm(Record, frozen=True, kw_only=True):
@@ -74,6 +82,39 @@ def parse_names(names: tuple[str, ...]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(filter(None, (name.strip().lower() for name in names))))
 
 
+def unknown_names(db: Database, destination: str, names: Iterable[str]) -> list[str]:
+    """Return those of the VMs to leave out that the cluster has never heard of. Before a scan it cannot tell."""
+    if destination and not db.one("SELECT 1 FROM vm_backup WHERE destination = ? LIMIT 1", (destination,)):
+        return []
+    return [name for name in names if not db.one(_IS_KNOWN, (name, name.rpartition("/")[2]))]
+
+
+def require_known(db: Database, destination: str, names: Iterable[str]) -> None:
+    """Raise Invalid for a misspelled VM among those to leave out: the one that was meant would be restored."""
+    if unknown := unknown_names(db, destination, names):
+        detail = phrase("no backup is listed for a VM named {name}", name=unknown[0])
+        hint = "girginosvm vm backup list"
+        raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/left_out", detail),))
+
+
+def nothing_to_restore(db: Database, destination: str) -> NotFound:
+    """Return the error that says why no VM is absent at a destination, or without one why none counts as lost."""
+    hint: Message | str
+    if not destination and (sites := all_sites(db)):
+        why = phrase("this cluster has lost none, and a second site needs --destination")
+        hint = f"girginosvm vm backup restore-all --destination {get_destination(db, sites[0].destination).name}"
+    elif not destination:
+        why = phrase("no VM is missing, or all missing ones are left out")
+        hint = phrase("a destination may have further backups: girginosvm backup scan DESTINATION")
+    else:
+        name = get_destination(db, destination).name
+        why, hint = phrase("no backup is listed at destination {name}", name=name), f"girginosvm backup scan {name}"
+        if db.one("SELECT 1 FROM vm_backup WHERE destination = ? LIMIT 1", (destination,)):
+            why = phrase("each VM that is listed at destination {name} exists, was deleted or is left out", name=name)
+        why = scan_failure(db, destination) or why
+    return NotFound("vm-backup-missing", phrase("there is no VM to restore: {reason}", reason=why), hint=hint)
+
+
 def require_targets(db: Database, mapping: Mapping) -> None:
     """Raise NotFound unless the cluster has each network and pool that is to replace another one."""
     for name in sorted(mapping.networks.values()):
@@ -94,8 +135,12 @@ def to_request(db: Database, lines: Lines, vm: str, destination: str, mapping: M
     """Return the request that restores a VM and starts it if it was on. Raises why no backup can be taken."""
     own, other = lines.newest(vm, destination)
     if other and mapping.other_lines == "refuse":
-        detail = phrase("its newest backup is in doubt: {reason}", reason=other_line_text(other.line_s))
-        raise SafetyCheckFailed("backup-other-line", detail, hint=phrase("decide with --other-lines skip or use"))
+        detail = phrase(
+            "its newest backup is in doubt: {reason}; --other-lines skip takes an older one, and --other-lines use "
+            "this one",
+            reason=other_line_text(other.line_s),
+        )
+        raise SafetyCheckFailed("backup-other-line", detail, hint="girginosvm explain backup-other-line")
     chosen = other if other and mapping.other_lines == "use" else own
     if chosen is None:
         raise NotFound(

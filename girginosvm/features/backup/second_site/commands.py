@@ -15,9 +15,11 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.lines import OtherLines
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import DestinationRef
+from girginosvm.features.backup.restore_test.intervals import refuse_months
 from girginosvm.features.backup.second_site import absent_vms
 from girginosvm.features.backup.second_site.absent_vms import LeftOut, Networks, Pools
 from girginosvm.features.backup.second_site.records import SiteSettings, find_site, get_site
+from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.state.tx import Tx
 
 _MIN_S: Final = 60
@@ -25,6 +27,7 @@ _MAX_S: Final = 365 * 86_400
 
 
 def _parse_ms(pointer: str, text: str) -> int:
+    refuse_months(pointer, text)
     try:
         seconds = parse_duration_s(text)
     except ValueError:
@@ -63,16 +66,22 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
     pools: Pools = None
     left_out: LeftOut = None
     other_lines: Annotated[OtherLines | None, field(absent_vms.OTHER_LINES_HELP)] = None
-    scan: Annotated[str, field("How often the destination is scanned. At first: 1h.", max_length=40)] = ""
-    max_age: Annotated[str, field("How old the copy of a VM may be. At first: 36h.", max_length=40)] = ""
+    scan: Annotated[str, field("How often the destination is scanned. Default: 1h.", max_length=40)] = ""
+    max_age: Annotated[str, field("How old the copy of a VM may be. Default: 36h.", max_length=40)] = ""
     restore_test: Annotated[
-        str, field("How often a backup of each VM is booted, or off. At first: 30d.", max_length=40)
+        str, field("How often a backup of each VM is booted, or off. Default: 30d.", max_length=40)
     ] = ""
 
     def validate(self) -> None:
         self._changes()
 
     def apply(self, tx: Tx) -> dict[str, str]:
+        if is_rehearsal(tx):
+            raise Conflict(
+                "cluster-rehearsal",
+                phrase("this cluster is a rehearsal, and a second site has to be a cluster of its own"),
+                hint=phrase("set the second site up on newly installed hosts, without a restore of the center"),
+            )
         destination, old = get_destination(tx, self.destination), find_site(tx, self.destination)
         if old is None and destination.settings.may_write:
             raise Conflict(
@@ -82,6 +91,8 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
             )
         settings = msgspec.structs.replace(old.settings if old else SiteSettings(), **self._changes())
         absent_vms.require_targets(tx, settings)
+        added = [name for name in settings.left_out if old is None or name not in old.settings.left_out]
+        absent_vms.require_known(tx, destination.id, added)
         tx.execute(
             "INSERT INTO second_site VALUES (?, ?, ?, 0) ON CONFLICT DO UPDATE SET settings = excluded.settings",
             (destination.id, tx.log_time_ms, msgspec.json.encode(settings, order="sorted").decode()),

@@ -8,10 +8,10 @@ from girginosvm.features.shared.work_queue import WorkQueue
 
 
 class SecondSiteReconciler:
-    """Looks each minute, and whenever a scan or a restore test has ended."""
+    """Looks each minute, and whenever a scan or a restore test has ended, or a recovery key was added."""
 
     name = "second-site"
-    watched_tables = ("second_site", "backup_scan", "restore_test_status")
+    watched_tables = ("second_site", "backup_scan", "backup_key", "restore_test_status")
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:

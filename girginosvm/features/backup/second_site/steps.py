@@ -6,7 +6,7 @@ They check everything again by the time of the log, so that sending one twice or
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated
+from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
@@ -17,10 +17,13 @@ from girginosvm.features.backup.second_site.absent_vms import absent_vms, newest
 from girginosvm.features.backup.second_site.records import Site, all_sites, find_site
 from girginosvm.features.backup.vm_backup.records import find_scan
 from girginosvm.features.backup.vm_backup.scan_commands import ScanDestination
+from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+
+_RESCAN_MS: Final = 5 * 60_000
 
 
 @action(
@@ -72,7 +75,13 @@ def due_steps(db: Database, node: str, now_ms: int) -> Iterator[ContinueSecondSi
 
 
 def _is_scan_due(db: Database, site: Site, now_ms: int) -> bool:
-    return site.asked_ms + site.settings.scan_ms <= now_ms and find_scan(db, site.destination) is None
+    """A new recovery key may open further backups, and a destination that was away may be back soon."""
+    pause_ms = site.settings.scan_ms
+    if site.destination in unreachable_destinations(db):
+        pause_ms = min(pause_ms, _RESCAN_MS)
+    sql = "SELECT 1 FROM backup_key WHERE origin IN ('added', 'joined') AND created_at_ms > ? LIMIT 1"
+    is_due = site.asked_ms + pause_ms <= now_ms or db.one(sql, (site.asked_ms,)) is not None
+    return is_due and find_scan(db, site.destination) is None
 
 
 def _due_tests(db: Database, site: Site, now_ms: int) -> Iterator[tuple[int, str, str]]:

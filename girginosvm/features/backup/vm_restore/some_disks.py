@@ -29,7 +29,10 @@ def choose_disks(
     present = [disk.n for disk in disks_of(db, vm.id)]
     if missing := sorted(set(named) - {disk.number for disk in spec.disks}):
         hint = phrase("girginosvm vm backup show lists its disks")
-        raise NotFound("disk-missing", phrase("the backup has no disk {number}", number=missing[0]), hint=hint)
+        detail = phrase("the backup has no disk {number}", number=missing[0])
+        if any(disk.number == missing[0] for disk in spec.excluded_disks):
+            detail = phrase("disk {number} was left out of this backup", number=missing[0])
+        raise NotFound("disk-missing", detail, hint=hint)
     if named:
         return [disk for disk in spec.disks if disk.number in named], tuple(n for n in present if n not in named), []
     excluded = {*excluded_disks(db, vm.id), *(disk.number for disk in spec.excluded_disks)}

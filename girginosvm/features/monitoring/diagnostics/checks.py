@@ -20,7 +20,7 @@ from girginosvm.features.monitoring.diagnostics.rack_checks import check_racks
 from girginosvm.features.monitoring.diagnostics.recovery_key_checks import check_recovery_key
 from girginosvm.features.monitoring.diagnostics.replication_network_checks import check_replication_network
 from girginosvm.features.monitoring.diagnostics.responses import Check, State
-from girginosvm.features.monitoring.diagnostics.restore_checks import check_restore
+from girginosvm.features.monitoring.diagnostics.restore_checks import check_restore, check_second_sites
 from girginosvm.features.monitoring.diagnostics.verification_checks import check_verification
 from girginosvm.features.monitoring.diagnostics.vm_checks import check_vms
 
@@ -59,6 +59,7 @@ CHECKS: Final[tuple[Callable[[Facts], list[Check]], ...]] = (
     node.check_ports,
     node.check_operations,
     check_restore,
+    check_second_sites,
     check_verification,
     cluster.check_nodes,
     cluster.check_releases,

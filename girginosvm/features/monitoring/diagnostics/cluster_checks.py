@@ -92,7 +92,7 @@ def check_center_certificate(facts: Facts) -> list[Check]:
         results.append(check_result("center certificate", "fail", "center.ended", advice, days=-days))
     elif days is not None and certificate.ends_soon:
         results.append(check_result("center certificate", "warn", "center.ends", advice, days=days))
-    if certificate.known_to:
+    if certificate.known_to and not facts.is_rehearsal:  # the nodes of its original still use it
         names = ", ".join(certificate.known_to)
         results.append(check_result("center certificate", "warn", "center.known", advice, names=names))
     if certificate.uncovered:

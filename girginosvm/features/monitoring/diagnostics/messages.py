@@ -146,6 +146,7 @@ MESSAGES: Final = {
     "failover.nested": "this node is a VM on node {node}; if that host fails, the cluster loses two votes",
     "restore.rehearsal": "this cluster is a rehearsal of a recovery: it sends no alerts, renews no certificate, and "
     "writes nothing to the destinations of its original",
+    "site.unready": "this second site is not ready to take over all VMs of destination {destination}",
     "restore.unconfirmed": "the restore of the center is not confirmed, so schedules and backup policies are paused; "
     "missing VMs: {count}",
     "failover.off": "VMs have replicated disks, but automatic failover is off",
@@ -206,6 +207,7 @@ MESSAGES: Final = {
     "releases.ok": "all nodes run the same release; feature level {level}",
     "policies.vms": "VMs of backup policy {policy} without a recent backup: {count}",
     "policies.center": "backup policy {policy} has no recent backup of the center",
+    "policies.away": "destination {destination} did not answer its last scan, so its backups may be lost",
     "policies.ok": "no backup of a policy is overdue",
     "policies.own-disk": "the backups of policy {policy} are lost with their host: destination {destination} is on its "
     "own disk",
@@ -279,6 +281,7 @@ ADVICE: Final = {
     "replication": "girginosvm drbd status; girginosvm explain drbd-unavailable",
     "failover": "girginosvm ha status",
     "restore": "girginosvm cluster restored",
+    "site": "girginosvm backup site status {destination}",
     "failover.off": "girginosvm ha arm",
     "verification.damaged": "girginosvm vm backup list --filter state=damaged; girginosvm explain backup-damaged",
     "verification.failed": "girginosvm event list has the cause; then: girginosvm vm backup verify BACKUP",
@@ -314,7 +317,9 @@ ADVICE: Final = {
     "channels.failing": "girginosvm alert channel test {name}",
     "policies.vms": "girginosvm backup status --filter policies={policy}",
     "policies.center": "girginosvm operation list --filter kind=backup.run",
-    "policies.own-disk": "girginosvm backup policy set {policy} --copy-to DESTINATION",
+    "policies.away": "girginosvm backup scan {destination}",
+    "policies.own-disk": "girginosvm backup policy set {policy} --copy-to DESTINATION; "
+    "girginosvm backup policy run {policy}",
     "tokens.weak": "create a new token for the programs that use it: girginosvm token create NAME --role admin; then: "
     "girginosvm token revoke cluster-token",
     "work": "girginosvm health; girginosvm event list",

@@ -20,7 +20,7 @@ def check_recovery_key(facts: Facts) -> list[Check]:
         results.append(check_result("recovery key", "warn", "recovery-key.unconfirmed", "recovery-key"))
     elif key.is_rotating:
         results.append(check_result("recovery key", "warn", "recovery-key.waiting", "recovery-key"))
-    if key.known_to:
+    if key.known_to and not facts.is_rehearsal:  # the nodes of its original still need the key and the credentials
         names = ", ".join(key.known_to)
         results.append(check_result("recovery key", "warn", "recovery-key.known", "recovery-key.known", names=names))
     if not results and not key.confirms_first:  # no warning, which would change the exit code in upgraded clusters

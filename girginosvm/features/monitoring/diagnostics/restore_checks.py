@@ -14,3 +14,10 @@ def check_restore(facts: Facts) -> list[Check]:
     if facts.vms_missing_since_restore is None:
         return []
     return [check_result("restore", "warn", "restore.unconfirmed", "restore", count=facts.vms_missing_since_restore)]
+
+
+def check_second_sites(facts: Facts) -> list[Check]:
+    """A second site knows the backups at its destination, and could take each wanted VM over."""
+    return [
+        check_result("second site", "warn", "site.unready", "site", destination=name) for name in facts.unready_sites
+    ]

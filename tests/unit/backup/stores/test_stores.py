@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import http.server
 import os
+import threading
 from pathlib import Path
 
 import pytest
@@ -10,7 +12,9 @@ import pytest
 from girginosvm.backup.stores import open_destination
 from girginosvm.backup.stores.bandwidth import BandwidthLimit
 from girginosvm.backup.stores.directory import create_marker, is_on_network
+from girginosvm.backup.stores.files import TransferError
 from girginosvm.backup.stores.rclone_settings import rclone_settings
+from girginosvm.backup.stores.web_client import WebClient
 from girginosvm.core.backup.destination_jobs import TryDestination
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.errors import HostError
@@ -25,6 +29,27 @@ def test_mount_point_of_a_share_gets_neither_marker_nor_files(tmp_path: Path) ->
     with pytest.raises(HostError, match="is the share mounted"):
         try_destination(TryDestination(directory(tmp_path, shared=True), creates_marker=True), lambda *_: None)
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.parametrize("endpoint", ["", "backups"])
+def test_copy_of_the_files_of_a_rest_server_is_not_taken_for_a_mount_point(tmp_path: Path, endpoint: str) -> None:
+    (tmp_path / endpoint / "0190_vm_0191").mkdir(parents=True)
+    spec = DestinationSpec(id="d", name="usb", kind="local", path=str(tmp_path), read_only=True)
+    with pytest.raises(HostError, match="has the files of a REST server"):
+        try_destination(TryDestination(spec, creates_marker=True), lambda *_: None)
+
+
+def test_server_without_tls_is_named_as_such() -> None:
+    with http.server.HTTPServer(("127.0.0.1", 0), http.server.BaseHTTPRequestHandler) as server:
+        server.timeout = 10
+        answering = threading.Thread(target=server.handle_request)
+        answering.start()
+        with (
+            pytest.raises(TransferError, match="does not answer with TLS"),
+            WebClient(f"https://127.0.0.1:{server.server_port}", "").request("GET", "/", {}),
+        ):
+            pass
+        answering.join()
 
 
 def test_file_is_flushed_before_its_rename_and_its_directories_after(
@@ -47,7 +72,7 @@ def test_file_is_flushed_before_its_rename_and_its_directories_after(
 @pytest.mark.parametrize("path", ["", "/etc", "a/../..", "a//b", "."])
 def test_path_outside_the_destination_is_refused(path: str, tmp_path: Path) -> None:
     spec = directory(tmp_path / "unmarked")
-    with open_destination(spec, retry_s=0) as destination, pytest.raises(ValueError, match="no path below"):
+    with open_destination(spec, retry_s=0) as destination, pytest.raises(ValueError, match="not a path below"):
         destination.delete_tree(path)
 
 

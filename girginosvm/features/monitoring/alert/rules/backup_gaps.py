@@ -47,7 +47,9 @@ def _own_disk(situation: Situation) -> Iterator[Cause]:
             name=name,
             destination=destination,
         )
-        advice = command(f"girginosvm backup policy set {name} --copy-to DESTINATION")
+        advice = command(
+            f"girginosvm backup policy set {name} --copy-to DESTINATION; girginosvm backup policy run {name}"
+        )
         yield Cause(resource=RESOURCE, object=name, name=name, message=message, advice=advice)
 
 

@@ -8,8 +8,9 @@ from typing import Final
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination.records import get_destination
-from girginosvm.features.backup.second_site.queries import SiteVm, site_vms
+from girginosvm.features.backup.second_site.queries import SiteVm, site_problem, site_vms
 from girginosvm.features.backup.second_site.records import all_sites
+from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
 from girginosvm.features.monitoring.alert.lifecycle import Cause
 from girginosvm.features.monitoring.alert.rules.rule import Rule, Situation, command
 
@@ -19,15 +20,17 @@ _OVERVIEW: Final = "girginosvm backup site status"
 def _not_ready(situation: Situation) -> Iterator[Cause]:
     db = situation.db
     for site in all_sites(db):
-        if not db.one("SELECT 1 FROM vm_backup WHERE destination = ? LIMIT 1", (site.destination,)):
+        if problem := site_problem(db, site):
             name = get_destination(db, site.destination).name
             yield Cause(
                 resource="destination",
                 object=site.destination,
                 name=name,
-                message=phrase("this second site has found no backup at destination {name}", name=name),
+                message=problem,
                 advice=command(f"girginosvm backup scan {name}"),
             )
+        if site.destination in unreachable_destinations(db):
+            continue  # each VM would repeat that
         for vm in site_vms(db, site, situation.now_ms):
             if message := _describe(vm):
                 advice = command(f"{_OVERVIEW} {vm.destination}")

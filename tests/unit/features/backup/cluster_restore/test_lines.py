@@ -24,7 +24,9 @@ from girginosvm.features.administration.cluster.commands import RaiseFeatureLeve
 from girginosvm.features.backup.center_backup.commands import BackUpCenter
 from girginosvm.features.backup.cluster_restore.origin import KeepArchivedSettings, RecordOrigin, rehearsal_obstacle
 from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.destination.joining import as_new_destination
 from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.second_site.commands import SetSecondSite
 from girginosvm.features.backup.vm_backup.queries import ListVmBackups
 from girginosvm.features.backup.vm_backup.reports import Failure
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
@@ -130,6 +132,24 @@ def test_rehearsal_cannot_write_to_its_destinations_and_keeps_its_vms_to_itself(
     assert rehearsal_obstacle(engine.reader, FIRST) is None
     assert site.bring_back() == ["it has the addresses of its original: start it only in a network that is cut off"]
     assert "originals: mail;" in rehearsal_obstacle(engine.reader, FIRST).text
+
+
+def test_rehearsal_gets_no_writable_destination_in_any_way_and_is_no_second_site(engine, site):
+    engine.run(RecordOrigin(line_s=0, rehearsal=True), node=FIRST)
+    nas = get_destination(engine.reader, "nas")
+    writable = replace(nas.settings, read_only=False)
+    alias = StoreDestination(name="alias", settings=replace(writable, path="/srv/link-to-nas"))
+    for command in (
+        StoreDestination(id=nas.id, name="nas", settings=writable),
+        StoreDestination(name="again", settings=replace(writable, append_only=True)),
+        alias,
+        SetSecondSite(destination=nas.id),
+    ):
+        with pytest.raises(Problem) as refusal:
+            engine.run(command)
+        assert refusal.value.code == "cluster-rehearsal"
+    engine.run(as_new_destination(engine.reader, alias))  # as a joining host brings it
+    assert get_destination(engine.reader, "alias").mode == "read-only"
 
 
 def test_archive_of_a_restored_cluster_names_its_line(engine, site):

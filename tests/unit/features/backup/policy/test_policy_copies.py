@@ -11,6 +11,7 @@ from girginosvm.features.backup.copies.commands import CopyBackups
 from girginosvm.features.backup.copies.records import Copy, lacking_archives, next_backup
 from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
 from girginosvm.features.backup.destination.commands import RemoveDestination
+from girginosvm.features.backup.policy.commands import RunBackupPolicy
 from girginosvm.features.backup.policy.queries import ShowBackupPolicy
 from girginosvm.features.backup.vm_backup.reports import Failure
 from girginosvm.features.monitoring.alert.rules.backups import _NOT_COPIED
@@ -61,6 +62,16 @@ def test_each_backup_is_copied_once_and_the_copies_have_their_own_retention(clus
     assert (shown.copy_to, shown.copy_keep) == ("cloud", keep.replace(" ", ""))
 
 
+def test_copies_with_a_retention_of_their_own_keep_the_earlier_ones_of_the_day(cluster: PolicyCluster):
+    _, second = prepare(cluster, keep_within="24h", copy_keep="daily=7,monthly=12")
+    run_night(cluster)
+    cluster.wait(8 * HOUR_MS)
+    cluster.engine.run(RunBackupPolicy(policy="nightly"))
+    cluster.work()
+    make_copies(cluster)
+    assert counts(cluster, second) == [2, 2]
+
+
 @pytest.mark.parametrize("late", ["begin", "report"])
 def test_late_report_does_not_end_the_hold_on_the_next_backup(cluster: PolicyCluster, late):
     vm, _ = prepare(cluster)
@@ -101,7 +112,11 @@ def test_copies_of_a_deleted_vm_expire_with_its_backups(cluster: PolicyCluster):
 def test_second_destination_is_another_one_and_is_needed_until_the_copying_ends(cluster: PolicyCluster):
     _, second = prepare(cluster)
     wrong = ({"copy_to": cluster.destination}, {"destination": second}, {"copy": False, "copy_keep": "same"})
-    for options in (*wrong, *({"copy_keep": text} for text in ("daily", "daily=0", "daily=401", "last=1,last=2"))):
+    for options in (
+        *wrong,
+        {"restore_test": "1M"},
+        *({"copy_keep": text} for text in ("daily", "daily=0", "daily=401", "last=1,last=2")),
+    ):
         with pytest.raises(Invalid):
             cluster.set(**options)
     with pytest.raises(InUse):

@@ -9,13 +9,14 @@ from msgspec.structs import replace
 
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.errors import Problem
-from girginosvm.features.administration.batch.restores import RestoreVms
+from girginosvm.features.administration.batch.restores import PreviewRestores, RestoreVms
 from girginosvm.features.backup.destination.commands import RemoveDestination, StoreDestination
+from girginosvm.features.backup.destination.key_commands import StoreRecoveryKey
 from girginosvm.features.backup.second_site.commands import RemoveSecondSite, SetSecondSite
-from girginosvm.features.backup.second_site.queries import ListSecondSites, ListSiteVms
+from girginosvm.features.backup.second_site.queries import ListSecondSites, ListSiteVms, unready_sites
 from girginosvm.features.backup.second_site.steps import due_steps
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
-from girginosvm.features.backup.vm_backup.reports import CompleteBackup
+from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan
 from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.features.vm.vm.tasks import ReportTask
@@ -53,11 +54,12 @@ class SecondSite(PolicyCluster):
             id=str(uuid.uuid4()), taken_at_ms=self.now_ms - age_ms, consistency="frozen", spec=spec, **place
         )
 
-    def scan(self, *found):
+    def scan(self, *found, failure=None):
         step = self.steps()[0]
         assert (step.vm, self.engine.run(step), self.engine.run(step)) == ("", {"changed": True}, {"changed": False})
         index = self.value("SELECT created_index FROM backup_scan")
-        self.engine.run(ReportScan(destination=self.far, node=NODE, scan=index, found=found, is_last=True))
+        report = ReportScan(destination=self.far, node=NODE, scan=index, found=found, is_last=True, failure=failure)
+        self.engine.run(report)
 
     def test(self, **report):
         """Carry the restore test out that is due."""
@@ -88,6 +90,7 @@ def site(engine):
         ({"pools": ("fast=none",)}, "pool-missing"),
         ({"scan": "1s"}, "body-invalid"),
         ({"max_age": "off"}, "body-invalid"),
+        ({"restore_test": "1M"}, "body-invalid"),
     ],
 )
 def test_wrong_setting_is_refused(site, options, code):
@@ -151,6 +154,70 @@ def test_line_that_ran_beside_the_original_is_no_copy_until_a_user_says_so(site)
     for choice, state in (("refuse", "blocked"), ("skip", "old"), ("use", "ready")):
         site.watch(other_lines=choice)
         assert site.states() == {"web": state}
+
+
+def test_new_line_is_in_doubt_until_the_older_one_has_been_silent_for_two_days(site):
+    site.watch(**MAPPING, restore_test="off")
+    line_s = site.now_ms // 1000 - 600
+    site.scan(site.backup("web", age_ms=HOUR_MS), site.backup("web", line_s=line_s))
+    assert (site.states(), "--other-lines" in site.vms()["web"].problem) == ({"web": "blocked"}, True)
+    site.wait(2 * DAY_MS)
+    site.scan(site.backup("web", line_s=line_s))
+    assert site.states() == {"web": "ready"}
+
+
+def test_scan_without_the_key_is_shown_and_repeated_when_a_key_is_added(engine, site):
+    site.watch(**MAPPING, restore_test="off")
+    site.scan(failure=Failure("repository-key-wrong", "the recovery key does not open this repository"))
+    (shown,) = ListSecondSites().fetch(engine.reader).items
+    assert (shown.scanned_at, site.steps()) == (None, [])
+    (warning,) = ListSiteVms().answer(engine.reader, site.now_ms).warnings
+    assert (warning, "backup key add" in warning) == (shown.problem, True)
+    assert unready_sites(engine.reader, site.now_ms) == ("far",)
+    engine.run(StoreRecoveryKey(id="k", text="key", origin="added", confirmed=True))
+    site.scan(site.backup("web"))
+    (shown,) = ListSecondSites().fetch(engine.reader).items
+    assert (bool(shown.scanned_at), shown.problem, unready_sites(engine.reader, site.now_ms)) == (True, "", ())
+
+
+async def test_no_vm_is_ready_while_the_destination_does_not_answer(engine, site, tmp_path):
+    watch = AlertWatch(engine, tmp_path)
+    keep_rules(engine, "second-site-not-ready")
+    site.watch(**MAPPING, restore_test="off")
+    site.scan(site.backup("web"), site.backup("db"))
+    site.wait(HOUR_MS)
+    site.scan(failure=Failure("destination-failed", "Connection refused"))
+    assert site.states() == {"db": "blocked", "web": "blocked"}
+    assert "Connection refused" in site.vms()["web"].problem
+    assert await listed_after(watch, HOUR_S // 2) == [("second-site-not-ready", "far")]
+    site.scan()  # sooner than usual
+    assert site.states() == {"db": "ready", "web": "ready"}
+
+
+def test_misspelled_vm_is_not_left_out_without_a_word(engine, site):
+    site.watch(**MAPPING, left_out=("web1",))
+    site.scan(site.backup("web01"))
+    assert "web1" in ListSiteVms().answer(engine.reader, site.now_ms).warnings[0]
+    site.watch(left_out=("web1", "shop/web01"))
+    for command in (SetSecondSite, RestoreVms):
+        with pytest.raises(Problem, match="web2"):
+            engine.run(command(destination=site.far, left_out=("web2",)))
+
+
+def test_restore_and_its_preview_say_why_there_is_no_vm(engine, site):
+    def reason(**options):
+        with pytest.raises(Problem) as preview:
+            PreviewRestores(**options).fetch(engine.reader)
+        with pytest.raises(Problem) as refusal:
+            engine.run(RestoreVms(**options))
+        assert preview.value.detail == refusal.value.detail
+        return f"{refusal.value.detail}; {refusal.value.hint}"
+
+    site.watch(**MAPPING, left_out=("web",))
+    assert "backup scan far" in reason(destination=site.far)
+    site.scan(site.backup("web"))
+    assert "restore-all --destination far" in reason()
+    assert "is left out" in reason(destination=site.far)
 
 
 def test_site_goes_with_its_destination(engine, site):

@@ -4,10 +4,11 @@ from unittest.mock import patch
 
 import pytest
 
-from girginosvm.features.backup.policy.commands import RemoveBackupPolicy
-from girginosvm.features.backup.policy.status import ListBackupStatus
+from girginosvm.features.backup.policy.commands import RemoveBackupPolicy, RunBackupPolicy
+from girginosvm.features.backup.policy.status import ListBackupStatus, own_disk_policies
 from tests.support.alert_watch import DAY_S, HOUR_S, AlertWatch
 from tests.support.policy_cluster import PolicyCluster
+from tests.unit.features.backup.policy.test_policy_copies import make_copies, run_night
 from tests.unit.features.monitoring.alert.test_backup_alerts import keep_rules
 
 
@@ -62,17 +63,49 @@ async def test_vm_that_has_left_its_policy_because_it_is_adopted_now(engine, wat
     assert (await listed_after_a_day(watch), states(engine)) == ([("backup-no-policy", "web")], {"web": "unsupported"})
 
 
+async def test_backups_on_the_own_disk_raise_an_alert(engine, watch):
+    cluster = PolicyCluster(engine)
+    cluster.create_vm("web")
+    cluster.set(all_vms=True)
+    cluster.run_window()
+    assert await listed_after_a_day(watch) == [("backup-on-own-disk", "nightly")]
+
+
 @pytest.mark.parametrize("remedy", ["copy", "second policy"])
 async def test_backups_on_the_own_disk_until_they_are_somewhere_else_too(engine, watch, remedy):
     cluster = PolicyCluster(engine)
     cluster.create_vm("web")
     cluster.set(all_vms=True)
     cluster.run_window()
-    assert await listed_after_a_day(watch) == [("backup-on-own-disk", "nightly")]
+    assert own_disk_policies(engine.reader) == (("nightly", "nas"),)
     assert states(engine) == {"web": "own-disk"}
     remote = cluster.add_destination("remote", shared=True)
     if remedy == "copy":
         cluster.set(copy_to=remote)
     else:
         cluster.set("second", destination=remote, all_vms=True)
+    assert states(engine) == {"web": "own-disk"}
+    assert own_disk_policies(engine.reader) == (("nightly", "nas"),)
+    engine.run(RunBackupPolicy(policy="nightly" if remedy == "copy" else "second"))
+    cluster.work()
+    make_copies(cluster)
     assert (await listed_after_a_day(watch), states(engine)) == ([], {"web": "ok"})
+
+
+def test_backups_are_on_the_own_disk_again_while_their_copies_fail(engine, watch):
+    cluster = PolicyCluster(engine)
+    cluster.create_vm("web")
+    cluster.set(all_vms=True, copy_to=cluster.add_destination("remote", shared=True))
+    for fails, state in ((False, "ok"), (True, "own-disk"), (False, "ok")):
+        run_night(cluster, fails=fails)
+        assert (states(engine), bool(own_disk_policies(engine.reader))) == ({"web": state}, fails)
+
+
+def test_center_is_on_the_own_disk_until_an_archive_is_copied(engine, watch):
+    cluster = PolicyCluster(engine)
+    cluster.set(center=True)
+    cluster.run_window()
+    cluster.set(copy_to=cluster.add_destination("remote", shared=True))
+    assert own_disk_policies(engine.reader) == (("nightly", "nas"),)
+    run_night(cluster)
+    assert own_disk_policies(engine.reader) == ()

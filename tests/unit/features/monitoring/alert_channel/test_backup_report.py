@@ -8,6 +8,9 @@ import pytest
 
 from girginosvm.core.errors import Invalid
 from girginosvm.features.backup.policy.report import ShowBackupReport
+from girginosvm.features.backup.policy.status import ListBackupStatus
+from girginosvm.features.backup.vm_backup.reports import Failure
+from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
 from girginosvm.features.monitoring.alert_channel import plan
 from girginosvm.features.monitoring.alert_channel.backup_reports import SetBackupReport
 from girginosvm.features.monitoring.alert_channel.commands import RemoveAlertChannel
@@ -15,7 +18,9 @@ from girginosvm.features.monitoring.alert_channel.formats import webhook_body
 from girginosvm.features.monitoring.alert_channel.wording import text_of
 from girginosvm.features.shared.timestamps import rfc3339
 from tests.support.alert_channels import HEARTBEAT, WEBHOOK, add_channel
+from tests.support.feature_engine import NODE
 from tests.support.policy_cluster import DAY_MS, HOUR_MS, PolicyCluster
+from tests.unit.features.backup.policy.test_policy_copies import prepare, run_night
 
 
 @pytest.fixture
@@ -61,6 +66,34 @@ def test_report_names_what_was_done_what_has_failed_and_what_no_policy_selects(c
     cluster.set(enabled=False)
     later = lines(cluster, hours=1)
     assert (later["backed-up"], later["policy-disabled"], "failed" in later) == (("ok",), ("warn",), False)
+
+
+def test_failed_copy_is_reported_and_its_vm_does_not_count_as_copied(cluster: PolicyCluster):
+    prepare(cluster)
+    run_night(cluster)
+    run_night(cluster, fails=True)
+    found = lines(cluster, hours=48)
+    assert ("copied" in found, found["not-copied"], found["copy-failed"]) == (False, ("warn", "web"), ("warn",))
+    says = [line.says for line in ShowBackupReport().fetch(cluster.engine.reader).report]
+    assert "a copy to destination cloud has failed: it is full" in says
+    run_night(cluster)
+    found = lines(cluster, hours=72)
+    assert (found["copied"], found.keys() & {"not-copied", "copy-failed"}) == (("ok", "web"), set())
+
+
+@pytest.mark.parametrize("is_second", [False, True])
+def test_destination_that_has_not_answered_its_scan_is_a_problem_until_it_takes_a_backup(cluster, is_second):
+    engine, (_, second) = cluster.engine, prepare(cluster)
+    run_night(cluster)
+    gone = second if is_second else cluster.destination
+    engine.run(ScanDestination(destination=gone, node=NODE))
+    scan, failure = cluster.value("SELECT created_index FROM backup_scan"), Failure("destination-failed", "it is gone")
+    engine.run(ReportScan(destination=gone, node=NODE, scan=scan, is_last=True, failure=failure))
+    states = [vm.state for vm in ListBackupStatus().fetch(engine.reader).items]
+    assert (states, lines(cluster).get("destination-unreachable")) == ([] if is_second else ["unreachable"], ("warn",))
+    run_night(cluster)
+    assert ListBackupStatus().fetch(engine.reader).items == []
+    assert ShowBackupReport().fetch(engine.reader).state == "ok"
 
 
 def test_good_night_is_reported_too_and_only_to_a_channel_that_asks_for_it(cluster: PolicyCluster):

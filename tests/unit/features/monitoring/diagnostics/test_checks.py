@@ -296,6 +296,7 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"late_policies": (("nightly", 3, False),)}, "backup policies", "warn", "nightly without a recent backup: 3"),
     ({"late_policies": (("nightly", 0, True),)}, "backup policies", "warn", "no recent backup of the center"),
     ({"own_disk_policies": (("nightly", "usb"),)}, "backup policies", "warn", "destination usb is on its own disk"),
+    ({"unreachable_destinations": ("nas",)}, "backup policies", "warn", "destination nas did not answer"),
     ({"tokens_without_expiry": ("billing",)}, "tokens", "warn", "billing"),
     ({"token_weakness": "it has 4 characters"}, "tokens", "fail", "is not safe: it has 4 characters"),
     ({"reconciler_errors": ("network: bridge br0 cannot be made",)}, "work", "warn", "bridge br0 cannot be made"),
@@ -318,6 +319,16 @@ def test_healthy_node_has_only_good_results_without_advice() -> None:
     assert [result for result in results if result.state != "ok" or result.next] == []
     assert checks.worst_state(results) == "ok"
     assert {result.name for result in results} == {name for _, name, _, _ in PROBLEMS} - {"agent"} | {"cluster key"}
+
+
+def test_rehearsal_is_not_advised_to_lock_its_original_out() -> None:
+    changes = {"recovery_key": facts.RecoveryKey(True, ("n1",), False, True), "is_rehearsal": True}
+    assert [result.code for result in run(changes) if result.state != "ok"] == ["restore.rehearsal"]
+
+
+def test_second_site_that_is_not_ready_gets_a_warning() -> None:
+    check = find_check(run({"unready_sites": ("far",)}), "second site")
+    assert (check.state, check.next) == ("warn", "girginosvm backup site status far")
 
 
 def test_removed_node_is_not_advised_to_upgrade_others() -> None:

@@ -59,7 +59,7 @@ CREATE TABLE backup_copy (
   operation TEXT PRIMARY KEY, created_index INTEGER NOT NULL, subject TEXT NOT NULL, node TEXT NOT NULL,
   from_destination TEXT NOT NULL, destination TEXT NOT NULL, scope TEXT NOT NULL, vm TEXT NOT NULL,
   policy TEXT NOT NULL, bandwidth_bytes_s INTEGER NOT NULL, has_begun INTEGER NOT NULL DEFAULT 0,
-  repository TEXT NOT NULL DEFAULT '', copied INTEGER NOT NULL DEFAULT 0
+  repository TEXT NOT NULL DEFAULT '', copied INTEGER NOT NULL DEFAULT 0, sequence INTEGER NOT NULL DEFAULT 0
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX backup_copy_node ON backup_copy (node, created_index);
 CREATE INDEX backup_copy_repository ON backup_copy (repository);

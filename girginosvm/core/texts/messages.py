@@ -198,6 +198,7 @@ MESSAGES: Final = {
     "wants.guest-user": "letters, digits, blanks and _ . $ -, at most 64 characters",
     "wants.hash": "64 hexadecimal digits",
     "wants.upload": "32 hexadecimal digits",
+    "wants.month": "a year and a month, such as 2027-01",
     "wants.verifier": "43 characters",
     "wants.email": "an e-mail address such as ada@example.org",
     "wants.port-any": "an IP address and port such as 0.0.0.0:1997",

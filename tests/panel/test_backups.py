@@ -391,7 +391,9 @@ def test_pages_are_accessible(open_panel: Any, node: BackupNode, look: tuple[int
 def test_second_site_is_set_up_and_takes_the_vms_over(chromium: Browser, node: BackupNode, tmp_path: Path) -> None:
     with BackupNode(tmp_path / "second", node.share) as second, panel_sessions(chromium, second) as open_panel:
         add_users(second.ready())
-        second.call("POST", "/v1/backup-keys", {"recovery_key": node.key()})
+        for key in node.call("GET", "/v1/backup-keys")["items"]:  # an earlier test may have rotated the key
+            shown = node.call("POST", "/v1/backup-keys/show", {"id": key["id"]})
+            second.call("POST", "/v1/backup-keys", {"recovery_key": shown["key"]})
         first = {"name": "first", "kind": "local", "path": str(node.share), "read_only": True}
         second.call("POST", "/v1/backup-destinations", first)
         page = open_panel("#/backups/site")

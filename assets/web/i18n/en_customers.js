@@ -47,7 +47,6 @@ export default {
   "customer.has.retained_disks": "Retained disks: {n}",
   "customer.has.backups": "Backups: {n}",
   "customer.has.vpcs": "VPCs: {list}",
-  "customer.has.images": "Images: {list}",
   "customer.has.users": "Users of the portal: {n}",
   "customer.has.kept_networks": "These networks stay, and move to the project default: {list}",
   "customer.has.protected_vms": "Protected VMs: {list}",

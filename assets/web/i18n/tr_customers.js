@@ -47,7 +47,6 @@ export default {
   "customer.has.retained_disks": "Saklanan diskler: {n}",
   "customer.has.backups": "Yedekler: {n}",
   "customer.has.vpcs": "VPC'ler: {list}",
-  "customer.has.images": "İmajlar: {list}",
   "customer.has.users": "Portal kullanıcıları: {n}",
   "customer.has.kept_networks": "Bu ağlar silinmez, default projesine geçer: {list}",
   "customer.has.protected_vms": "Korumalı sanal makineler: {list}",

@@ -6,7 +6,7 @@ import { get } from "../../http.js";
 import { number, t } from "../../i18n.js";
 import { go, to } from "../../router.js";
 
-const DELETED = ["vms", "snapshots", "retained_disks", "backups", "vpcs", "images", "users"];
+const DELETED = ["vms", "snapshots", "retained_disks", "backups", "vpcs", "users"];
 const WAITS = ["protected_vms", "protected_backups", "unreachable_nodes", "needs_operator"];
 const MAX_NAMES = 10;
 

@@ -16,9 +16,7 @@ from girginosvm.state.reader import Reader
 _MAX_NAMES: Final = 100
 _OF_OTHERS: Final = f"vm NOT IN (SELECT id FROM vm WHERE {OWN})"
 _NODES: Final = f"SELECT node FROM vm WHERE {OWN} UNION SELECT node FROM disk_kept WHERE {OWN}"
-_BY_HAND: Final = f"""SELECT name FROM image x WHERE customer = ?1 AND (NOT {plan.IMAGE_IS_OWN}
-    OR EXISTS (SELECT 1 FROM vm_disk WHERE image = x.id AND full_copy = 0 AND {_OF_OTHERS})
-    OR EXISTS (SELECT 1 FROM disk_kept WHERE image = x.id AND NOT {OWN}))
+_BY_HAND: Final = f"""SELECT name FROM image WHERE customer = ?1
   UNION SELECT name FROM network x WHERE {OWN} AND kind = 'vpc'
     AND EXISTS (SELECT 1 FROM vm_nic WHERE network = x.id AND {_OF_OTHERS})
   UNION SELECT path FROM disk_kept WHERE {OWN} AND pool = ''
@@ -26,11 +24,12 @@ _BY_HAND: Final = f"""SELECT name FROM image x WHERE customer = ?1 AND (NOT {pla
 
 
 class CustomerEnd(msgspec.Struct, frozen=True, kw_only=True):
-    """What a customer still has. Each list has at most 100 names; ``vms``, ``vpcs`` and ``images`` are deleted.
+    """What a customer still has. Each list has at most 100 names; ``vms`` and ``vpcs`` are deleted.
 
     ``kept_networks`` are the provider's, and move to the project `default`. The end waits for ``protected_vms`` and
     ``protected_backups``, for ``unreachable_nodes``, and for ``needs_operator``: images, VPCs and disks that may not be
-    the customer's alone. ``refused`` is the reason for which the request would be refused, with its error code.
+    the customer's alone. A policy's backup counts as protected if only an administrator may delete it with the
+    customer. ``refused`` is the reason for which the request would be refused, with its error code.
     """
 
     id: str
@@ -42,7 +41,6 @@ class CustomerEnd(msgspec.Struct, frozen=True, kw_only=True):
     retained_disks: int
     backups: int
     vpcs: list[str]
-    images: list[str]
     users: int
     kept_networks: list[str]
     protected_vms: list[str]
@@ -73,12 +71,13 @@ class PreviewCustomerEnd(Query, frozen=True, kw_only=True):
         def names(sql: str) -> list[str]:
             return reader.column(f"{sql} ORDER BY 1 LIMIT {_MAX_NAMES}", (row.id,))
 
-        def count(rows: str) -> int:
-            return int(reader.value(f"SELECT count(*) FROM {rows}", (row.id,)))
+        def count(rows: str, *values: str) -> int:
+            return int(reader.value(f"SELECT count(*) FROM {rows}", (row.id, *values)))
 
         nodes = {*reader.column(_NODES, (row.id,)), *plan.busy_nodes(reader, row.id)}
         away = reader.mapping("SELECT id, name FROM node WHERE id IN (SELECT node FROM node_away) ORDER BY name")
         by_hand, vms = names(_BY_HAND), f"SELECT project || '/' || name FROM vm WHERE {OWN}"
+        undelayed = plan.undelayed_destinations(reader, row.id, reader.log_time_ms)
         return CustomerEnd(
             id=row.id,
             name=row.name,
@@ -89,11 +88,12 @@ class PreviewCustomerEnd(Query, frozen=True, kw_only=True):
             retained_disks=count(f"disk_kept WHERE {OWN}"),
             backups=count(f"vm_backup WHERE {OWN}"),
             vpcs=names(f"SELECT name FROM network WHERE {OWN} AND kind = 'vpc'"),
-            images=names(f"SELECT name FROM image WHERE customer = ?1 AND {plan.IMAGE_IS_OWN}"),
             users=count("tenant_user WHERE customer = ?1"),
             kept_networks=names(f"SELECT name FROM network WHERE {OWN} AND kind <> 'vpc'"),
             protected_vms=names(f"{vms} AND {plan.VM_IS_PROTECTED}") if spares else [],
-            protected_backups=count(f"vm_backup WHERE {OWN} AND {plan.BACKUP_IS_PROTECTED}") if spares else 0,
+            protected_backups=count(f"vm_backup x WHERE {OWN} AND {plan.BACKUP_IS_PROTECTED}", undelayed)
+            if spares
+            else 0,
             unreachable_nodes=[name for node, name in away.items() if node in nodes],
             needs_operator=by_hand,
             refused=self._refusal(reader),

@@ -17,7 +17,6 @@ from girginosvm.features.cluster.operation.requesters import attribute_events
 from girginosvm.features.ha.failover.failover import forget_decisions
 from girginosvm.features.network.network.commands import RemoveNetwork
 from girginosvm.features.network.network.service import give_to_project
-from girginosvm.features.storage.image.commands import RemoveImage
 from girginosvm.features.storage.pool.commands import DeleteDisk
 from girginosvm.features.tenants.customer_end import plan
 from girginosvm.features.vm.expected_vm import lost_settings
@@ -33,7 +32,7 @@ KIND: Final = "customer.end"
 _RESOURCES: Final = {"backup": "vm-backup", "vpc": "network"}  # where events name a kind otherwise
 _STEPS_IN_AN_ENTRY: Final = 20
 # The versions as which the ordinary commands run.
-_VERSIONS: Final[dict[plan.Kind, int]] = {"vm": 3, "backup": 1, "disk": 1, "vpc": 1, "network": 1, "image": 1}
+_VERSIONS: Final[dict[plan.Kind, int]] = {"vm": 3, "backup": 1, "disk": 1, "vpc": 1, "network": 1}
 
 
 def advance(tx: Tx, command: Command, ending: plan.Ending) -> None:
@@ -71,8 +70,6 @@ def _take(tx: Tx, step: plan.Step) -> None:
         case "network":  # the provider's; without a project it would be open to all customers
             ensure_project(tx, DEFAULT_PROJECT)
             give_to_project(tx, step.id, DEFAULT_PROJECT)
-        case "image":
-            RemoveImage(image=step.id).apply(tx)
 
 
 def _delete_customer(tx: Tx, customer: str) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ from girginosvm.features.network.ipam.port_forward_commands import AddForward
 from girginosvm.features.network.ipam.reverse_dns_commands import SetReverseName
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.network.network.vpc import CreateVpc
+from girginosvm.features.storage.image.commands import RecordImage
 from girginosvm.features.storage.image.ownership import ChangeImage
 from girginosvm.features.storage.pool.commands import ReportDisk
 from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd, EndCustomer
@@ -33,6 +35,7 @@ from girginosvm.features.tenants.usage.intervals import DAY_MS
 from girginosvm.features.tenants.usage.queries import ListUsage
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.state.sqlite import open_writer
 from tests.support.feature_engine import NODE
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.former_customer import HISTORY, USAGE, tables_with, words_of
@@ -236,3 +239,67 @@ async def test_node_continues_a_large_customer_and_repeats_a_failed_deletion(hos
     hosting.engine.run(ReportTraffic(node=NODE, vms=()))
     await run_round(reconciler)
     assert hosting.engine.reader.column("SELECT id FROM disk_kept WHERE deleting") == [disk]
+
+
+def back_up_by_policy(hosting: Hosting, vm: str) -> str:
+    hosting.advance_time(1000)
+    backup = hosting.back_up(vm)
+    with closing(open_writer(hosting.engine.path)) as db:
+        db.execute("UPDATE vm_backup SET policy = 'nightly' WHERE id = ?", (backup,))
+    hosting.advance_time(1000)
+    return backup
+
+
+def listed_backups(hosting: Hosting) -> set[str]:
+    return set(hosting.engine.reader.column("SELECT id FROM vm_backup WHERE policy <> '' AND deleter = ''"))
+
+
+@pytest.mark.parametrize("way", ["vm", "vm that leaves again", "project", "project with a deleted vm"])
+async def test_backups_of_a_policy_from_before_the_customer_wait_for_an_administrator(
+    hosting: Hosting, way: str
+) -> None:
+    hosting.run(SetDeletionRules(admin_only=True))
+    vm = hosting.add_vm("dns", "internal")
+    backup = back_up_by_policy(hosting, vm)
+    if way == "project with a deleted vm":
+        hosting.run(DestroyVm(vm=vm, force=True, purge=True))
+        hosting.report(vm, "gone")
+    if way.startswith("vm"):
+        hosting.run(ChangeVm(vm=vm, project="acme"))
+    else:
+        hosting.run(ChangeProject(project=hosting.id("project", "internal"), customer=hosting.acme))
+    if way == "vm that leaves again":
+        hosting.run(ChangeVm(vm=vm, project="internal"))
+    assert preview(hosting).protected_backups == 1
+    operation = end(hosting)
+    let_the_node_work(hosting)
+    assert (state_of(hosting, operation), listed_backups(hosting)) == ("running", {backup})
+    hosting.run(EndCustomer(customer=hosting.acme, include_protected=True))
+    let_the_node_work(hosting)
+    assert state_of(hosting, operation) == "done"
+
+
+@pytest.mark.parametrize(
+    ("admin_only", "has_delay", "waits"), [(True, True, False), (True, False, True), (False, False, False)]
+)
+async def test_own_backups_of_a_policy_wait_only_if_they_could_not_be_brought_back(
+    hosting: Hosting, admin_only: bool, has_delay: bool, waits: bool
+) -> None:
+    hosting.run(SetDeletionRules(admin_only=admin_only, keep="7d" if has_delay else "off"))
+    hosting.advance_time(8 * DAY_MS)
+    gone = hosting.add_vm("gone")
+    backups = {back_up_by_policy(hosting, vm) for vm in (hosting.vm, gone)}
+    hosting.run(ChangeVm(vm=gone, project="beta"))
+    operation = end(hosting)
+    let_the_node_work(hosting)
+    assert listed_backups(hosting) == (backups if waits else set())
+    assert (state_of(hosting, operation) == "done") == has_delay
+
+
+async def test_image_is_not_deleted_for_the_name_of_its_vm(hosting: Hosting) -> None:
+    facts = {"source": "upload", "sha256": "9" * 64, "format": "raw", "size_bytes": 1, "virtual_bytes": 1}
+    image = hosting.run(RecordImage(name="golden", node=NODE, state="ready", origin="vm:acme-vm", **facts))["image"]
+    hosting.run(ChangeImage(image=image, customer=hosting.acme))
+    end(hosting)
+    let_the_node_work(hosting)
+    assert preview(hosting).needs_operator == ["golden"]

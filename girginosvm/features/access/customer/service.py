@@ -81,3 +81,9 @@ def insert_project(tx: Tx, name: str, *, customer: str | None = None, notes: str
 def set_suspension(tx: Tx, customer: str, *, at_ms: int, reason: str) -> None:
     """Record since when and why a customer is suspended. ``at_ms`` is 0 to end the suspension."""
     tx.execute("UPDATE customer SET suspended_at_ms = ?, suspension_reason = ? WHERE id = ?", (at_ms, reason, customer))
+
+
+def had_other_customer(db: Database, vm: str, customer: str | None, until_ms: int) -> bool:
+    """Return whether the usage records show that a VM had a customer other than this one at or before a time."""
+    sql = "SELECT 1 FROM usage_interval WHERE object = ? AND from_ms <= ? AND customer NOT IN ('', ?) LIMIT 1"
+    return db.one(sql, (vm, until_ms, customer or "")) is not None

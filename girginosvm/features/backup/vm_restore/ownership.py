@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.customer.service import customer_of_project
+from girginosvm.features.access.customer.service import customer_of_project, had_other_customer
 from girginosvm.features.backup.vm_backup.places import first_index
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.network.firewall.records import find_firewall
@@ -46,7 +46,10 @@ def is_of_other_customer(db: Database, backup: StoredBackup) -> bool:
     if project is None and owner is not None:
         sql = "SELECT project FROM usage_interval WHERE object = ? AND from_ms > ? ORDER BY until_ms DESC LIMIT 1"
         project = db.value(sql, (backup.vm, backup.taken_at_ms))
-    return project is not None and customer_of_project(db, project) != owner
+    if project is None or (customer := customer_of_project(db, project)) == owner:
+        return False
+    # A backup of the operator can have a customer's data only if its VM had a customer before.
+    return owner is not None or had_other_customer(db, backup.vm, customer.id if customer else None, backup.taken_at_ms)
 
 
 def require_same_customer(db: Database, backup: StoredBackup, *, is_allowed: bool) -> list[Message]:

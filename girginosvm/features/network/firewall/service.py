@@ -88,6 +88,7 @@ def reset_for_next_customer(tx: Tx, vm: str) -> None:
         rules=(*(rule for rule in present.rules if named_groups([rule])), *preset.rules)[:MAX_RULES],
         groups=present.groups,
         default_in="drop" if "drop" in (preset.default_in, present.default_in) else present.default_in,
+        default_out=present.default_out,
     )
     store(tx, vm, policy)
 

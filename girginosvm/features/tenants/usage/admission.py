@@ -51,7 +51,9 @@ def admit(tx: Tx, vm: Vm, before: Use | None, after: Use) -> None:
         require_free_external_id(tx, vm.external_id, vm.id)
     if tx.actor.kind != TENANT_KIND:  # operators and billing systems decide what is sold
         return
-    if (before is None or before.plan != after.plan) and not is_offered(tx, "plan", after.plan, after.customer):
+    # Without strict contracts, a tenant can restore a backup as a new VM whatever its plan is.
+    needs_offer = has_strict_contracts(tx) if before is None else before.plan != after.plan
+    if needs_offer and not is_offered(tx, "plan", after.plan, after.customer):
         raise _refusal(phrase("the plan of this VM is not offered to you; ask your provider"))
     allowed = locations.allowed_locations(tx, after.plan, locations.location_of(tx, vm.id))
     if is_new and allowed and not locations.present_location(tx, vm.id, vm.node):

@@ -33,8 +33,8 @@ _COLUMNS: Final = {name: name for name in ("id", "name", "project", "consistency
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True):
     """``consistency``: `stopped`: the VM was off; `frozen`: the guest agent had flushed the file systems; `crash`: as
     after a power failure; `memory`: with the running guest. ``reserved_bytes``: what it can grow to in its pool.
-    ``nodes``: those that have it. The VM must be on one of them for a revert or a clone. ``other_customer``: it is
-    from before the VM came to its customer, so both need the option of that name."""
+    ``nodes``: those that have it. The VM must be on one of them for a revert or a clone. ``other_customer``: it may
+    have the data of a former customer of the VM, so both need the option of that name."""
 
     id: str
     name: str
@@ -85,7 +85,7 @@ def _to_response(reader: Reader, row: StoredSnapshot) -> Snapshot:
         scheduled=bool(row.schedule),
         created_at=rfc3339(row.at_ms),
         nodes=tuple(sorted(node_name(reader, node) for node in usable_nodes(reader, get_vm(reader, row.vm), row.id))),
-        other_customer=service.is_before_customer(reader, row),
+        other_customer=service.is_of_other_customer(reader, row),
     )
 
 

@@ -8,6 +8,7 @@ from girginosvm.core.errors import Conflict, NotFound, SafetyCheckFailed
 from girginosvm.core.host.processor_types import HOST_MODEL, GuestProcessor
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.service import had_other_customer
 from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.storage.pool import service as storage
@@ -88,16 +89,29 @@ def hidden_snapshots(db: Reader | Tx, vm: str) -> tuple[str, ...]:
     return tuple(row.id for row in snapshots_of(db, vm) if row.created_index < since_index)
 
 
-def is_before_customer(db: Reader | Tx, snapshot: StoredSnapshot) -> bool:
-    """Return whether a snapshot is from before its VM came to its customer."""
-    since_index = db.value("SELECT since_index FROM vm_owner WHERE vm = ?", (snapshot.vm,))
-    return since_index is not None and snapshot.created_index < since_index
+def neutral_name(snapshot: str) -> str:
+    """Return the name that a snapshot gets when its VM leaves a customer."""
+    return f"former-{snapshot[-8:]}"
+
+
+def is_of_other_customer(db: Reader | Tx, snapshot: StoredSnapshot) -> bool:
+    """Return whether a snapshot may have the data of a customer that had its VM before the present one.
+
+    The usage records expire, and do not come with a join. Where they begin too late, the snapshot's name tells.
+    """
+    owner = db.one("SELECT customer, since_index FROM vm_owner WHERE vm = ?", (snapshot.vm,))
+    if owner is None or snapshot.created_index >= owner["since_index"]:
+        return False
+    if had_other_customer(db, snapshot.vm, owner["customer"], snapshot.at_ms):
+        return True
+    sql = "SELECT 1 FROM usage_interval WHERE object = ?1 AND from_ms < ?2 AND until_ms >= ?2 LIMIT 1"
+    return snapshot.name == neutral_name(snapshot.id) and db.one(sql, (snapshot.vm, snapshot.at_ms)) is None
 
 
 @since(level=4)
 def require_same_customer(tx: Tx, snapshot: StoredSnapshot) -> None:
     """Raise ``disk-of-other-customer`` if a snapshot may have the data of a former customer."""
-    if is_before_customer(tx, snapshot):
+    if is_of_other_customer(tx, snapshot):
         detail = phrase("snapshot {snapshot} is from before the VM came to its customer", snapshot=snapshot.name)
         raise SafetyCheckFailed("disk-of-other-customer", detail, hint="--other-customer")
 

@@ -280,3 +280,10 @@ async def test_vm_of_a_billing_system_is_resized_and_deleted_only_by_it(hosting:
     finish_work(hosting, vm)
     deletion = await hosting.ada.send("DELETE", f"/v1/vms/{vm}", {})
     assert {resize.code, deletion.code} == {"provider-only" if is_strict else ""}
+
+
+@pytest.mark.parametrize("plan", ["large", ""])
+async def test_copy_of_a_tenant_needs_no_offered_plan_without_strict_contracts(hosting: Hosting, plan: str) -> None:
+    hosting.run(ChangePortal(strict_contracts=False))
+    change(hosting, ChangeVm(vm=hosting.vm, plan=plan))
+    assert (await restore_as_new(hosting, hosting.back_up(hosting.vm))).code == ""

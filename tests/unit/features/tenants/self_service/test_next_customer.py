@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import closing
 
 import pytest
 
@@ -29,6 +30,7 @@ from girginosvm.features.vm.snapshot.clone import CloneVm
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot, DeleteSnapshot, RevertSnapshot
 from girginosvm.features.vm.snapshot.queries import ListSnapshots
 from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.state.sqlite import open_writer
 from tests.support.member_records import FIRST, THIRD, add_member
 from tests.support.node_records import add_pool
 from tests.support.self_service import Hosting
@@ -203,3 +205,65 @@ async def test_vm_that_is_lost_with_its_node_has_an_event_for_its_tenants(hostin
     hosting.run(RemoveMember(member=THIRD, lost=True), node=FIRST)
     newest = (await hosting.get("/v1/events"))["items"][0]
     assert (newest["kind"], newest["vm_name"]) == ("vm.lost", "far")
+
+
+async def test_firewall_still_drops_outgoing_connections(hosting: Hosting) -> None:
+    vm = hosting.foreign["vm-id"]
+    hosting.run(SetFirewall(vm=vm, default_out="drop"))
+    move_vm(hosting, vm)
+    assert get_firewall(hosting.engine.reader, vm).policy.default_out == "drop"
+
+
+def take_snapshot(hosting: Hosting, vm: str) -> str:
+    hosting.advance_time(1000)
+    hosting.run(CreateSnapshot(vm=vm, name="old"))
+    hosting.finish_task(vm, consistency="crash", allocated_bytes=0)
+    hosting.advance_time(1000)
+    return hosting.id("snapshot", "old")
+
+
+@pytest.mark.parametrize(("kind", "fields"), [(RevertSnapshot, {}), (CloneVm, {"name": "copy"})])
+@pytest.mark.parametrize("has_joined", [False, True])
+async def test_snapshot_from_before_the_first_customer_is_only_hidden_from_tenants(
+    hosting: Hosting, kind: type, fields: dict, has_joined: bool
+) -> None:
+    vm = hosting.add_vm("prepared", "acme" if has_joined else "default")
+    snapshot = take_snapshot(hosting, vm)
+    if has_joined:
+        with closing(open_writer(hosting.engine.path)) as db:
+            db.execute("UPDATE snapshot SET created_index = 0 WHERE id = ?", (snapshot,))
+    move_vm(hosting, vm)
+    assert not ListSnapshots(vm=vm).fetch(hosting.engine.reader).items[0].other_customer
+    assert (await hosting.get(f"/v1/vms/{vm}/snapshots"))["items"] == []
+    tenant = hosting.actor_of(hosting.ada, hosting.acme)
+    assert hosting.refusal(RevertSnapshot(vm=vm, snapshot=snapshot), actor=tenant) == "snapshot-missing"
+    assert hosting.refusal(kind(vm=vm, snapshot=snapshot, **fields)) == ""
+
+
+@pytest.mark.parametrize("case", ["between customers", "without usage records"])
+async def test_snapshot_that_may_have_data_of_the_former_customer_needs_the_option(hosting: Hosting, case: str) -> None:
+    vm = hosting.add_vm("gift", "beta")
+    hosting.advance_time(1000)
+    if case == "between customers":
+        hosting.run(ChangeVm(vm=vm, project="default"))
+    snapshot = take_snapshot(hosting, vm)
+    move_vm(hosting, vm)
+    if case == "without usage records":
+        with closing(open_writer(hosting.engine.path)) as db:
+            db.execute("DELETE FROM usage_interval WHERE object = ? AND customer = ?", (vm, hosting.beta))
+    assert hosting.refusal(RevertSnapshot(vm=vm, snapshot=snapshot)) == REFUSED
+
+
+@pytest.mark.parametrize(("first", "code"), [("internal", ""), ("beta", REFUSED)])
+async def test_backup_that_stayed_with_the_operator_needs_the_option_only_after_a_customer(
+    hosting: Hosting, first: str, code: str
+) -> None:
+    vm = hosting.add_vm("prepared", first)
+    hosting.advance_time(1000)
+    hosting.run(ChangeVm(vm=vm, project="default"))
+    backup = hosting.back_up(vm)
+    hosting.run(RemoveVmBackup(backup=backup))
+    move_vm(hosting, vm)
+    hosting.run(UndeleteBackup(backup=backup))
+    assert (await hosting.ada.send("POST", f"/v1/backups/{backup}/restore", {"confirm": True})).status == 404
+    assert hosting.refusal(RestoreBackup(backup=backup, replace=True)) == code

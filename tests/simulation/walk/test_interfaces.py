@@ -112,3 +112,18 @@ async def test_addresses_and_mac_address_survive_join_restore_and_failover_and_a
     await step(run, "cause_failover", vm="web")
     assert run.find_vm("web").node != before.node
     assert plugged(run) == [(before.nics[0].mac, "br-public")]
+
+
+@pytest.mark.parametrize("is_replicated", [False, True])
+def test_order_enlarges_a_logical_volume_once(is_replicated):
+    async def sequence(run):
+        await step(run, "AddPool", name="vg", volume_group="vg0")
+        await step(run, "CreateVm", name="db", image="linux", node="h1", pool="vg", disk_gb=2)
+        if is_replicated:
+            await step(run, "PrepareVm", vm="db", target="h2")
+        for _ in range(2):
+            await step(run, "SetOrder", vm="db", extra_disk_gb=2)
+        await step(run, "RemoveOrder", vm="db")
+        assert [(disk.pool, disk.size_gb) for disk in run.find_vm("db").disks] == [("vg", 4)]
+
+    run_sequence(sequence)

@@ -16,6 +16,7 @@ from girginosvm.features.network.network.leases import changes as leases
 from girginosvm.features.network.network.leases import macs
 from girginosvm.features.network.network.records import MAX_SECONDARY_ADDRESSES, Interface, interfaces_of
 from girginosvm.features.vm.hardware.interfaces import missing_interface, require_usable_network
+from girginosvm.features.vm.order.service import extras_of, store_extras
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.options import get_options, store_options
 from girginosvm.features.vm.vm.records import Nic, Vm
@@ -89,14 +90,19 @@ class AddressRemoval(msgspec.Struct, frozen=True, tag="removal"):
 
 
 class AddressesRemoval(msgspec.Struct, frozen=True, tag="removals"):
-    """The release of several secondary addresses, which an order no longer includes."""
+    """The release of several secondary addresses, which an order no longer includes.
+
+    The order gets the number ``ordered`` only with the release, so that its request can be repeated after a failure.
+    """
 
     addresses: tuple[str, ...]
+    ordered: int
 
     def write(self, tx: Tx, vm: Vm, nic: Interface) -> None:
         """Release the addresses, or raise the reason against that."""
         for address in self.addresses:
             AddressRemoval(address).write(tx, vm, nic)
+        store_extras(tx, vm.id, msgspec.structs.replace(extras_of(tx, vm.id), addresses=self.ordered))
 
 
 Change = NewSettings | AddressRemoval | AddressesRemoval

@@ -20,12 +20,19 @@ from girginosvm.features.vm.order.fields import ExtraAddresses, ExtraBackups, Ex
 from girginosvm.features.vm.order.service import extras_of, included, store_extras
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options
-from girginosvm.features.vm.vm.records import Vm
+from girginosvm.features.vm.vm.records import StoredTask, Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 _EXTRAS: Final = ("addresses", "disk_gb", "traffic_gb", "backups")
 _MAX_DISK_GB: Final = 65536
+
+
+def _is_releasing(tx: Tx, vm: str) -> bool:
+    """Return whether the VM's node has yet to release addresses of its order."""
+    stored = tx.load_one(StoredTask, "SELECT * FROM vm_task WHERE vm = ?", (vm,))
+    task = tasks.decode_task(stored) if stored else None
+    return isinstance(task, ChangeInterfaceTask) and isinstance(task.pending, AddressesRemoval)
 
 
 class OrderChanged(msgspec.Struct, frozen=True):
@@ -76,6 +83,8 @@ class SetOrder(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OrderChanged:
         row, before = get_vm(tx, self.vm, allow_deleting=False), extras_of(tx, self.vm)
+        if self.extra_addresses is not None and _is_releasing(tx, row.id):
+            tasks.require_no_task(tx, row)
         extras = replace(before, **self._given())
         if extras.disk_gb and not extras.base_disk_gb:
             extras = replace(extras, base_disk_gb=get_disk(tx, row, 0).size_bytes // GIB)
@@ -102,7 +111,9 @@ class SetOrder(Command, frozen=True, kw_only=True):
         nic = addresses.sold_interface(tx, row.id)
         # Addresses that an operator has added beyond the order are not taken away.
         if nic and (surplus := min(fewer_addresses, len(present) - sold.addresses)) > 0:
-            removal = AddressesRemoval(tuple(present[-surplus:]))
+            extras = extras_of(tx, row.id)
+            removal = AddressesRemoval(tuple(present[-surplus:]), ordered=extras.addresses)
+            store_extras(tx, row.id, replace(extras, addresses=extras.addresses + fewer_addresses))  # until the release
             started = request_change(tx, tasks.get_own_vm(tx, row.id), nic, removal, resets_network=False)
             return OrderChanged(row.id, started.operation, repeat=grows)
         if nic and self.extra_addresses is not None and len(present) < sold.addresses:

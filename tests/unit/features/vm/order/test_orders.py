@@ -217,3 +217,18 @@ def test_cluster_at_level_3_refuses_an_order_and_creates_vms_as_before() -> None
         assert ShowOrder(vm=vm).fetch(engine.reader).included.snapshots == 64
         with pytest.raises(Problem, match="requires feature level 4"):
             create_vm(engine, "other", extra_addresses=1)
+
+
+def test_repeated_request_releases_the_addresses_after_a_failure(shop: Shop) -> None:
+    vm = shop.sell(extra_addresses=2)
+    shop.run(AddVmAddress(vm=vm))
+    shop.finish(vm)
+    shop.run(SetOrder(vm=vm, extra_addresses=0))
+    for number in (0, 2):
+        shop.expect_refusal("vm-busy", SetOrder(vm=vm, extra_addresses=number))
+    (task,) = shop.engine.rows("SELECT created_index AS task FROM vm_task WHERE vm = ?", vm)
+    shop.run(ReportTask(vm=vm, node=NODE, problem_code="program-failed", problem="nft has failed", **task))
+    assert shop.has(vm) == (4, 2)
+    answers = [shop.set(vm, extra_addresses=0) for _ in range(2)]
+    assert ([bool(answer["operation"]) for answer in answers], shop.has(vm)) == ([True, False], (2, 2))
+    assert shop.order(vm).included.addresses == 1

@@ -462,7 +462,7 @@ export default {
   "backup.restore": "Restore…",
   "backup.restore.title": "Restore {name}?",
   "backup.restore.say": "Its disks get the data of the backup, and keep their size. A disk that the backup lacks stays as it is. If the VM is running, it is powered off and starts again.",
-  "backup.restore.loses": "All that {name} has written to the restored disks since {time} is lost. Its snapshots are deleted, unless it has a disk that the backup lacks; then they may stay.",
+  "backup.restore.loses": "All that {name} has written to the restored disks since {time} is lost. Expect to lose all its snapshots too, even if only some of its disks are restored.",
   "backup.restore.do": "Restore",
   "backup.restore.done": "{name} was restored.",
   "backup.excluded": "Disks left out: {n}",

@@ -462,7 +462,7 @@ export default {
   "backup.restore": "Geri yükle…",
   "backup.restore.title": "{name} geri yüklensin mi?",
   "backup.restore.say": "Disklerine yedekteki veriler yazılır; boyutları değişmez. Yedekte olmayan bir disk olduğu gibi kalır. Sanal makine çalışıyorsa gücü kesilir ve yeniden açılır.",
-  "backup.restore.loses": "{name} sanal makinesinin {time} sonrasında geri yüklenen disklere yazdığı her şey kaybolur. Anlık görüntüleri silinir; yalnızca yedekte olmayan bir diski varsa kalabilir.",
+  "backup.restore.loses": "{name} sanal makinesinin {time} sonrasında geri yüklenen disklere yazdığı her şey kaybolur. Disklerinin yalnızca bir kısmı geri yüklense bile tüm anlık görüntülerini kaybedeceğinizi hesaba katın.",
   "backup.restore.do": "Geri yükle",
   "backup.restore.done": "{name} geri yüklendi.",
   "backup.excluded": "Hariç tutulan disk: {n}",

@@ -2,9 +2,11 @@
 export default {
   // Kinds of objects, for the placeholder {resource}.
   "cannot accept storage pool {pool} now: node {node} is unreachable": "{pool} depolama havuzu şu anda kabul edilemiyor: {node} düğümüne erişilemiyor",
+  "the VM's snapshots are deleted": "sanal makinenin anlık görüntüleri silinir",
   "the name {name} in project {project} is reserved for a VM that is missing since the restore": "{project} projesindeki {name} adı, geri yüklemeden beri eksik olan bir sanal makineye ayrılmış",
   "{address} is reserved for VM {name}, which is missing since the restore": "{address}, geri yüklemeden beri eksik olan {name} sanal makinesine ayrılmış",
   "let its host join, or confirm the restore; girginosvm cluster restored shows it": "sunucusunu kümeye katın ya da geri yüklemeyi onaylayın; durumu girginosvm cluster restored gösterir",
+  "the server of channel {name} does not take the e-mails to customers": "{name} kanalının sunucusu müşterilere giden e-postaları almıyor",
   "this VM already runs on node {node}, as an unmanaged VM": "bu sanal makine {node} düğümünde yönetilmeyen bir sanal makine olarak zaten çalışıyor",
   "shut it down there first; girginosvm vm list --foreign shows it": "önce orada kapatın; girginosvm vm list --foreign onu gösterir",
   "no restore of the center waits for its confirmation": "merkezin onay bekleyen bir geri yüklemesi yok",
@@ -77,6 +79,7 @@ export default {
   "both copies of the replicated disks of a VM were written separately": "bir sanal makinenin replike edilen disklerinin iki kopyasına ayrı ayrı yazıldı",
   "check its disk and its mount: girginosvm storage health": "diskini ve bağlama noktasını denetleyin: girginosvm storage health",
   "check the power and the network of its host: girginosvm node show {name}": "sunucusunun gücünü ve ağını denetleyin: girginosvm node show {name}",
+  "e-mails to customers keep failing": "müşterilere giden e-postalar sürekli başarısız oluyor",
   "enlarge it, or delete disks that are not needed: girginosvm storage disk list": "havuzu büyütün ya da gereksiz diskleri silin: girginosvm storage disk list",
   "girginosvm drbd status shows both copies; to keep the one that the VM uses and overwrite the other: girginosvm drbd recover {vm} --discard {standby}": "girginosvm drbd status iki kopyayı da gösterir; sanal makinenin kullandığını tutup diğerinin üzerine yazmak için: girginosvm drbd recover {vm} --discard {standby}",
   "give one of --rule, --vm, --node, --alert and --all, or --rule with --vm or --node": "--rule, --vm, --node, --alert ve --all seçeneklerinden birini verin; --rule, --vm ya da --node ile birlikte de verilebilir",

@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.features.backup.vm_restore import service
+from girginosvm.features.backup.vm_restore.queries import PreviewRestore
 from tests.simulation.walk.sequences import step
 from tests.simulation.walk.test_backups import back_up, outcome, until, with_destination
 from tests.simulation.walk.test_vm_restores import begin_long_restore, paths, protect, restore, retained
@@ -56,3 +57,15 @@ async def test_failover_ends_the_restore_and_the_vm_keeps_all_old_disks(run):
     await step(run, "cause_failover", vm="web")
     await until(lambda: not retained(run))
     assert (outcome(run, "vm.restore"), run.find_vm("web").node, len(paths(run))) == ("overtaken", "h2", 2)
+
+
+@with_destination
+async def test_purge_says_that_it_deletes_the_snapshots(run):
+    await step(run, "AddDisk", vm="web", size_gb=1)
+    await step(run, "PrepareVm", vm="web", target="h2")
+    saved = await back_up(run)
+    await step(run, "CreateSnapshot", vm="web", name="before")
+    for disks in ("", "1"):
+        preview = PreviewRestore(backup=saved.backup, replace=True, purge=True, disks=disks)
+        remarks = preview.fetch(run.cluster.engine.reader).remarks
+        assert "the VM's snapshots are deleted" in [remark.says for remark in remarks]

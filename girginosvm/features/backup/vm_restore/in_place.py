@@ -228,13 +228,19 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
         for number in present
         if number not in chosen and number not in kept and not request.purge
     ]
-    if snapshots.snapshots_of(db, vm.id) and not request.purge and (copies or not kept):
-        remarks.append(phrase("the VM loses its snapshots; they stay in the retained disks"))
+    if snapshots.snapshots_of(db, vm.id) and (copies or not kept):
+        retained = phrase("the VM loses its snapshots; they stay in the retained disks")
+        remarks += _remarks_on_purged_snapshots(db) if request.purge else [retained]
     if replicas.uses_replicas(db, vm.id):
         remarks.append(phrase("the new disks are replicated after the restore; until then the VM is not protected"))
     if copies:
         remarks.append(phrase("the VM is replicated, so it stays off while its other disks are copied"))
     return InPlacePlan(vm=vm, pools=pools, copies=copies, kept=kept, remarks=(*warnings, *notes, *remarks))
+
+
+@since(level=4, before=lambda _: [])
+def _remarks_on_purged_snapshots(db: Reader | Tx) -> list[Message]:
+    return [phrase("the VM's snapshots are deleted")]
 
 
 def _require_firmware(db: Reader | Tx, vm: Vm, spec: VmSpec) -> None:

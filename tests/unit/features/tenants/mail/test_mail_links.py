@@ -203,3 +203,9 @@ async def test_refusal_that_quotes_the_link_is_not_stored_and_ends_the_link(clou
     await cloud.deliver()
     assert cloud.listed("failed")[0].error.endswith("has answered 554 5.7.1")
     assert (is_stored(cloud, "planted-secret"), cloud.engine.rows("SELECT * FROM tenant_link")) == (False, [])
+
+
+@pytest.mark.parametrize("domain", ["straße.de", "STRA\u1e9eE.de", "οδός.gr", "a\u200cb.org", "a\u200db.org"])
+def test_domain_never_becomes_another_one(domain: str) -> None:
+    assert smtp_address(f"ada@{domain}") == ""
+    assert smtp_address("ada@Örnek.XN--strae-oqa.de") == "ada@xn--rnek-4qa.xn--strae-oqa.de"

@@ -6,6 +6,11 @@ import pytest
 
 from girginosvm.core.errors import HostError, NoQuorum
 from girginosvm.features.access.customer.commands import ChangeCustomer, RemoveCustomer
+from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
+from girginosvm.features.backup.cluster_restore.origin import RecordOrigin
+from girginosvm.features.monitoring.alert.rules import RULES
+from girginosvm.features.monitoring.alert.rules.rule import Situation
 from girginosvm.features.monitoring.alert_channel.commands import RemoveAlertChannel
 from girginosvm.features.monitoring.alert_channel.sending import mail as smtp
 from girginosvm.features.tenants.customer_end.commands import EndCustomer
@@ -16,6 +21,7 @@ from girginosvm.features.tenants.mail.requests import SendTestMail
 from girginosvm.features.tenants.mail.settings_commands import ChangeMail
 from girginosvm.features.tenants.suspension.commands import SuspendCustomer, UnsuspendCustomer
 from tests.support.customer_mail import MINUTE_MS, MailCluster
+from tests.support.feature_engine import NODE
 
 
 def suspend_both(cloud: MailCluster) -> None:
@@ -142,3 +148,55 @@ async def test_customer_that_is_being_ended_is_not_told_that_its_data_stays(clou
     cloud.run(SuspendCustomer(customer=cloud.acme))
     cloud.run(EndCustomer(customer=cloud.acme))
     assert (await cloud.deliver(), len(cloud.listed("obsolete"))) == ([], 1)
+
+
+async def test_rehearsal_sends_no_mail(cloud: MailCluster) -> None:
+    cloud.run(SuspendCustomer(customer=cloud.acme))
+    cloud.engine.run(CollectMail())
+    cloud.engine.run(RecordOrigin(line_s=0, rehearsal=True))
+    cloud.run(SuspendCustomer(customer=cloud.beta))
+    assert (await cloud.deliver(), len(cloud.listed("pending"))) == ([], 1)
+
+
+async def test_restored_center_sends_nothing_until_it_is_confirmed_and_nothing_old(cloud: MailCluster) -> None:
+    cloud.run(SuspendCustomer(customer=cloud.acme))
+    cloud.engine.run(CollectMail())
+    cloud.engine.run(RestoreCluster(member=NODE, name="h1", restore="r", backup="b", backup_at_ms=1, backup_index=1))
+    cloud.run(SuspendCustomer(customer=cloud.beta))
+    assert await cloud.deliver() == []
+    cloud.run(ConfirmRestore(confirm=True))
+    assert [mail.recipients for mail in await cloud.deliver()] == [["ops@beta.io"]]
+
+
+def has_alert_cause(cloud: MailCluster) -> bool:
+    return any(RULES["customer-mail-failing"].find(Situation(cloud.engine.reader, cloud.engine.now_ms, "c1")))
+
+
+async def test_alert_lasts_while_the_server_is_away(cloud: MailCluster) -> None:
+    suspend_both(cloud)
+    assert not has_alert_cause(cloud)
+    with pytest.MonkeyPatch.context() as patch:
+        take_server_away(patch)
+        await cloud.deliver()
+    assert has_alert_cause(cloud)
+    cloud.pass_time(MINUTE_MS)
+    await cloud.deliver()
+    assert not has_alert_cause(cloud)
+
+
+async def test_alert_for_refusals_needs_three_customers_and_ends_with_a_sent_mail(cloud: MailCluster) -> None:
+    third = cloud.add_customer("third")
+    cloud.run(ChangeCustomer(customer=third, email="ops@third.io"))
+    cloud.server.data_reply = "554 5.7.1 rejected"
+    suspend_both(cloud)
+    await cloud.deliver()
+    assert not has_alert_cause(cloud)
+    cloud.run(SuspendCustomer(customer=third))
+    await cloud.deliver()
+    assert has_alert_cause(cloud)
+    cloud.server.data_reply = "250 OK"
+    cloud.pass_time(MINUTE_MS)
+    for command in (UnsuspendCustomer, SuspendCustomer):
+        cloud.run(command(customer=third))
+    assert await cloud.deliver()
+    assert not has_alert_cause(cloud)

@@ -238,7 +238,7 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
     return InPlacePlan(vm=vm, pools=pools, copies=copies, kept=kept, remarks=(*warnings, *notes, *remarks))
 
 
-@since(level=4, before=lambda _: [])
+@since(level=4, before=lambda *_: list[Message]())
 def _remarks_on_purged_snapshots(db: Reader | Tx) -> list[Message]:
     return [phrase("the VM's snapshots are deleted")]
 

@@ -1,10 +1,10 @@
-"""The actions of the walk that change interfaces and networks."""
+"""The actions of the walk that change interfaces, orders and networks."""
 
 from __future__ import annotations
 
 import ipaddress
 
-from tests.simulation.walk.choices import is_own
+from tests.simulation.walk.choices import has_changeable_disks, is_own
 
 
 def _of_interface(c):
@@ -23,6 +23,13 @@ def _remove_address(c):
     return {"vm": vm.name, "number": number, "address": address}
 
 
+def _set_order(c):
+    """The disk of the VM may be in any pool, also in a volume group, and may be replicated."""
+    vm = c.suitable_vm(is_own, has_changeable_disks)
+    addresses, space = {"extra_addresses": c.one(0, 1, 2)}, {"extra_disk_gb": c.one(1, 2, 5)}
+    return {"vm": vm.name} | c.one(addresses, space, addresses | space)
+
+
 def change_network(c):
     """Some of the ranges are soon exhausted, and some leave an assigned address out."""
     network = c.item("ListNetworks", lambda network: network.cidr)
@@ -38,4 +45,6 @@ INTERFACE_COMMANDS = {
     "ChangeInterface": (3, _change_interface),
     "AddVmAddress": (2, _of_interface),
     "RemoveVmAddress": (2, _remove_address),
+    "SetOrder": (2, _set_order),
+    "RemoveOrder": (1, lambda c: {"vm": c.item("ListOrders").name}),
 }

@@ -57,7 +57,7 @@ LEFT_OUT = {
         *("second_site", "RestoreVms", "ContinueRestores"),
     },
     "it only requests and deletes backups, as the walk does itself": {"backup_policy"},
-    "it adds and releases addresses and enlarges a disk, as the walk does; see test_interfaces.py": {"order"},
+    "it changes no VM, only what later ones get; see test_orders.py": {"SetPlanContents"},
     "alerts only tell of what is in the database": {"alert"},
     "it only refuses commands; the walk checks the use that it counts": {"quota"},
     "no walk lasts the 15 minutes until a report of traffic; see test_traffic.py": {"usage"},

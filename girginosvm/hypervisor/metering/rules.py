@@ -16,6 +16,7 @@ SETS: Final = ("received", "sent")
 _SET: Final = "{ type ifname; flags dynamic, timeout; timeout 1d; size 65535; }"
 _BYTES_OF_MBIT: Final = 125_000
 _NOT_ARP: Final = "ether type != arp"  # a guest at its limit still finds its neighbours
+_NOT_MULTICAST: Final = "ip daddr != 224.0.0.0/4"  # the gateway routes none, but sends IGMP reports itself
 
 
 def definitions(spec: MeterSpec) -> str:
@@ -25,7 +26,7 @@ def definitions(spec: MeterSpec) -> str:
         taps = one_of(f'"{tap}"' for tap in spec.gateway_taps)
         sent.append(f"ether daddr {GATEWAY_MAC} ether type ip iifname {taps} update @sent {{ iifname counter }}")
         received.append(
-            f"ether saddr {GATEWAY_MAC} ether type ip oifname {taps} update @received {{ oifname counter }}"
+            f"ether saddr {GATEWAY_MAC} {_NOT_MULTICAST} oifname {taps} update @received {{ oifname counter }}"
         )
     elif not spec.speeds:
         return ""

@@ -35,11 +35,13 @@ class Viewpoint(NamedTuple):
     """The node that reads: its member id ("" if no node does), and whether it is cut off from the cluster's changes.
 
     Such a node cannot store what happens on its own host either. So ``host`` then has what the host says.
+    ``absent_since_ms`` is the log time at which an absence of this node began that it has not reported yet, or 0.
     """
 
     node: str = ""
     cut_off: bool = False
     host: HostView = HostView()
+    absent_since_ms: int = 0
 
 
 class _Position(NamedTuple):

@@ -60,9 +60,10 @@ class OwnHost:
 
     async def viewpoint(self) -> Viewpoint:
         """Return the viewpoint of a query on this node. The host is asked only while the node is cut off."""
+        node, absent_since_ms = self._context.node, self._context.absent_since_ms()
         if not await self._is_cut_off():
-            return Viewpoint(self._context.node)
-        return Viewpoint(self._context.node, True, await self.view())
+            return Viewpoint(node, absent_since_ms=absent_since_ms)
+        return Viewpoint(node, True, await self.view(), absent_since_ms)
 
     async def view(self) -> HostView:
         """Return what the host says now. What it does not say within about two seconds is unknown."""

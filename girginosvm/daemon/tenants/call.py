@@ -37,10 +37,16 @@ class AgentAccess:
         self._query_database = query_database
 
     async def read(self, fetch: Callable[[Reader], T]) -> T:
-        """Call ``fetch`` in one read transaction."""
+        """Call ``fetch`` in one read transaction, with the same viewpoint as an operator's query."""
+        viewpoint = await self.executor.viewpoint()
+
+        def fetch_from_viewpoint(reader: Reader) -> T:
+            reader.viewpoint = viewpoint
+            return fetch(reader)
+
         async with self.read_slots:
             await self.executor.right_of_way.give()
-            return await self._query_database(fetch)
+            return await self._query_database(fetch_from_viewpoint)
 
 
 class Call:

@@ -109,6 +109,9 @@ class NodeContext:
         self.releases = releases or open_releases(settings)
         # Raft and `doctor` of this node. The agent sets this once it has a doctor, which needs this context.
         self.control: NodeControl = SoleNode(node)
+        # Returns the log time at which an absence of this node began that it has not reported yet, or 0. The
+        # reconciler that reports absences sets this.
+        self.absent_since_ms: Callable[[], int] = lambda: 0
         # The other nodes.
         self.peers: Peers = peers or NoPeers()
         # Returns why the VMs of this node may no longer belong to it, or an empty text. Called before a VM starts, with

@@ -49,6 +49,8 @@ class AbsenceReporter:
         self._checked_ms: int | None = None  # monotonic time of that contact
         self._absence: ReportAbsence | None = None
         self._wait_until_ms = 0
+        self._noted_at_start = self._read_note()
+        context.absent_since_ms = self._absent_since_ms
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Report an absence that has ended, and renew the note."""
@@ -56,7 +58,7 @@ class AbsenceReporter:
         if not await context.has_leader():
             return None
         state = await context.read(self._load)
-        self._absence = self._absence or await self._find_absence(context.log_clock.now_ms(state.log_time_ms))
+        self._absence = self._absence or self._find_absence(context.log_clock.now_ms(state.log_time_ms))
         if state.is_recorded and (self._absence or state.has_open_gap):
             if state.is_unreachable or not await self._are_stops_reported():
                 return _RETRY_S
@@ -75,9 +77,13 @@ class AbsenceReporter:
             has_open_gap=open_gap_since_ms(reader, node) is not None,
         )
 
-    async def _find_absence(self, now_ms: int) -> ReportAbsence | None:
+    def _absent_since_ms(self) -> int:
+        absence = self._absence or self._find_absence(self._context.log_clock.now_ms())
+        return absence.since_ms if absence else 0
+
+    def _find_absence(self, now_ms: int) -> ReportAbsence | None:
         if self._checked_ms is None:
-            since_ms, has_booted = await asyncio.to_thread(self._read_note)
+            since_ms, has_booted = self._noted_at_start
             absent_ms = now_ms - since_ms
         else:
             since_ms, has_booted = self._contact_ms, False

@@ -41,6 +41,14 @@ _NAME: Final = (
 _WITHOUT_HEARTBEAT: Final = f"""SELECT id AS node, reported_at_ms AS from_ms, {OPEN_MS} AS until_ms,
   'no-contact' AS reason FROM node WHERE reported_at_ms < ? AND (SELECT count(*) FROM node) > 1
   AND id NOT IN (SELECT node FROM node_away)"""
+# After a leader is back, each node reports its absence within this time, or is recorded as unreachable.
+_REPORTED_WITHIN_MS: Final = 60_000
+_RECENT_ABSENCE: Final = (
+    f"SELECT min(from_ms) FROM availability_gap WHERE node = ? AND until_ms > ? AND until_ms < {OPEN_MS}"
+)
+_NOT_REPORTED_SINCE: Final = f"""SELECT id AS node, ?1 AS from_ms, {OPEN_MS} AS until_ms, 'no-contact' AS reason
+  FROM node WHERE NOT EXISTS
+  (SELECT 1 FROM availability_gap g WHERE g.node = node.id AND g.until_ms > ?1 AND g.until_ms < {OPEN_MS})"""
 
 
 class Scope(NamedTuple):
@@ -110,12 +118,24 @@ def _gaps(reader: Reader, period: Period, now_ms: int) -> dict[str, list[Gap]]:
     """Return the gaps by node, with those of the present that nobody has been able to record yet."""
     found = reader.load(Gap, f"SELECT * FROM availability_gap t WHERE {_IN_PERIOD} ORDER BY until_ms, node", period)
     found += reader.load(Gap, _WITHOUT_HEARTBEAT, (now_ms - REPORT_TIMEOUT_MS,))
+    found += _unreported_gaps(reader, now_ms)
     if reader.viewpoint.cut_off:
         found.append(Gap(node="", from_ms=reader.log_time_ms, until_ms=OPEN_MS, reason="no-contact"))
     gaps: defaultdict[str, list[Gap]] = defaultdict(list)
     for gap in found:
         gaps[gap.node].append(gap)
     return gaps
+
+
+def _unreported_gaps(reader: Reader, now_ms: int) -> list[Gap]:
+    """Return the gaps that nodes may be about to report, because the answering node has just been absent itself.
+
+    Without a quorum, no leader has recorded who was missing. So each node is in doubt until it has reported.
+    """
+    viewpoint = reader.viewpoint
+    recent_ms = viewpoint.node and reader.value(_RECENT_ABSENCE, (viewpoint.node, now_ms - _REPORTED_WITHIN_MS))
+    beginnings = filter(None, (viewpoint.absent_since_ms, recent_ms))
+    return [gap for since_ms in beginnings for gap in reader.load(Gap, _NOT_REPORTED_SINCE, (since_ms,))]
 
 
 def _sums(spans: list[Span]) -> dict[str, Any]:

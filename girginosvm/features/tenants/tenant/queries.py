@@ -112,6 +112,7 @@ def describe_identity(reader: Reader, tenant: Tenant, *, vm: str = "") -> Tenant
         must_enable_second_factor=customer.require_second_factor and not has_factor and tenant.credential == "session",
         recovery_codes_left=reader.value("SELECT count(*) FROM tenant_recovery_code WHERE user = ?", (user.id,)),
         vm=vm,
+        outdated=reader.viewpoint.cut_off,
     )
 
 

@@ -44,7 +44,10 @@ class SignInLink(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TenantIdentity(msgspec.Struct, frozen=True, kw_only=True):
-    """The current user. ``customer`` is a name. ``vm`` is the ID of the VM that a sign-in link has asked to open."""
+    """The current user. ``customer`` is a name. ``vm`` is the ID of the VM that a sign-in link has asked to open.
+
+    ``outdated``: the portal is cut off from the cluster's changes, so all that it shows may be outdated.
+    """
 
     id: str
     email: str
@@ -59,6 +62,7 @@ class TenantIdentity(msgspec.Struct, frozen=True, kw_only=True):
     must_enable_second_factor: bool
     recovery_codes_left: int
     vm: str = ""
+    outdated: bool = False
 
 
 class TenantToken(msgspec.Struct, frozen=True, kw_only=True):

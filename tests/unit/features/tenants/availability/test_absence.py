@@ -6,7 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from girginosvm.daemon.diagnostics.own_host import OwnHost
 from girginosvm.features.cluster.node.commands import ReportNode, ReportReachability
+from girginosvm.features.tenants.availability import statements
+from girginosvm.features.tenants.availability.gaps import ReportAbsence
+from girginosvm.features.tenants.availability.queries import ShowVmAvailability
 from girginosvm.features.tenants.availability.reconciler import NOTE, AbsenceReporter
 from tests.support.feature_engine import FACTS, NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
@@ -79,3 +83,41 @@ async def test_node_ends_a_gap_that_only_the_leader_has_noticed(node: Reconciler
         node.engine.run(ReportReachability(node=NODE, away=away), node="n2")
     await run_round(reporter)
     assert gaps(node.engine) == [("no-contact", 10)]
+
+
+async def unknown_s(node: ReconcilerHarness, vm: str) -> int:
+    """Return the unknown time of a VM, as the node answers it when it has a leader."""
+
+    async def is_cut_off() -> bool:
+        return False
+
+    reader = node.engine.reader
+    reader.viewpoint = await OwnHost(node.context, is_cut_off).viewpoint()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(statements, "present_time_ms", lambda reader: reader.log_time_ms)
+        return int(round(ShowVmAvailability(vm=vm).fetch(reader).unknown_s, -1))
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+@pytest.mark.parametrize("was_other_absent", [False, True])
+async def test_time_without_a_quorum_is_unknown_until_the_node_of_the_vm_has_reported(
+    node: ReconcilerHarness, tmp_path: Path, is_restarted: bool, was_other_absent: bool
+) -> None:
+    engine, vm, reporter = node.engine, run_vm(node.engine, "web", node="n2"), AbsenceReporter(node.context)
+    await run_round(reporter)
+    since_ms = engine.now_ms
+    assert await unknown_s(node, vm) == 0
+    wait(engine, 40)
+    if is_restarted:
+        node = ReconcilerHarness(engine, tmp_path)
+        reporter = AbsenceReporter(node.context)
+    assert await unknown_s(node, vm) == 40
+    await run_round(reporter)
+    wait(engine, 10)
+    assert await unknown_s(node, vm) == 50
+    if was_other_absent:
+        engine.run(ReportAbsence(node="n2", since_ms=since_ms), node="n2")
+    for _ in range(1 if was_other_absent else 6):
+        await run_round(reporter)
+        wait(engine, 10)
+    assert await unknown_s(node, vm) == (50 if was_other_absent else 0)

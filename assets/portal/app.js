@@ -6,7 +6,7 @@ import { emptyState, linkButton } from "./components/parts.js";
 import { statusNote } from "./components/status_note.js";
 import { currentUser, loadUser, setConfirmation } from "./http.js";
 import { t } from "./i18n.js";
-import { poll } from "./live.js";
+import { poll, redrawing } from "./live.js";
 import { accountPage } from "./pages/account/account.js";
 import { confirmIdentity } from "./pages/account/confirmation.js";
 import { activityPage } from "./pages/activity.js";
@@ -52,7 +52,9 @@ function content(name, parts) {
 }
 
 function frame(name, parts) {
-  const main = h("main", { tabindex: -1 }, suspensionNote(), name === "vms" && maintenanceNotes(), content(name, parts));
+  const outdated = h("div", { class: "outdated", role: "status" });
+  const showOutdated = redrawing(outdated, (isOutdated) => isOutdated && statusNote("attn", t("outdated"), t("outdated.say")));
+  const main = h("main", { tabindex: -1 }, outdated, suspensionNote(), name === "vms" && maintenanceNotes(), content(name, parts));
   const skip = h("button", { type: "button", class: "skip btn", onclick: () => main.focus() }, t("skip"));
   const header = h(
     "header",
@@ -65,7 +67,8 @@ function frame(name, parts) {
   // A suspension changes what each page offers, and another tab may have signed another user in.
   const rights = (user) => JSON.stringify(user, ["id", "role", "self_service", "suspended", "must_enable_second_factor"]);
   const drawnRights = rights(currentUser());
-  poll(header, { load: loadUser, show: (user) => rights(user) === drawnRights || draw(), fail() {} });
+  const show = (user) => (rights(user) === drawnRights ? showOutdated(user.outdated) : draw());
+  poll(header, { load: loadUser, show, fail: ({ status }) => status >= 500 && showOutdated(true) });
   return [header, main, h("footer", { class: "bottom" }, supportLine())];
 }
 

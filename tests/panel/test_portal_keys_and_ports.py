@@ -23,6 +23,7 @@ from tests.support.portal_pages import (
     dismiss,
     faults_of,
     line,
+    refresh,
     send_form,
     visit,
 )
@@ -100,12 +101,27 @@ def test_pages_with_keys_and_ports_have_no_faults(visits: Visits, node: PortalNo
     visit(page, f"vms/{vm}/network")
     open_dialog(page, ".card:has(.rows) header .btn >> nth=0")
     faults += faults_of(page, f"new-forward-{name}")
-    confirm(page, ".", vm_port="5060", count="10")
+    send_form(page, vm_port="5060-5069", count="3")
+    expect(page.locator("dialog .err")).to_contain_text("10")
+    confirm(page, ".", vm_port="5060-5069")
     expect(line(page, "5060-5069")).to_be_visible()
     faults += faults_of(page, f"forwards-{name}")
     visit(page, f"vms/{vm}/manage")
     open_dialog(page, "[data-key=rebuild] .btn")
     assert faults + faults_of(page, f"rebuild-with-keys-{name}") == []
+
+
+@pytest.mark.parametrize("look", [DESKTOP, PHONE], ids=str)
+def test_warning_is_shown_while_the_portal_is_cut_off(visits: Visits, node: PortalNode, look: Look) -> None:
+    page = visits.enter(add_customer(node), "availability", look)
+    identity = page.evaluate("fetch('/v1/auth/whoami').then((answer) => answer.json())")
+    page.route("**/v1/auth/whoami", lambda route: route.fulfill(json=identity | {"outdated": True}))
+    refresh(page)
+    expect(page.locator(".outdated")).to_be_visible()
+    assert faults_of(page, "outdated") == []
+    page.unroute("**/v1/auth/whoami")
+    refresh(page)
+    expect(page.locator(".outdated")).to_be_hidden()
 
 
 def test_administrator_offers_ports_and_forwards_a_range(chromium: Browser, node: PortalNode) -> None:

@@ -93,6 +93,7 @@ def test_volume_of_a_plan_appears_at_its_vm(open_panel: OpenPanel, node: Node) -
     press(settings, "Traffic small")
     submit(settings, volume_gb="2 TiB", throttled_mbit_s="10")
     expect(traffic.locator(".traffic .capacity")).to_contain_text("2 TiB")
+    expect(settings.locator(".stored-list")).to_contain_text("Traffic: 2 TiB per month")
     press(settings, "Traffic small")
     press(settings, "Make it unlimited")
     expect_toast(settings, "Plan small has unlimited traffic.")

@@ -52,9 +52,9 @@ export function choices(legend, name, options, selected = options.find((option) 
 /** An error that the page itself has found in a field. */
 export const fieldProblem = (name, detail) => ({ message: detail, faults: [{ pointer: `/${name}`, detail }] });
 
-function validityText({ validity, type }) {
+function validityText({ validity, type, dataset }) {
   if (validity.valueMissing) return t(type === "radio" ? "invalid.choose" : "invalid.missing");
-  return t("invalid.form");
+  return dataset.invalid ?? t("invalid.form");
 }
 
 function markFault(control, text) {

@@ -48,7 +48,8 @@ const needsOf = (plan, vm = null) => ({
   disk: vm ? 0 : plan.disk_gb * 2 ** 30,
 });
 
-const includedTexts = ({ addresses, snapshots, backups, scheduled_backups: isScheduled }) => [
+const includedTexts = ({ addresses, traffic_bytes: traffic, snapshots, backups, scheduled_backups: isScheduled }) => [
+  traffic === null ? t("plan.traffic.unlimited") : t("plan.traffic", { size: bytes(traffic) }),
   addresses > 1 && t("plan.addresses", { n: number(addresses) }),
   t("plan.restore-points", { snapshots: number(snapshots), backups: number(backups) }),
   isScheduled && t("plan.scheduled"),

@@ -37,7 +37,7 @@ export default {
   "customer.ending.say": "Müşterinin kaynakları siliniyor. Kalanları “Tüm verileriyle sonlandır…” gösterir.",
   "customer-end": "Tüm verileriyle sonlandır…",
   "customer-end.title": "{name} sonlandırılsın mı?",
-  "customer-end.say": "Sanal makinelerinin gücü kesilir ve diskleriyle birlikte silinir. Bu işlem geri alınamaz. Kullanımı şimdi sona erer; kayıtları saklanır.",
+  "customer-end.say": "Sanal makineleri kapatılır ve diskleriyle birlikte silinir. Bu işlem geri alınamaz. Kullanımı şimdi sona erer; kayıtları saklanır.",
   "customer-end.do": "{name} müşterisini sonlandır",
   "customer-end.said": "{name} sonlandırıldı.",
   "customer-end.deleted": "Silinecekler",

@@ -43,7 +43,7 @@ export default {
   "field.mail-language": "Dil",
   "hint.mail-language": "Dil seçmemiş müşteriler için.",
   "field.mail-logins": "Kullanıcı adları",
-  "hint.mail-logins": "Yeni sanal makine e-postası için. Her satıra bir İMAJ=AD, örneğin debian-12=debian.",
+  "hint.mail-logins": "Yeni sanal makine e-postası için. Her satıra bir İMAJ=KULLANICI, örneğin debian-12=debian.",
   "mail-test": "Deneme gönder…",
   "mail-test.title": "Deneme e-postası gönder",
   "mail-test.say": "Müşterilerin aldığı e-postalar gibi görünür ve gönderim kapalıyken de çalışır.",

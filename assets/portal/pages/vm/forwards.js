@@ -1,6 +1,6 @@
 // The card with the public ports that lead to a VM.
 import { icon } from "../../components/dom.js";
-import { field, formDialog, textField } from "../../components/form.js";
+import { field, fieldProblem, formDialog, textField } from "../../components/form.js";
 import { selectInput } from "../../components/forms/fields.js";
 import { button, card, copyable, moreMenu, row, rows } from "../../components/parts.js";
 import { get, vmPath } from "../../http.js";
@@ -12,26 +12,46 @@ const NUMBERS = ["port", "vm_port", "count", "nic"];
 
 const range = (first, count) => (count > 1 ? `${first}-${first + count - 1}` : String(first));
 const pathOf = (forward) => `/v1/port-forwards/${forward.id}`;
-const numberField = (label, name, attributes, help) => textField(label, name, { inputmode: "numeric", pattern: " *[0-9]+ *", ...attributes }, help);
 
-/** An empty field is left out. */
-const requestOf = (values) =>
-  Object.fromEntries(
+/** How many ports a text such as 5000-5004 has; null if it is not a range. */
+function lengthOf(text) {
+  const [, first, last] = /^ *([0-9]+) *- *([0-9]+) *$/.exec(text) ?? [];
+  return first ? last - first + 1 : null;
+}
+
+/** A range that is typed into the field fills in the number of ports. */
+function portField(label, name, attributes, help) {
+  function oninput({ target }) {
+    if (lengthOf(target.value) > 0) target.form.elements.count.value = lengthOf(target.value);
+  }
+  const rule = { pattern: " *[0-9]+ *(- *[0-9]+ *)?", "data-invalid": t("invalid.port-range") };
+  return textField(label, name, { ...rule, oninput, ...attributes }, help);
+}
+
+/** An empty field is left out, and a range is sent as its first port. */
+function requestOf(values) {
+  for (const name of ["vm_port", "port"]) {
+    const n = lengthOf(values[name]);
+    if (n !== null && n !== Number(values.count)) throw fieldProblem(name, n > 0 ? t("invalid.port-count", { n }) : t("invalid.port-range"));
+  }
+  return Object.fromEntries(
     Object.entries(values)
       .filter(([, value]) => value.trim())
-      .map(([name, value]) => [name, NUMBERS.includes(name) ? Number(value) : value]),
+      .map(([name, value]) => [name, NUMBERS.includes(name) ? parseInt(value, 10) : value]),
   );
+}
 
 /** The fields for a new forward, or for a change of `forward`. */
 function fields(vm, offer, forward) {
   const ports = `${offer.first_port}-${offer.last_port}`;
   const left = offer.limit - offer.used + (forward?.count ?? 0);
+  const wholeNumber = { inputmode: "numeric", pattern: " *[0-9]+ *", "data-invalid": t("invalid.number") };
   const networkOf = (number) => vm.interfaces.find((nic) => nic.number === number)?.network ?? String(number);
   return [
-    numberField(t("forward.vm-port"), "vm_port", { value: forward?.vm_port ?? "" }, t("forward.vm-port.say")),
+    portField(t("forward.vm-port"), "vm_port", { value: forward?.vm_port ?? "" }, t("forward.vm-port.say")),
     field(t("rule.protocol"), selectInput("protocol", ["tcp", "udp"], (name) => name.toUpperCase(), { value: forward?.protocol })),
-    numberField(t("forward.port"), "port", { value: forward?.port ?? "", required: Boolean(forward) }, t(forward ? "forward.port.range" : "forward.port.say", { ports })),
-    numberField(t("forward.count"), "count", { value: forward?.count ?? 1 }, t("forward.count.say", { n: Math.max(left, forward?.count ?? 0) })),
+    portField(t("forward.port"), "port", { value: forward?.port ?? "", required: Boolean(forward) }, t(forward ? "forward.port.range" : "forward.port.say", { ports })),
+    textField(t("forward.count"), "count", { ...wholeNumber, value: forward?.count ?? 1 }, t("forward.count.say", { n: Math.max(left, forward?.count ?? 0) })),
     offer.nics.length > 1 && field(t("network"), selectInput("nic", offer.nics, networkOf, { value: forward?.nic })),
   ];
 }

@@ -3,8 +3,9 @@ import { h } from "../../components/dom.js";
 import { actionDialog } from "../../components/forms/action_dialog.js";
 import { editDialog } from "../../components/forms/edit_dialog.js";
 import { storedList } from "../../components/lists/stored_list.js";
+import { liveAnswer } from "../../components/live_answer.js";
 import { toast } from "../../components/toast.js";
-import { number, t } from "../../i18n.js";
+import { bytes, number, t } from "../../i18n.js";
 import { mayOpenForm } from "../../permissions.js";
 import { to } from "../../router.js";
 import { reloadSoon } from "../../store.js";
@@ -52,7 +53,27 @@ function contentsTexts({ snapshots = null, backups = null, addresses, locations 
   ];
 }
 
-function planLine(plan) {
+/** The monthly traffic of the plans, which is a list of its own. Returns {element(plan), end()}. */
+function trafficVolumes() {
+  const elements = new Map();
+  let volumes = [];
+  function fill(element, plan) {
+    const volume = volumes.find((each) => each.plan === plan);
+    element.textContent = volume ? ` · ${t("vm-plan.traffic", { size: bytes(volume.volume_bytes) })}` : "";
+  }
+  function show({ items }) {
+    volumes = items;
+    elements.forEach(fill);
+  }
+  function element(plan) {
+    elements.set(plan, elements.get(plan) ?? h("span", {}));
+    fill(elements.get(plan), plan);
+    return elements.get(plan);
+  }
+  return { element, end: liveAnswer("/v1/traffic-volumes?limit=1000", ["traffic_volume"], show, () => {}).end };
+}
+
+function planLine(plan, traffic) {
   const disk = plan.disk_gb > 0 && t("vm-plan.disk", { gib: number(plan.disk_gb) });
   return h(
     "li",
@@ -64,6 +85,7 @@ function planLine(plan) {
       [sizeText(plan), disk, plan.dedicated && t("vm-plan.dedicated"), limitsText(plan), ...contentsTexts(plan)]
         .filter(Boolean)
         .join(" · "),
+      traffic.element(plan.name),
     ),
     changeButton(t("vm-set"), "plan.change", () => changePlan(plan), plan.name),
     changeButton(t("vm-plan.contents"), "plan.change", () => changeContents(plan), plan.name),
@@ -76,10 +98,11 @@ function planLine(plan) {
 export function plansPage() {
   const title = t("place.plans");
   const create = { text: t("vm-plan.create"), address: to("plans", "new") };
+  const traffic = trafficVolumes();
   const list = storedList({
     kind: "plans",
     title: t("plans.all"),
-    lineOf: planLine,
+    lineOf: (plan) => planLine(plan, traffic),
     emptyText: t("vm-plan.none"),
     create,
   });
@@ -96,6 +119,7 @@ export function plansPage() {
     end() {
       list.end();
       orders.end();
+      traffic.end();
     },
   };
 }

@@ -47,9 +47,9 @@ MANIFEST: Final = Feature(
     # A forward opens a port on every host.
     admin_permissions=("forward.change",),
     event_messages={
-        "vm.forward-added": "the port {forward} is forwarded to port {vm_port} of VM {name}",
-        "vm.forward-changed": "the port forward {former} was changed: {forward} leads to port {vm_port} of VM {name}",
-        "vm.forward-removed": "the port {forward} is no longer forwarded to VM {name}",
-        "vm.forward-dropped": "VM {name} has lost the port {forward}, which is in use in this cluster",
+        "vm.forward-added": "the port forward {forward} was added: it leads to {vm_port} on VM {name}",
+        "vm.forward-changed": "the port forward {former} was changed: {forward} leads to {vm_port} on VM {name}",
+        "vm.forward-removed": "the port forward {forward} to VM {name} was removed",
+        "vm.forward-dropped": "VM {name} has lost the port forward {forward}, which is in use in this cluster",
     },
 )

@@ -123,7 +123,9 @@ def _about_vm(writer: _Writer, customer: Customer, key: str, vm: str) -> list[st
         return []
     name, page = get_vm(reader, vm).name, [f"{writer.url}/#/vms/{vm}"] if writer.url else []
     if key == "new-vm":
-        return [writer.say(key, vm=name), "\n".join(_new_vm_lines(writer, vm)), writer.say("new-vm.end"), *page]
+        ways = vm_facts.ways_in(reader, vm, customer.id, has_portal=bool(writer.url))
+        facts = ("\n".join(_new_vm_lines(writer, vm)), " ".join(writer.say(f"new-vm.{way}") for way in ways))
+        return [writer.say(key, vm=name), *filter(None, facts), writer.say("new-vm.end"), *page]
     if key != "traffic":
         suspension = find_suspension(reader, vm)
         return [writer.say(key, vm=name), *_reason(writer, suspension.reason if suspension else ""), *page]

@@ -31,12 +31,16 @@ _ENGLISH: Final = {
     "new-vm.login.usual": "Login name: {login} (the usual one for this system)",
     "new-vm.login.unknown": "Login name: the default user of the image",
     "new-vm.login.iso": "Login name: the one that you choose during the installation",
-    "new-vm.login.password": "Login name for the password that was chosen with the VM: {login}",
+    "new-vm.login.password": "Login name for the password set at creation: {login}",
     "new-vm.user-data": "The cloud-init configuration of the VM may set up other users.",
+    "new-vm.private": "The VM is in a private network, so its IPv4 address cannot be reached from the internet.",
+    "new-vm.forward": "To connect to it, for example by SSH, forward a port on the VM's Network tab in the portal.",
+    "new-vm.ask-forward": "To connect to it, for example by SSH, ask us to forward a port.",
+    "new-vm.console": "You can open its console in the portal.",
     "new-vm.end": "We never send passwords by e-mail.",
     "traffic.subject": "The traffic of a VM is nearly used up",
     "traffic": "Your VM {vm} has used {used} of the {volume} of traffic that it includes. "
-    "The count begins again on {date}.",
+    "The counter is reset on {date}.",
     "traffic.slowed": "Beyond that, its speed is limited to {mbit_s} Mbit/s until then.",
     "suspension.subject": "Your account has been suspended",
     "suspension": "Your account {customer} has been suspended. Its VMs are shut down and cannot be started. "
@@ -84,18 +88,22 @@ _TURKISH: Final = {
     "new-vm.login.usual": "Kullanıcı adı: {login} (bu sistemde genellikle kullanılan ad)",
     "new-vm.login.unknown": "Kullanıcı adı: imajın varsayılan kullanıcısı",
     "new-vm.login.iso": "Kullanıcı adı: kurulum sırasında belirleyeceğiniz ad",
-    "new-vm.login.password": "Sanal makineyle birlikte belirlenen parolanın kullanıcı adı: {login}",
+    "new-vm.login.password": "Oluştururken belirlenen parola için kullanıcı adı: {login}",
     "new-vm.user-data": "Sanal makinenin cloud-init yapılandırması başka kullanıcılar oluşturabilir.",
+    "new-vm.private": "Sanal makine özel bir ağda olduğundan IPv4 adresine internetten erişilemez.",
+    "new-vm.forward": "Örneğin SSH ile bağlanmak için portalda sanal makinenin Ağ sekmesinden bir port yönlendirin.",
+    "new-vm.ask-forward": "Örneğin SSH ile bağlanmak için bizden port yönlendirmesi isteyin.",
+    "new-vm.console": "Konsolunu portaldan açabilirsiniz.",
     "new-vm.end": "Parolaları hiçbir zaman e-postayla göndermeyiz.",
     "traffic.subject": "Bir sanal makinenizin trafiği dolmak üzere",
     "traffic": "{vm} adlı sanal makineniz bu dönemdeki {volume} trafik hakkının {used} kadarını kullandı. "
     "Sayaç {date} tarihinde sıfırlanır.",
     "traffic.slowed": "Trafik hakkı aşılırsa hızı o tarihe kadar {mbit_s} Mbit/s ile sınırlanır.",
     "suspension.subject": "Hesabınız askıya alındı",
-    "suspension": "{customer} hesabınız askıya alındı. Sanal makineleriniz kapatılır ve başlatılamaz. "
+    "suspension": "{customer} hesabınız askıya alındı. Sanal makineleriniz kapatılacak ve başlatılamayacak. "
     "Askıya alma hiçbir veriyi silmez.",
     "suspension.vm.subject": "Bir sanal makineniz askıya alındı",
-    "suspension.vm": "{vm} adlı sanal makineniz askıya alındı. Kapatılır ve başlatılamaz. "
+    "suspension.vm": "{vm} adlı sanal makineniz askıya alındı. Kapatılacak ve başlatılamayacak. "
     "Askıya alma hiçbir veriyi silmez.",
     "suspension.reason": "Neden: {reason}",
     "suspension-end.subject": "Hesabınız yeniden etkin",

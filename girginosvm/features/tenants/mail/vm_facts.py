@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from girginosvm.features.network.network.records import IS_BEHIND_NAT, interfaces, interfaces_of
 from girginosvm.features.storage.image.records import find_image
 from girginosvm.features.tenants.mail.records import get_settings
+from girginosvm.features.tenants.port_offer.service import find_offer
 from girginosvm.features.tenants.self_service.vm_answers import ADDRESSES
 from girginosvm.features.tenants.usage.traffic import WARNING_PERCENT, Allowance, find_allowance
 from girginosvm.features.vm.vm.options import get_options
@@ -27,6 +29,18 @@ _USUAL_LOGINS: Final = {
 def addresses(db: Database, vm: str) -> list[str]:
     """Return the addresses that the cluster has given to a VM."""
     return str(db.value(f"SELECT {ADDRESSES} FROM vm WHERE id = ?", (vm,)) or "").split()
+
+
+def ways_in(db: Database, vm: str, customer: str, *, has_portal: bool) -> list[str]:
+    """Return the keys of the sentences that say how to reach a VM, if all its networks are private."""
+    kinds = {nic.network.kind for nic in interfaces_of(db, vm)}
+    if not kinds or not kinds <= {"nat", "vpc"}:
+        return []
+    keys = ["private"]
+    if interfaces(db, f"vm.id = ? AND {IS_BEHIND_NAT}", vm):
+        offer = find_offer(db, customer)
+        keys.append("forward" if has_portal and offer and offer.per_vm else "ask-forward")
+    return [*keys, "console"] if has_portal else keys
 
 
 def logins(db: Database, vm: Vm) -> list[tuple[str, str]]:

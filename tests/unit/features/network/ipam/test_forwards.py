@@ -141,5 +141,6 @@ def test_joining_vm_brings_the_forwards_whose_ports_are_free(engine):
         other.run(*export.joining_vms(engine.reader, REGISTRY.holdings, NODE, str))
         assert listed(other) == [("tcp-80-81", "shop", 0, 80), ("tcp-90-92", "web", 0, 90), ("udp-80", "web", 0, 53)]
         assert other.event_texts("vm.forward-dropped") == [
-            f"VM web has lost the port {name}, which is in use in this cluster" for name in ("tcp-80", "tcp-81-83")
+            f"VM web has lost the port forward {name}, which is in use in this cluster"
+            for name in ("tcp-80", "tcp-81-83")
         ]

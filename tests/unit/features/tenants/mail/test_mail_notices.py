@@ -20,6 +20,7 @@ from girginosvm.features.tenants.mail.maintenance_commands import (
 from girginosvm.features.tenants.mail.maintenance_queries import ListMaintenance
 from girginosvm.features.tenants.mail.settings_commands import ChangeMail, SetMailLanguage
 from girginosvm.features.tenants.mail.texts import TEXTS
+from girginosvm.features.tenants.port_offer.commands import SetPortOffer
 from girginosvm.features.tenants.self_service.offer_commands import AddOffers
 from girginosvm.features.tenants.suspension.commands import SuspendCustomer, SuspendVm, UnsuspendCustomer, UnsuspendVm
 from girginosvm.features.tenants.usage.commands import ReportTraffic, SetTrafficVolume
@@ -61,6 +62,17 @@ async def test_new_vm_is_announced_once_it_exists_with_address_and_login_but_no_
     assert (mail.recipients, subjects([mail])) == (["ops@acme.io"], ["Your new VM"])
     assert f"Address: {address}\nLogin name: cirros\nLogin name for the password" in mail.text
     assert "planted" not in mail.text
+
+
+@pytest.mark.parametrize("is_offered", [False, True])
+async def test_mail_says_how_to_reach_a_vm_behind_nat(cloud: MailCluster, is_offered: bool) -> None:
+    cloud.portal.tenant(cloud.acme)
+    if is_offered:
+        cloud.run(SetPortOffer(first_port=10000, last_port=10009, per_vm=4, address="nat.example.net"))
+    cloud.report(cloud.run(cloud.creation("web"))["vm"], "running")
+    (mail,) = await cloud.deliver()
+    way = "forward a port on the VM's Network tab in the portal" if is_offered else "ask us to forward a port"
+    assert f"reached from the internet. To connect to it, for example by SSH, {way}. You can open its" in mail.text
 
 
 async def test_mail_about_a_vm_reaches_neither_its_former_nor_its_next_customer(cloud: MailCluster) -> None:

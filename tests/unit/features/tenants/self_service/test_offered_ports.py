@@ -55,9 +55,9 @@ async def test_tenant_forwards_changes_and_deletes_a_range(offering: Hosting) ->
     assert made_by(offering) == {"udp-10003-10006": "tenant"}
     assert (await offering.ada.send("DELETE", "/v1/port-forwards/udp-10003", {})).status == 204
     assert [event["text"] for event in (await offering.get("/v1/events?limit=3"))["items"]] == [
-        "the port udp-10003-10006 is no longer forwarded to VM web",
-        "the port forward udp-10002-10004 was changed: udp-10003-10006 leads to port 5060-5063 of VM web",
-        "the port udp-10002-10004 is forwarded to port 5060-5062 of VM web",
+        "the port forward udp-10003-10006 to VM web was removed",
+        "the port forward udp-10002-10004 was changed: udp-10003-10006 leads to 5060-5063 on VM web",
+        "the port forward udp-10002-10004 was added: it leads to 5060-5062 on VM web",
     ]
 
 

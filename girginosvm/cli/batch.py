@@ -11,6 +11,7 @@ from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import Invocation, translate_error
 from girginosvm.cli.display import confirmation
+from girginosvm.cli.display.notes import result_warnings
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_operation
 from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning, error_from_response, usage_error
@@ -193,3 +194,5 @@ def _print_line(task: _Task, client: Client | None, console: Console) -> None:
     elif task.invocation.is_table:
         operation = f" ({console.prog} operation show {task.operation})" if task.state == "running" else ""
         console.print_line(f"{task.name}: {task.state}{operation}")
+    if task.error is None:
+        console.print_paragraphs(result_warnings(task.invocation.command["name"], task.answer))

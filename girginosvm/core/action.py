@@ -74,6 +74,11 @@ class Request(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     # Accepts an Idempotency-Key: requests with the same key are executed once.
     idempotent: ClassVar[bool] = False
 
+    @classmethod
+    def find_deleted(cls, reader: Any, resource: str, text: str) -> str | None:
+        """Return the ID of a deleted object that this request can still be about. It may raise a better NotFound."""
+        return None
+
 
 class Command(Request, frozen=True, kw_only=True):
     """A write. ``apply(tx)`` runs on every replica in log order.

@@ -29,6 +29,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PortalNode]:
         call(node, "POST", "/v1/offers", plans=["small", "large"], images=["alma"], networks=["default"])
         call(node, "POST", "/v1/customers", name="acme", email="ops@acme.example")
         call(node, "POST", "/v1/vms", name="shop", project="acme", image="alma", plan="large", extra_backups=2)
+        call(node, "POST", "/v1/vms/shop/order", extra_traffic_gb=500)  # the plan has no volume
         yield node
 
 
@@ -94,6 +95,16 @@ def test_customer_with_self_service_is_proposed_a_quota(open_panel: OpenPanel, n
     expect(page.locator(".quota")).to_contain_text("Not limited: Backups")
     limits = {line["resource"]: line["limit"] for line in call(node, "GET", "/v1/customers/bakery/quota")["items"]}
     assert (limits["vms"], limits["vcpu"], limits["memory"], limits["disk"]) == (10, 8, 64 << 30, 8 << 40)
+
+
+def test_panel_says_what_has_no_effect_and_what_a_move_leaves(open_panel: OpenPanel, node: PortalNode) -> None:
+    page = open_panel("#/plans")
+    expect(page.locator(".loaded-list li", has_text="shop")).to_contain_text("no effect: traffic is unlimited")
+    page.evaluate(f"location.hash = '#/machines/{call(node, 'GET', '/v1/vms/shop')['id']}'")
+    choose(page.locator(".detail-head"), "Edit")
+    page.fill("dialog [name=project]", "default")
+    expect(page.locator("dialog")).to_contain_text("that customer can still log in")
+    assert check(page, "move-to-project") == []
 
 
 def test_tenant_chooses_a_location_and_sees_the_order(chromium: Browser, node: PortalNode) -> None:

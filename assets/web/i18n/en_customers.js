@@ -83,7 +83,7 @@ export default {
   "project-create.said": "The project was created.",
   "project-change": "Change…",
   "project-change.title": "Change {name}",
-  "project-change.say": "A new customer gets everything in the project, also its backups.",
+  "project-change.say": "A new customer gets everything in the project, also its backups. A former customer can still log in to the guests until you rebuild them. With strict contracts the VMs lose their external IDs; otherwise the former services still reach them. Afterwards, enter the IDs of the right services.",
   "project-change.do": "Save",
   "project-change.said": "{name} was changed.",
   "project-delete": "Delete…",

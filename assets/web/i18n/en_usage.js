@@ -50,6 +50,8 @@ export default {
   "order.do": "Save order",
   "order.included": "Included now – IPv4 addresses: {addresses} · Snapshots: {snapshots} · Backups: {backups} · Traffic: {traffic}",
   "order.outside": "The VM runs outside its location. To bring it back, migrate it and let the cluster choose the node.",
+  "order.no-volume": "Has no effect, because the traffic of this VM is unlimited.",
+  "order.no-effect": "no effect: traffic is unlimited",
   "order.one-step": "Reduce the addresses first, and add disk space afterwards.",
   "hint.order-extra_addresses": "With fewer, the VM loses its newest addresses.",
   "hint.order-extra_disk_gb": "Is added to the first disk, which never shrinks.",

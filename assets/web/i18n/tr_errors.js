@@ -1799,6 +1799,11 @@ export default {
   "the role billing cannot use {route}": "billing rolü {route} isteğini kullanamaz",
   "the role billing sees only the VMs of customers": "billing rolü yalnızca müşterilerin sanal makinelerini görür",
   "the role billing sees only its own operations": "billing rolü yalnızca kendi işlemlerini görür",
+  "project: the role billing needs the project of a customer, and the request names none": "project: billing rolü için bir müşterinin projesi gerekir, ancak istekte belirtilmemiş",
+  "project: no customer has a project named {name}; the role billing can use no other": "project: hiçbir müşterinin {name} adlı projesi yok; billing rolü başka proje kullanamaz",
+  "GET /v1/projects lists the projects of customers": "GET /v1/projects müşterilerin projelerini listeler",
+  "send the reason in the header X-Why": "nedeni X-Why başlığında gönderin",
+  "for a deleted customer, give its ID: the usage of all customers has it in the field customer_id": "silinmiş bir müşteri için kimliğini verin: tüm müşterilerin kullanım listesinde customer_id alanında bulunur",
   "the role billing can use only the projects of customers": "billing rolü yalnızca müşterilerin projelerini kullanabilir",
   "there is no plan {name}": "{name} planı yok",
   // http

@@ -50,6 +50,8 @@ export default {
   "order.do": "Siparişi kaydet",
   "order.included": "Şu anda dahil – IPv4 adresi: {addresses} · Anlık görüntü: {snapshots} · Yedek: {backups} · Trafik: {traffic}",
   "order.outside": "Sanal makine konumunun dışında çalışıyor. Geri getirmek için taşıyın ve düğüm seçimini kümeye bırakın.",
+  "order.no-volume": "Bu sanal makinenin trafiği sınırsız olduğu için etkisi yoktur.",
+  "order.no-effect": "etkisiz: trafik sınırsız",
   "order.one-step": "Önce adresleri azaltın, disk alanını sonra ekleyin.",
   "hint.order-extra_addresses": "Azaltırsanız sanal makine en yeni adreslerini kaybeder.",
   "hint.order-extra_disk_gb": "İlk diske eklenir; disk hiçbir zaman küçülmez.",

@@ -11,6 +11,7 @@ from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import cells, labels
 from girginosvm.cli.display.columns import COLUMNS
+from girginosvm.cli.display.notes import without_needless_fields
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.sentences import ONLY_SHOWING, SENTENCES
 from girginosvm.cli.display.terminal_view import write_fields, write_result
@@ -66,7 +67,8 @@ def print_sentence(answer: dict[str, Any], invocation: Invocation, client: Clien
         console.print_line(line)
     if command:
         console.print_line(f"  {console.prog} {command}")
-    rest = {key: item for key, item in answer.items() if key not in said and _is_news(key, item)}
+    shown = without_needless_fields(name, answer)
+    rest = {key: item for key, item in shown.items() if key not in said and _is_news(key, item)}
     rows = rest.pop("items", None)
     write_fields(cells.mark_object(rest), console.stdout)
     if rows:

@@ -4,8 +4,36 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from girginosvm.core.parsing.units import GIB, MIB, format_size
+
 # The time that suits bonds with LACP.
 _LACP_DEAD_AFTER_MS: Final = 5000
+# The answers of these commands have the field `warnings`, which is printed on stderr.
+_WITH_WARNINGS: Final = ("vm set", "vm order set", "vm order show", "quota default set")
+_QUOTA_SIZES: Final = (("memory_mb", "memory", MIB), ("disk_gb", "disk space", GIB))
+
+
+def without_needless_fields(command: str, result: Any) -> Any:
+    """Return a result without the fields that a table leaves out: warnings, and an order's `repeat` if it is false."""
+    if not isinstance(result, dict) or command not in (*_WITH_WARNINGS, "vm order rm"):
+        return result
+    return {name: item for name, item in result.items() if name != "warnings" and (name != "repeat" or item)}
+
+
+def request_notes(command: str, values: dict[str, Any]) -> list[str]:
+    """Return the paragraphs that follow a result because of what was asked for."""
+    if command in ("quota set", "quota default set", "customer quota"):  # a number may have been given without a unit
+        sizes = [(what, values[name] * unit) for name, what, unit in _QUOTA_SIZES if values.get(name)]
+        sentences = [f"The limit for {what} is now {format_size(size)}." for what, size in sizes]
+        return [" ".join(sentences)] if sentences else []
+    if command == "project set" and "customer" in values:
+        return [
+            "If the project has left a customer, that customer can still log in to the guests until you rebuild them: "
+            "girginosvm vm rebuild VM",
+            "With strict contracts its VMs have then lost their external IDs; otherwise the former customer's services "
+            "still reach them. To link a VM to the right service: girginosvm vm set VM --external-id ID",
+        ]
+    return []
 
 
 def result_warnings(command: str, result: Any) -> list[str]:
@@ -15,7 +43,7 @@ def result_warnings(command: str, result: Any) -> list[str]:
             "Warning: this node has no leader, so this list is outdated. Without a quorum no alert starts or ends. "
             "To see why: girginosvm quorum"
         ]
-    if command == "backup site status":
+    if command in ("backup site status", *_WITH_WARNINGS) and isinstance(result, dict):
         return [f"Warning: {warning}" for warning in result.get("warnings", ())]
     if command == "backup site list":
         return [f"Warning: {site['problem']}" for site in result.get("items", ()) if site.get("problem")]

@@ -13,7 +13,7 @@ from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import cells
 from girginosvm.cli.display.cells import CONTROL_CHARACTER, escape_control_characters, format_cell, wrap_on_terminal
 from girginosvm.cli.display.columns import COLUMNS, NESTED_COLUMNS, TEXT_LISTS, add_vm_columns
-from girginosvm.cli.display.notes import result_notes, result_warnings
+from girginosvm.cli.display.notes import request_notes, result_notes, result_warnings, without_needless_fields
 from girginosvm.cli.errors import CliError
 
 if TYPE_CHECKING:
@@ -76,6 +76,8 @@ class Console:
         form = invocation.options._format or "table"
         is_update = invocation.is_table and invocation.command["name"].startswith("update ") and "level" in value
         shown = _shorten_update(value) if is_update else value
+        if invocation.is_table:
+            shown = without_needless_fields(invocation.command["name"], shown)
         if form == "csv" and invocation.command["name"].endswith(" availability"):
             shown = {"items": value["interruptions"]}
         if self.has_reader(invocation):
@@ -98,8 +100,9 @@ class Console:
 
     def print_notes(self, value: Any, invocation: Invocation) -> None:
         """Print on stderr what a user has to know after this result."""
-        notes = result_notes(invocation.command["name"], value) if invocation.is_table else []
-        self.print_paragraphs([*notes, *result_warnings(invocation.command["name"], value)])
+        name = invocation.command["name"]
+        notes = [*result_notes(name, value), *request_notes(name, invocation.values)] if invocation.is_table else []
+        self.print_paragraphs([*notes, *result_warnings(name, value)])
 
     def print_paragraphs(self, notes: Sequence[str]) -> None:
         """Print texts on stderr, below the result."""

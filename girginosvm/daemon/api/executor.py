@@ -371,6 +371,7 @@ class Executor:
         resource_id = resolve(reader, text) or resolve(reader, normalize_id(text))
         if resource_id is None and (objects := self._registry.object_names.get(resource)):
             resource_id = find_by_id_prefix(reader, resource, objects, text, deletes=deletes)
+        resource_id = resource_id or kind.find_deleted(reader, resource, normalize_id(text))
         if resource_id is None:
             if resource == "vm-backup":
                 refuse_deleted(reader, text)

@@ -47,6 +47,11 @@ async def test_all_field_errors_are_reported_with_pointers(server: SampleServer)
     assert server.backend.toys == {}
 
 
+async def test_reason_in_the_body_gets_a_hint_at_the_header(server: SampleServer):
+    status, body, _ = await server.request("POST", "/v1/toys", body={"name": "ball", "why": "it is overdue"})
+    assert (status, body["hint"]) == (422, "send the reason in the header X-Why")
+
+
 @pytest.mark.parametrize(
     ("data", "code", "status"),
     [

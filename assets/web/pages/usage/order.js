@@ -56,12 +56,16 @@ const includedText = ({ included }) =>
 function orderDialog(order) {
   const current = (name) => [name, { default: order[name], isCurrent: true, "x-form": { hint: `order-${name}` } }];
   const warning = order.outside_location && h("p", { class: "also" }, t("order.outside"));
-  const needsTwoSteps = (values) => values.extra_addresses < order.extra_addresses && values.extra_disk_gb > order.extra_disk_gb;
+  const needsTwoSteps = (values) =>
+    values.extra_addresses < order.extra_addresses && (values.extra_disk_gb > order.extra_disk_gb || values.grow_disk);
   vmDialog({ id: order.vm, name: order.name }, "SetOrder", "order", {
     details: [h("p", { class: "secondary" }, includedText(order)), warning],
     formOptions: {
       overrides: Object.fromEntries([...EXTRAS, "location"].map(current)),
-      consequences: { extra_disk_gb: (_, values) => needsTwoSteps(values) && t("order.one-step") },
+      consequences: {
+        extra_disk_gb: (_, values) => needsTwoSteps(values) && t("order.one-step"),
+        extra_traffic_gb: () => order.included.traffic_bytes === null && t("order.no-volume"),
+      },
     },
     // An emptied number is 0.
     adjust: (values) => Object.fromEntries(Object.entries(values).map(([name, value]) => [name, value ?? 0])),
@@ -74,11 +78,12 @@ export const changeOrder = (vm) => get(`/v1/vms/${encodeURIComponent(vm.id)}/ord
 
 function orderLine(order) {
   const amount = (name) => (name.endsWith("_gb") ? bytes(order[name] * GIB) : number(order[name]));
+  const remark = (name) => (name === "extra_traffic_gb" && order.included.traffic_bytes === null ? ` (${t("order.no-effect")})` : "");
   const remove = () => vmDialog({ id: order.vm, name: order.name }, "RemoveOrder", "order-remove", { danger: true });
   return line(
     h("a", { href: to("machines", order.vm) }, order.name),
     [],
-    [detail(order.project, ...EXTRAS.filter((name) => order[name]).map((name) => `${t(`field.${name}`)}: ${amount(name)}`))],
+    [detail(order.project, ...EXTRAS.filter((name) => order[name]).map((name) => `${t(`field.${name}`)}: ${amount(name)}${remark(name)}`))],
     moreMenu(order.name, [
       ["vm-set", "vm.change", () => orderDialog(order)],
       ["order-remove", "vm.change", remove, true],

@@ -69,6 +69,7 @@ function settingsDialog(vm, plans, models, machineTypes) {
     plan: (name) => shutdownNote("plan", name) || (newPlan(name) && planNote(newPlan(name))),
     secure_boot: (value) => shutdownNote("secure_boot", value),
     tpm: (value) => shutdownNote("tpm", value),
+    project: (name) => name && name !== vm.project && t("vm-set.other-customer"),
   };
   for (const name of ["vcpu", "memory_mb"]) consequences[name] = (_, values) => values.plan && t("vm-plan.sets");
   for (const name of LIMITS) consequences[name] = (_, values) => newPlan(values.plan) && t("vm-plan.sets");

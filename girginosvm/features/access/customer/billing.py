@@ -6,10 +6,10 @@ from typing import Final
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Command, Request
-from girginosvm.core.errors import Forbidden, NotFound
+from girginosvm.core.errors import Forbidden, NotFound, field_error
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import find_project, resolve_project
-from girginosvm.features.access.customer.service import customer_of_project, customer_of_vm
+from girginosvm.features.access.customer.service import DEFAULT_PROJECT, customer_of_project, customer_of_vm
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -47,10 +47,24 @@ def require_billing_scope(db: Database, request: Request, actor: Actor) -> None:
     if operation and not db.one("SELECT 1 FROM operation WHERE id = ? AND actor_id = ?", (operation, actor.id)):
         raise NotFound("operation-missing", phrase("the role billing sees only its own operations"))
     if (project := _changed_project(db, request)) is not None and customer_of_project(db, project) is None:
-        raise Forbidden("permission-missing", phrase("the role billing can use only the projects of customers"))
+        raise _project_refusal(db, request)
     shown = None if isinstance(request, Command) else find_project(db, getattr(request, "project", ""))
     if shown and shown.customer is None:
         raise NotFound("project-missing", phrase("the role billing sees only the projects of customers"))
+
+
+def _project_refusal(db: Database, request: Request) -> Forbidden:
+    """The answer repeats only the request's text, and is the same whether or not the operator has such a project."""
+    text = getattr(request, "project", "")
+    # A refusal in the log stays as it was released. Other requests have an ID by now, in place of their text.
+    if isinstance(db, Tx) or type(request).action.name not in ("CreateVm", "ChangeVm"):
+        return Forbidden("permission-missing", phrase("the role billing can use only the projects of customers"))
+    if text in ("", DEFAULT_PROJECT):
+        detail = phrase("project: the role billing needs the project of a customer, and the request names none")
+    else:
+        detail = phrase("project: no customer has a project named {name}; the role billing can use no other", name=text)
+    hint = phrase("GET /v1/projects lists the projects of customers")
+    return Forbidden("permission-missing", detail, hint=hint, errors=(field_error("/project", detail),))
 
 
 def _changed_project(db: Database, request: Request) -> str | None:

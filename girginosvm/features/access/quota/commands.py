@@ -2,6 +2,8 @@
 
 from typing import Annotated, Literal
 
+import msgspec
+
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import field
@@ -10,9 +12,10 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.fields import CustomerRef
 from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.access.quota.defaults import default_warnings
 from girginosvm.features.access.quota.queries import OptionalCustomer, OptionalProject, Quota, default_quota, find_owner
 from girginosvm.features.access.quota.records import RESOURCES, Resource, format_amount
-from girginosvm.features.access.quota.service import quota_of
+from girginosvm.features.access.quota.service import QuotaLine, quota_of
 from girginosvm.state.tx import Tx
 
 _Removable = Literal["vms", "vcpu", "memory", "disk", "addresses", "snapshots", "backups", "vpcs", "all"]
@@ -129,20 +132,27 @@ class SetCustomerQuota(_QuotaChange, frozen=True, kw_only=True):
         return self._store(tx, self.customer, "")
 
 
+class DefaultQuotaChanged(msgspec.Struct, frozen=True):
+    """The limits of a new customer. ``warnings``: why it could not create a VM with them."""
+
+    items: list[QuotaLine]
+    warnings: tuple[str, ...]
+
+
 @action(
     "PATCH /v1/portal/default-quota",
     cli="quota default set",
     permission="portal.change",
     summary="Set or remove limits of the quota that new customers get",
     audit="change the default quota",
-    response=Quota,
+    response=DefaultQuotaChanged,
     levels=(4,),
     examples=("girginosvm quota default set --vms 10 --memory 64GiB", "girginosvm quota default set --unlimited all"),
 )
 class SetDefaultQuota(_QuotaChange, frozen=True, kw_only=True):
     """Other limits stay as they are. Existing customers keep their quota."""
 
-    def apply(self, tx: Tx) -> Quota:
+    def apply(self, tx: Tx) -> DefaultQuotaChanged:
         limits = self._changed_limits()
         for resource, limit in limits.items():
             tx.execute("DELETE FROM default_quota WHERE resource = ?", (resource,))
@@ -150,4 +160,4 @@ class SetDefaultQuota(_QuotaChange, frozen=True, kw_only=True):
                 tx.insert("default_quota", resource=resource, maximum=limit)
         text = event_text("quota.changed.default", limits=", ".join(map(_describe, limits, limits.values())))
         tx.event("quota.changed", "portal", "", text)
-        return default_quota(tx)
+        return DefaultQuotaChanged(default_quota(tx).items, default_warnings(tx))

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import string
 from collections.abc import Sequence
-from typing import Annotated
+from typing import Annotated, Final
 
 import msgspec
 
@@ -11,14 +12,29 @@ from girginosvm.core.fields import field
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
+_TURKISH: Final = "ÇĞİÖŞÜçğıöşü"
+_DOT_ABOVE: Final = "\u0307"  # other languages write the small İ as an i with this mark
+_NORMAL_LETTERS: Final = str.maketrans(
+    string.ascii_uppercase + _TURKISH, string.ascii_lowercase + "cgiosu" * 2, _DOT_ABOVE
+)
 NodeTag = Annotated[
     str,
     field(
         "",
-        pattern=r"^[A-Za-z0-9][A-Za-z0-9_.:-]{0,39}$",
+        pattern=f"^[A-Za-z0-9{_TURKISH}][A-Za-z0-9{_TURKISH}_.:-]{{0,39}}$",
         pattern_help="letters, digits and _ . : -, beginning with a letter or digit, at most 40 characters",
     ),
 ]
+
+
+def normal_tag(text: str) -> str:
+    """Return a tag as it is stored: in lower case, and with Turkish letters replaced by those of ASCII."""
+    return text.translate(_NORMAL_LETTERS)
+
+
+def normal_tags(texts: Sequence[str]) -> tuple[str, ...]:
+    """Return tags as they are stored, each of them once."""
+    return tuple(dict.fromkeys(map(normal_tag, texts)))
 
 
 def tags_of(db: Database, node: str) -> tuple[str, ...]:
@@ -35,7 +51,7 @@ def nodes_with(db: Database, tags: Sequence[str]) -> frozenset[str]:
 def store_tags(tx: Tx, node: str, tags: Sequence[str]) -> None:
     """Replace the tags of a node."""
     tx.execute("DELETE FROM node_tag WHERE node = ?", (node,))
-    for tag in dict.fromkeys(tags):
+    for tag in normal_tags(tags):
         tx.insert("node_tag", node=node, tag=tag)
 
 

@@ -6,7 +6,7 @@ from girginosvm.core.errors import Invalid, ResourceExhausted, field_error
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.places import count_on_request
-from girginosvm.features.cluster.node.tags import tags_of
+from girginosvm.features.cluster.node.tags import normal_tag, tags_of
 from girginosvm.features.tenants.self_service.ownership import own_snapshots
 from girginosvm.features.vm.order.addresses import sold_addresses
 from girginosvm.features.vm.order.locations import location_of
@@ -40,7 +40,7 @@ def require_room_for_backup(tx: Tx, vm: str) -> None:
 
 def require_location_of_plan(tx: Tx, command: CreateVm) -> None:
     """Refuse any other location, with one answer for all, since the other tags of nodes are the provider's secret."""
-    if command.location and command.location not in contents_of(tx, command.plan).locations:
+    if command.location and normal_tag(command.location) not in contents_of(tx, command.plan).locations:
         raise _invalid("/location", phrase("this plan is not available in that location"))
 
 

@@ -6,7 +6,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from girginosvm.features.tenants.usage.present import IS_BILLED, OPEN_MS, UNBILLED, Use, measure_changed
+from girginosvm.features.tenants.usage.present import (
+    HIDDEN_SNAPSHOTS,
+    IS_BILLED,
+    OPEN_MS,
+    UNBILLED,
+    Use,
+    measure_changed,
+)
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -65,7 +72,19 @@ def _corrected(db: Database, use: Use) -> Use:
         return replace(use, external_id=db.value(_BACKUP_ID, (use.object, use.project)) or "")
     if use.kind == "disk":
         return replace(use, external_id=db.value(_DISK_ID, (use.object,)) or "")
-    return _corrected_vm(db, use) if use.kind == "vm" else use
+    return _corrected_vm(db, _without_hidden_snapshots(db, use)) if use.kind == "vm" else use
+
+
+def _without_hidden_snapshots(db: Database, use: Use) -> Use:
+    """Leave out the snapshots from before the VM came to its customer, who can neither see nor delete them."""
+    since_index = db.value("SELECT since_index FROM vm_owner WHERE vm = ?", (use.object,)) if use.snapshots else None
+    if since_index is None:
+        return use
+    if not since_index and isinstance(db, Tx):  # the running command has given the VM to this customer
+        since_index = db.index
+    (hidden,) = db.all(HIDDEN_SNAPSHOTS, (use.object, since_index))
+    snapshot_bytes = use.snapshot_bytes - hidden["snapshot_bytes"]
+    return replace(use, snapshots=use.snapshots - hidden["snapshots"], snapshot_bytes=snapshot_bytes)
 
 
 def _corrected_vm(db: Database, use: Use) -> Use:

@@ -79,6 +79,7 @@ _COMING_DISKS: Final = f"""max(0, iif(t.kind IS 'vm.rebuild', t.task ->> 'size_b
 # The snapshot of a schedule that has all it keeps replaces the oldest one.
 _COMING_SNAPSHOT: Final = """(t.kind IS 'vm.snapshot' AND (t.task ->> 'keep' = 0
   OR t.task ->> 'keep' > (SELECT count(*) FROM snapshot WHERE vm = vm.id AND schedule = t.task ->> 'schedule')))"""
+_COMING_SNAPSHOT_BYTES: Final = f"{_DISKS} + iif(t.task ->> 'memory_path' = '', 0, vm.memory_bytes)"
 # Not public: 10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16 and 100.64.0.0/10.
 _PUBLIC_ADDRESSES: Final = """(SELECT count(*) FROM lease JOIN network n ON n.id = lease.network
   WHERE lease.vm = vm.id AND n.kind IN ('bridge', 'routed')
@@ -95,10 +96,18 @@ _VMS: Final = f"""SELECT vm.id AS object, vm.name, vm.project, vm.external_id,
   (SELECT count(*) FROM snapshot WHERE vm = vm.id) + {_COMING_SNAPSHOT} AS snapshots,
   (SELECT ifnull(sum(booked_bytes), 0) FROM snapshot WHERE vm = vm.id)
     + (SELECT ifnull(sum(reserved_bytes), 0) FROM snapshot_volume WHERE vm = vm.id)
-    + iif({_COMING_SNAPSHOT}, {_DISKS} + iif(t.task ->> 'memory_path' = '', 0, vm.memory_bytes), 0) AS snapshot_bytes
+    + iif({_COMING_SNAPSHOT}, {_COMING_SNAPSHOT_BYTES}, 0) AS snapshot_bytes
   FROM usage_change c CROSS JOIN vm ON vm.id = c.object
   LEFT JOIN vm_surplus s ON s.vm = vm.id LEFT JOIN vm_task t ON t.vm = vm.id
   WHERE c.kind = 'vm' AND vm.doomed <> 'purge' AND t.kind IS NOT 'vm.restore-test' AND vm.id NOT IN {_OF_SELFTEST}"""
+# The part of these snapshots that the VM's customer does not see: those from before the log index ?2.
+HIDDEN_SNAPSHOTS: Final = f"""WITH hidden AS (
+    SELECT id, booked_bytes FROM snapshot WHERE vm = ?1 AND created_index < ?2)
+  SELECT (SELECT count(*) FROM hidden) + ({_COMING_SNAPSHOT} AND t.task ->> 'is_hidden' IS 1) AS snapshots,
+  (SELECT ifnull(sum(booked_bytes), 0) FROM hidden)
+    + (SELECT ifnull(sum(reserved_bytes), 0) FROM snapshot_volume WHERE vm = ?1 AND snapshot IN (SELECT id FROM hidden))
+    + iif({_COMING_SNAPSHOT} AND t.task ->> 'is_hidden', {_COMING_SNAPSHOT_BYTES}, 0) AS snapshot_bytes
+  FROM vm LEFT JOIN vm_task t ON t.vm = vm.id WHERE vm.id = ?1"""
 _RETAINED_DISKS: Final = """SELECT id AS object, vm_name AS name, project, size_bytes AS disk_bytes
   FROM usage_change c CROSS JOIN disk_kept ON id = c.object WHERE c.kind = 'disk' AND NOT deleting"""
 # A run has the ID of the backup that it makes. Policies are the operator's, and limit the number of their backups.

@@ -6,9 +6,12 @@ import msgspec
 
 from girginosvm.core.access import Role
 from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.core.errors import NotFound, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.access.customer.service import get_customer, get_project
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.records import find_customer
+from girginosvm.features.access.customer.service import get_project
 from girginosvm.features.access.quota.queries import OptionalCustomer, OptionalProject
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.usage import traffic
@@ -71,6 +74,16 @@ _TOTALS: Final = f"""SELECT u.object || '/' || u.customer || '/' || u.project ||
     (SELECT max(until_ms) FROM usage_interval WHERE object = u.object AND +customer = u.customer AND {IS_BILLED})"""
 
 
+def _known_customer(reader: Reader, customer: str) -> str:
+    """Return the ID of a customer that exists, or of which usage is left. Raises NotFound ``customer-missing``."""
+    sql = "SELECT 1 FROM usage_interval WHERE customer = ?1 UNION ALL SELECT 1 FROM traffic WHERE customer = ?1 LIMIT 1"
+    if customer and (find_customer(reader, customer) or reader.one(sql, (customer,))):
+        return customer
+    detail = phrase("there is no customer {name}", name=customer)
+    hint = phrase("for a deleted customer, give its ID: the usage of all customers has it in the field customer_id")
+    raise NotFound("customer-missing", detail, hint=hint, errors=(field_error("/customer", detail),))
+
+
 class _UsageQuery(ListQuery, frozen=True, kw_only=True, rename={"start": "from", "end": "to"}):
     """The period and the owner that a list of usage is about."""
 
@@ -81,12 +94,17 @@ class _UsageQuery(ListQuery, frozen=True, kw_only=True, rename={"start": "from",
     ] = ""
     end: Annotated[str, field("End, which is not included. Empty: now.", max_length=64)] = ""
 
+    @classmethod
+    def find_deleted(cls, reader: Reader, resource: str, text: str) -> str | None:
+        """The last invoice of a customer is written after its end."""
+        return _known_customer(reader, text) if resource == "customer" else None
+
     def _select(self, reader: Reader, sql: str) -> tuple[str, tuple[str | int, ...], Period]:
         """Return a query with its condition for the owner, its parameters, and the period."""
         period = parse_period(reader, self.start, self.end)
         owner = {}
         if self.customer:
-            owner["customer"] = get_customer(reader, self.customer).id
+            owner["customer"] = _known_customer(reader, self.customer)
         if self.project:
             owner["project"] = get_project(reader, self.project).name
         conditions = [f"u.{column} = ?{number}" for number, column in enumerate(owner, 3)]

@@ -29,7 +29,11 @@ from girginosvm.features.vm.hardware.group_change import change_group
 from girginosvm.features.vm.hardware.growth import predict_growth
 from girginosvm.features.vm.hardware.plan_change import limits_of_provider, rebook, without_deleted_plan
 from girginosvm.features.vm.hardware.plan_service import Plan, get_plan
-from girginosvm.features.vm.hardware.project_change import check_project_change, leave_former_customer
+from girginosvm.features.vm.hardware.project_change import (
+    check_project_change,
+    leave_former_customer,
+    warnings_after_move,
+)
 from girginosvm.features.vm.order.addresses import assign_missing
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import book_guest, booked_size, require_capacity, require_cpus
@@ -53,11 +57,13 @@ GroupName = Annotated[str, field("Anti-affinity group.", pattern=GROUP_PATTERN, 
 
 class VmChanged(msgspec.Struct, frozen=True, omit_defaults=True):
     """``operation`` is empty if the VM's node has nothing to do. ``restart_needed``: the running guest gets a part of
-    the change only with `vm reboot`, or at its next start."""
+    the change only with `vm reboot`, or at its next start. ``warnings``: what is left to do when the VM has left a
+    customer."""
 
     vm: str
     restart_needed: bool
     operation: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
@@ -176,7 +182,10 @@ class ChangeVm(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> VmChanged:
         with keeping_reserve(tx, self.vm):
-            return self._change(tx)
+            before = get_vm(tx, self.vm) if self.project else None
+            changed = self._change(tx)
+        warnings = warnings_after_move(tx, before, names_external_id=self.external_id is not None) if before else ()
+        return msgspec.structs.replace(changed, warnings=warnings)
 
     def _change(self, tx: Tx) -> VmChanged:
         is_label = _LABELS.issuperset(self.changes())

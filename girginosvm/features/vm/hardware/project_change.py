@@ -15,8 +15,10 @@ from girginosvm.features.storage.image.ownership import require_usable_in
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.rows import check_name_free
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def check_project_change(tx: Tx, vm: Vm, text: str, new_name: str | None) -> str:
@@ -56,3 +58,30 @@ def leave_former_customer(tx: Tx, vm: Vm, project: str) -> None:
     former = customer_of_project(tx, vm.project)
     if former is not None and former != customer_of_project(tx, project):
         removals.leave_customer(tx, vm.id)
+
+
+@since(level=4, before=lambda *_, **__: ())
+def warnings_after_move(tx: Tx, before: Vm, *, names_external_id: bool) -> tuple[str, ...]:
+    """Return what the operator has to know if a VM has just left a customer. ``before`` is its former row."""
+    vm, former = get_vm(tx, before.id), customer_of_project(tx, before.project)
+    if former is None or former == customer_of_project(tx, vm.project):
+        return ()
+    name = f"{vm.project}/{vm.name}"
+    warnings = [
+        f"The disks still have the data of customer {former.name}, who can still log in to the guest. "
+        f"To replace its system: girginosvm vm rebuild {name}"
+    ]
+    if before.external_id and not names_external_id:
+        what = (
+            f"The VM keeps its external ID {before.external_id}, so a billing system can suspend or delete it with the "
+            "former customer's service."
+            if vm.external_id
+            else f"The VM has lost its external ID {before.external_id}, so no billing system finds it."
+        )
+        warnings.append(f"{what} To link it to the right service: girginosvm vm set {name} --external-id ID")
+    if tx.one("SELECT 1 FROM snapshot WHERE vm = ?", (vm.id,)):
+        warnings.append(
+            "Its snapshots stay in the pool. No customer sees them or is billed for them. "
+            f"To find and delete them: girginosvm vm snapshot list {name}"
+        )
+    return tuple(warnings)

@@ -11,13 +11,14 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.tags import normal_tag
 from girginosvm.features.vm.hardware.disks import GrowDisk, get_disk
 from girginosvm.features.vm.interface.changes import AddressesRemoval
 from girginosvm.features.vm.interface.commands import request_change
 from girginosvm.features.vm.interface.task import ChangeInterfaceTask
 from girginosvm.features.vm.order import addresses, locations
 from girginosvm.features.vm.order.fields import ExtraAddresses, ExtraBackups, ExtraDisk, ExtraTraffic
-from girginosvm.features.vm.order.service import extras_of, included, store_extras
+from girginosvm.features.vm.order.service import extras_of, included, order_warnings, store_extras
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import StoredTask, Vm
@@ -37,11 +38,18 @@ def _is_releasing(tx: Tx, vm: str) -> bool:
 
 class OrderChanged(msgspec.Struct, frozen=True):
     """``operation`` is empty if the VM's node has nothing to do. ``repeat``: addresses are released first, and the disk
-    is enlarged when you send the same request again after the operation."""
+    is enlarged when you send the same request again after the operation. The other fields are the order as it is
+    after the operation; ``warnings`` says what has no effect."""
 
     vm: str
     operation: str = ""
     repeat: bool = False
+    extra_addresses: int = 0
+    extra_disk_gb: int = 0
+    extra_traffic_gb: int = 0
+    extra_backups: int = 0
+    location: str = ""
+    warnings: tuple[str, ...] = ()
 
 
 @action(
@@ -72,12 +80,15 @@ class SetOrder(Command, frozen=True, kw_only=True):
         Annotated[str, msgspec.Meta(max_length=40)] | None,
         field('Tag of the nodes to run on; "": any location of the plan. The VM is not moved.'),
     ] = None
+    grow_disk: Annotated[
+        bool, field("Enlarge the first disk to the size that plan and order include, as after a new plan.")
+    ] = False
 
     def _given(self) -> dict[str, int]:
         return {name: value for name in _EXTRAS if (value := getattr(self, f"extra_{name}")) is not None}
 
     def validate(self) -> None:
-        if not self._given() and self.location is None:
+        if not self._given() and self.location is None and not self.grow_disk:
             hint = phrase("girginosvm vm order set --help lists the settings")
             raise Invalid("body-invalid", phrase("nothing to change"), hint=hint)
 
@@ -90,19 +101,23 @@ class SetOrder(Command, frozen=True, kw_only=True):
             extras = replace(extras, base_disk_gb=get_disk(tx, row, 0).size_bytes // GIB)
         store_extras(tx, row.id, extras)
         changes = [f"extra_{name}={value}" for name, value in self._given().items() if value != getattr(before, name)]
-        if self.location is not None and self.location != locations.location_of(tx, row.id):
-            locations.require_choosable(tx, get_options(tx, row.id).plan, self.location)
-            locations.store_location(tx, row.id, self.location)
-            changes.append(f"location={self.location}")
+        present_location = locations.location_of(tx, row.id)
+        location = present_location if self.location is None else normal_tag(self.location)
+        if location != present_location:
+            locations.require_choosable(tx, get_options(tx, row.id).plan, location)
+            locations.store_location(tx, row.id, location)
+            changes.append(f"location={location}")
         if changes:
             text = event_text("vm.order-changed", name=row.name, what=", ".join(changes))
             tx.event("vm.order-changed", "vm", row.id, text)
-        return self._deliver(tx, row, fewer_addresses=before.addresses - extras.addresses)
+        started = self._deliver(tx, row, fewer_addresses=before.addresses - extras.addresses)
+        ordered = {f"extra_{name}": getattr(extras, name) for name in _EXTRAS}
+        return replace(started, **ordered, location=location, warnings=order_warnings(tx, row.id))
 
     def _deliver(self, tx: Tx, row: Vm, *, fewer_addresses: int) -> OrderChanged:
         """Start the work on the host. A VM has one task at a time, but new addresses need none of their own."""
         sold, present = included(tx, row.id), addresses.sold_addresses(tx, row.id)
-        grows = bool(self.extra_disk_gb) and sold.disk_gb * GIB > get_disk(tx, row, 0).size_bytes
+        grows = bool(self.extra_disk_gb or self.grow_disk) and sold.disk_gb * GIB > get_disk(tx, row, 0).size_bytes
         if grows and sold.disk_gb > _MAX_DISK_GB:
             detail = phrase("a disk can have at most {limit} GiB", limit=_MAX_DISK_GB)
             raise Invalid("body-invalid", detail, errors=(field_error("/extra_disk_gb", detail),))

@@ -10,7 +10,7 @@ from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.placement_types import PlacementRequest
-from girginosvm.features.cluster.node.tags import NodeTag, nodes_with, tags_of
+from girginosvm.features.cluster.node.tags import NodeTag, nodes_with, normal_tag, tags_of
 from girginosvm.features.vm.order.service import contents_of
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.state.records import Database
@@ -30,7 +30,7 @@ def location_of(db: Database, vm: str) -> str:
 
 def allowed_locations(db: Database, plan: str, location: str) -> tuple[str, ...]:
     """Return where a VM may run: in its own location, or else in any of its plan. Empty means on all nodes."""
-    return (location,) if location else contents_of(db, plan).locations
+    return (normal_tag(location),) if location else contents_of(db, plan).locations
 
 
 def present_location(db: Database, vm: str, node: str) -> str:
@@ -53,7 +53,7 @@ def within_location_of(db: Database, request: PlacementRequest, vm: str) -> Plac
 
 def require_choosable(db: Database, plan: str, location: str, *, node: str = "") -> None:
     """Raise Invalid unless a VM of this plan, on this node if one is named, can be given a location."""
-    if not location:
+    if not (location := normal_tag(location)):
         return
     if (offered := contents_of(db, plan).locations) and location not in offered:
         names = ", ".join(offered)
@@ -74,7 +74,7 @@ def store_location(tx: Tx, vm: str, location: str) -> None:
     """Replace the location of a VM; an empty one removes it. The VM is not moved."""
     tx.execute("DELETE FROM vm_location WHERE vm = ?", (vm,))
     if location:
-        tx.insert("vm_location", vm=vm, location=location)
+        tx.insert("vm_location", vm=vm, location=normal_tag(location))
 
 
 def _first_of_node(db: Database, locations: Sequence[str], node: str) -> str:

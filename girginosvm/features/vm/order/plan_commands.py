@@ -9,7 +9,7 @@ from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.cluster.node.tags import NodeTag, nodes_with
+from girginosvm.features.cluster.node.tags import NodeTag, nodes_with, normal_tags
 from girginosvm.features.network.network.records import MAX_SECONDARY_ADDRESSES
 from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.order.fields import MAX_BACKUPS
@@ -52,6 +52,8 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
 
     def _changes(self) -> dict[str, Any]:
         given = {name: value for name in PlanContents.__struct_fields__ if (value := getattr(self, name)) is not None}
+        if self.locations:
+            given["locations"] = normal_tags(self.locations)
         return {**dict.fromkeys(self.default), **given}
 
     def validate(self) -> None:
@@ -61,7 +63,7 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> PlanContents:
         name, before = get_plan(tx, self.plan).name, contents_of(tx, self.plan)
-        for location in self.locations or ():
+        for location in normal_tags(self.locations or ()):
             if location not in before.locations and not nodes_with(tx, (location,)):
                 detail = phrase("no node has the tag {tag}", tag=location)
                 hint = f"girginosvm node tags NODE --tag {location}"

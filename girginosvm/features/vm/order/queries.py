@@ -9,7 +9,7 @@ from girginosvm.core.fields import VmRef
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.vm.order import locations
 from girginosvm.features.vm.order.addresses import sold_addresses
-from girginosvm.features.vm.order.service import Included, extras_of, included
+from girginosvm.features.vm.order.service import Included, extras_of, included, order_warnings
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import disks_of
 from girginosvm.features.vm.vm.service import get_vm
@@ -30,7 +30,8 @@ _COLUMNS: Final = {
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):
     """What a VM has beyond its plan, and what it includes with both. ``addresses`` and ``disk_gb``: what it has now.
-    ``outside_location``: its node is neither in its ``location`` nor, without one, in a location of its plan."""
+    ``outside_location``: its node is neither in its ``location`` nor, without one, in a location of its plan.
+    ``warnings``: what has no effect."""
 
     vm: str
     name: str
@@ -46,6 +47,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     included: Included
     addresses: list[str]
     disk_gb: int
+    warnings: tuple[str, ...]
 
 
 class Orders(msgspec.Struct, frozen=True):
@@ -76,6 +78,7 @@ def describe_order(reader: Reader, vm: str) -> Order:
         included=included(reader, vm),
         addresses=sold_addresses(reader, vm),
         disk_gb=sum(disk.size_bytes for disk in disks_of(reader, vm)[:1]) // GIB,
+        warnings=order_warnings(reader, vm),
     )
 
 

@@ -74,6 +74,16 @@ def included_with(db: Database, plan: str, extras: Extras | None = None) -> Incl
     )
 
 
+def order_warnings(db: Database, vm: str) -> tuple[str, ...]:
+    """Return which parts of a VM's order do nothing."""
+    if extras_of(db, vm).traffic_gb and included(db, vm).traffic_bytes is None:
+        return (
+            "The extra traffic has no effect, because the traffic of this VM is unlimited. It counts once the VM has "
+            "a plan with a volume: girginosvm plan traffic set PLAN --volume SIZE",
+        )
+    return ()
+
+
 def contents_of(db: Database, plan: str) -> PlanContents:
     """Return what a plan states; the defaults if it states nothing, or does not exist."""
     row = db.one("SELECT * FROM plan_content WHERE plan = ?", (plan,))

@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.errors import Invalid
 from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Follow, Holding, Keep, Save
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.lost_images import give_up_creations
 from girginosvm.features.vm.vm.records import StoredTask
@@ -34,9 +35,14 @@ def _restart_task(tx: Tx, row: Row) -> None:
     tasks.start_task(tx, get_vm(tx, row["vm"]), task)
 
 
-def _forget_login(tx: Tx, vm: str) -> None:
-    """A rebuild or a clone would otherwise let the former customer in, and show its secrets to the next one."""
+def _forget_customer(tx: Tx, vm: str) -> None:
+    """With its login, a rebuild or a clone would let the former customer in, and show its secrets to the next one.
+
+    By the external ID, a billing system would suspend or delete the VM with the former customer's service.
+    """
     update_vm(tx, vm, ssh_keys="[]", user_data="")
+    if has_strict_contracts(tx):
+        update_vm(tx, vm, external_id="")
 
 
 def _forget_keys_of_rebuild(tx: Tx, vm: str) -> None:
@@ -69,7 +75,7 @@ HOLDINGS: Final = (
         join=Block(
             phrase("these VMs are being deleted"), hint=WAIT_HINT, named_by="name", where="node = ?1 AND doomed <> ''"
         ),
-        customer_change=Call(_forget_login),
+        customer_change=Call(_forget_customer),
     ),
     Holding(
         "vm_disk",

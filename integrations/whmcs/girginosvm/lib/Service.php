@@ -133,7 +133,8 @@ final class Service
             throw new Problem(
                 'other-owner',
                 "VM {$vm['name']} belongs to another customer; if the service has changed hands, move the VM to a "
-                . "project of the customer with the external ID {$this->customerExternalId}",
+                . "project of the customer with the external ID {$this->customerExternalId}: "
+                . "girginosvm vm set {$vm['id']} --project PROJECT --external-id {$this->vmExternalId}",
             );
         }
         return $vm;

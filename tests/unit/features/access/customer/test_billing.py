@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from girginosvm.core.access import Actor, Role, is_allowed
+from girginosvm.core.action import Command
 from girginosvm.core.clock import SystemClock, SystemRandomSource
 from girginosvm.core.errors import Forbidden, NotFound, Problem
 from girginosvm.core.feature_levels import encode_for_level
@@ -14,6 +15,7 @@ from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.secrets import Keyring
 from girginosvm.features.access.auth.token_commands import RecordToken
 from girginosvm.features.access.customer.billing import is_open_to_billing
+from girginosvm.features.access.customer.commands import RemoveCustomer
 from girginosvm.features.access.customer.project_commands import ChangeProject, RemoveProject
 from girginosvm.features.access.customer.queries import ListProjects, ShowProject
 from girginosvm.features.access.quota.commands import SetQuota
@@ -133,3 +135,39 @@ def test_token_of_the_role_needs_level_3() -> None:
     with pytest.raises(Problem) as caught:
         encode_for_level(RecordToken(name="invoices", role="billing", token_hash="0" * 64), 2)
     assert caught.value.code == "level-low"
+
+
+@pytest.mark.parametrize("kind", [ListUsage, ListUsageIntervals])
+async def test_usage_of_a_deleted_customer_is_read_by_its_id(
+    cluster: CustomerCluster, executor: Executor, kind: type[ListUsage]
+) -> None:
+    gone, idle = cluster.add_customer("gone", external_id="7"), cluster.add_customer("idle")
+    vm = cluster.add_vm("web", "gone")
+    cluster.run(ChangeVm(vm=vm, project="acme"))
+    for customer in (gone, idle):
+        cluster.run(RemoveCustomer(customer=customer))
+    for actor, text in ((ADMIN, gone), (BILLING, gone.upper())):
+        rows = (await executor.query(kind(customer=text), actor)).value.items
+        assert {(row.name, row.customer_id) for row in rows} == {("web", gone)}
+    for text in ("gone", "external:7", idle):
+        with pytest.raises(NotFound) as caught:
+            await executor.query(kind(customer=text), BILLING)
+        assert (caught.value.code, "customer_id" in caught.value.hint) == ("customer-missing", True)
+
+
+async def test_order_for_a_wrong_project_names_it_and_reveals_nothing(
+    cluster: CustomerCluster, executor: Executor
+) -> None:
+    vm = cluster.add_vm("web")
+    cluster.add_vm("dns", "internal")
+
+    async def refusal(command: Command) -> str:
+        with pytest.raises(Forbidden) as caught:
+            await executor.execute(command, BILLING)
+        assert [error.pointer for error in caught.value.field_errors] == ["/project"]
+        return str(caught.value.body())
+
+    existing, mistyped = [await refusal(cluster.creation("new", name)) for name in ("internal", "acmee")]
+    assert ("acmee" in mistyped, existing.replace("internal", "acmee")) == (True, mistyped)
+    assert "the request names none" in await refusal(cluster.creation("new", "default"))
+    assert "internal" not in await refusal(ChangeVm(vm=vm, project=cluster.id("project", "internal")))

@@ -126,3 +126,15 @@ def test_location_that_no_node_has_prevents_neither_restore_nor_move(engine: Eng
     engine.run(SetNodeTags(node=SECOND, tags=()))
     assert "no node is in its location ank" in str(engine.run(RestoreBackup(backup=backup, name="copy")))
     assert engine.run(MigrateVm(vm=vm))["node"] != NODE
+
+
+@pytest.mark.parametrize("spelling", ["izmir", "Izmir", "İZMİR", "ızmır", "i\u0307zmir"])
+def test_letter_case_of_a_location_does_not_matter(engine: Engine, spelling: str) -> None:
+    engine.run(SetNodeTags(node=SECOND, tags=("İzmir", "IZMIR")))
+    assert list(engine.run(SetPlanContents(plan="small", locations=("Izmir", "izmir", "IST")))["locations"]) == [
+        "izmir",
+        "ist",
+    ]
+    vm = create_vm(engine, "web", node="", plan="small", memory_mb=1024, location=spelling)["vm"]
+    engine.run(SetOrder(vm=vm, location=spelling))
+    assert (where(engine, vm), engine.event_texts("vm.order-changed")) == ((SECOND, "izmir", False), [])

@@ -10,7 +10,7 @@ import pytest
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.parsing.units import GIB
-from girginosvm.features.access.quota.commands import SetCustomerQuota
+from girginosvm.features.access.quota.commands import SetCustomerQuota, SetDefaultQuota
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.network.network.leases.withdrawal import withdrawn_leases
 from girginosvm.features.network.network.vpc import CreateVpc
@@ -31,6 +31,7 @@ from tests.support.node_records import create_vm
 from tests.support.policy_cluster import PolicyCluster
 from tests.support.replica_records import create_members, replicate, run_vm
 from tests.support.self_service import BILLING
+from tests.support.usage_records import billed_now
 
 
 class Shop(CustomerCluster):
@@ -115,6 +116,34 @@ def test_space_that_is_ordered_again_is_not_added_twice(shop: Shop) -> None:
     for size_gb in (3, 0, 3):
         shop.set(vm, extra_disk_gb=size_gb)
         assert shop.has(vm) == (1, 7)
+
+
+@pytest.mark.parametrize("extra_gb", [0, 1])
+def test_upgrade_gives_the_disk_of_the_new_plan_and_of_the_order(shop: Shop, extra_gb: int) -> None:
+    vm = shop.sell(extra_disk_gb=extra_gb)
+    shop.run(AddPlan(name="large", vcpu=1, memory_mb=1024, disk_gb=5))
+    assert shop.run(ChangeVm(vm=vm, plan="large"), actor=BILLING)["restart_needed"]
+    (use,) = billed_now(shop.engine, shop.acme)
+    assert (use.plan, use.memory_bytes, use.disk_bytes) == ("large", GIB, (2 + extra_gb) * GIB)
+    shop.finish(vm)
+    answers = [shop.set(vm, grow_disk=True) for _ in range(2)]
+    assert ([bool(answer["operation"]) for answer in answers], shop.has(vm)) == ([True, False], (1, 5 + extra_gb))
+
+
+def test_answer_has_the_order_and_says_that_traffic_adds_to_no_volume(shop: Shop) -> None:
+    vm = shop.sell(extra_backups=2)
+    answer = shop.set(vm, extra_traffic_gb=500)
+    assert (answer["extra_traffic_gb"], answer["extra_backups"]) == (500, 2)
+    assert "has no effect" in answer["warnings"][0]
+    assert list(shop.order(vm).warnings) == list(answer["warnings"])
+    shop.run(SetTrafficVolume(plan="small", volume_gb=100))
+    assert not shop.set(vm, extra_traffic_gb=500)["warnings"]
+
+
+def test_default_quota_warns_if_no_plan_fits(shop: Shop) -> None:
+    assert "memory 32 MiB" in shop.run(SetDefaultQuota(memory_mb=32))["warnings"][0]
+    assert not shop.run(SetDefaultQuota(memory_mb=64))["warnings"]
+    assert not shop.run(SetDefaultQuota(memory_mb=0))["warnings"]
 
 
 def test_order_takes_no_address_that_an_operator_has_added(shop: Shop) -> None:

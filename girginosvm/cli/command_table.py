@@ -6595,6 +6595,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'extra_traffic_gb', 'help': 'Monthly traffic beyond that of the plan.', 'flag': 'extra-traffic', 'type': 'int', 'optional': True, 'unit': 'GiB'},
             {'name': 'extra_backups', 'help': 'Backups on request beyond those of the plan.', 'flag': 'extra-backups', 'type': 'int', 'optional': True},
             {'name': 'location', 'help': 'Tag of the nodes to run on; "": any location of the plan. The VM is not moved.', 'flag': 'location', 'type': 'str', 'optional': True},
+            {'name': 'grow_disk', 'help': 'Enlarge the first disk to the size that plan and order include, as after a new plan.', 'flag': 'grow-disk', 'type': 'bool', 'default': False},
         ],
         'idempotent': True,
     },

@@ -11,7 +11,7 @@ from girginosvm.cli.client import Client
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.cli.commands import Invocation, translate_error
 from girginosvm.cli.display import confirmation
-from girginosvm.cli.display.notes import result_warnings
+from girginosvm.cli.display.notes import result_warnings, without_needless_fields
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_operation
 from girginosvm.cli.errors import STILL_RUNNING, CliError, StillRunning, error_from_response, usage_error
@@ -190,6 +190,7 @@ def _print_line(task: _Task, client: Client | None, console: Console) -> None:
         from girginosvm.cli.display.answers import print_sentence  # for terminals only
 
         answer = {name: item for name, item in task.answer.items() if name != "batch"}
+        answer = without_needless_fields(task.invocation.command["name"], answer)
         print_sentence(answer | ({"state": task.state} if task.operation else {}), task.invocation, client, console)
     elif task.invocation.is_table:
         operation = f" ({console.prog} operation show {task.operation})" if task.state == "running" else ""

@@ -211,8 +211,8 @@ def _invalid_request(errors: list[FieldError], *, from_text: bool) -> Invalid:
     )
     has_why = any(error.pointer == "/why" for error in errors)  # the command line has --why
     hint = phrase("send the reason in the header X-Why") if has_why else ""
-    code = "query-invalid" if from_text else "body-invalid"
-    return Invalid(code, detail, errors=tuple(errors[:_MAX_ERRORS]), hint=hint)
+    shown = tuple(errors[:_MAX_ERRORS])
+    return Invalid("query-invalid" if from_text else "body-invalid", detail, errors=shown, hint=hint)
 
 
 def _field_errors(kind: type[Request], values: Mapping[str, Any], *, from_text: bool) -> list[FieldError]:

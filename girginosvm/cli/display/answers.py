@@ -50,7 +50,7 @@ def print_for_reader(value: Any, invocation: Invocation, client: Client | None, 
     if is_preview or invocation.command["name"] in ONLY_SHOWING:
         console.print_result(answer, invocation)
     else:
-        print_sentence(answer, invocation, client, console)
+        print_sentence(without_needless_fields(invocation.command["name"], answer), invocation, client, console)
         console.print_notes(answer, invocation)
 
 
@@ -67,8 +67,7 @@ def print_sentence(answer: dict[str, Any], invocation: Invocation, client: Clien
         console.print_line(line)
     if command:
         console.print_line(f"  {console.prog} {command}")
-    shown = without_needless_fields(name, answer)
-    rest = {key: item for key, item in shown.items() if key not in said and _is_news(key, item)}
+    rest = {key: item for key, item in answer.items() if key not in said and _is_news(key, item)}
     rows = rest.pop("items", None)
     write_fields(cells.mark_object(rest), console.stdout)
     if rows:

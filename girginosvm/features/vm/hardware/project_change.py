@@ -60,7 +60,11 @@ def leave_former_customer(tx: Tx, vm: Vm, project: str) -> None:
         removals.leave_customer(tx, vm.id)
 
 
-@since(level=4, before=lambda *_, **__: ())
+def _no_warnings(tx: Tx, before: Vm, *, names_external_id: bool) -> tuple[str, ...]:
+    return ()
+
+
+@since(level=4, before=_no_warnings)
 def warnings_after_move(tx: Tx, before: Vm, *, names_external_id: bool) -> tuple[str, ...]:
     """Return what the operator has to know if a VM has just left a customer. ``before`` is its former row."""
     vm, former = get_vm(tx, before.id), customer_of_project(tx, before.project)

@@ -101,7 +101,7 @@ def test_panel_says_what_has_no_effect_and_what_a_move_leaves(open_panel: OpenPa
     page = open_panel("#/plans")
     expect(page.locator(".loaded-list li", has_text="shop")).to_contain_text("no effect: traffic is unlimited")
     page.evaluate(f"location.hash = '#/machines/{call(node, 'GET', '/v1/vms/shop')['id']}'")
-    choose(page.locator(".detail-head"), "Edit")
+    page.get_by_role("button", name="Edit…", exact=True).click()
     page.fill("dialog [name=project]", "default")
     expect(page.locator("dialog")).to_contain_text("that customer can still log in")
     assert check(page, "move-to-project") == []

@@ -130,7 +130,8 @@ class TenantApiBackend:
             self._change_limit.charge(tenant.customer, cost)
         call = Call(self._agent, tenant, request, idempotency_key)
         if isinstance(request, TenantCommand):
-            return await self._run_command(call, request, idempotency_key)
+            async with self._change_limit.turn():
+                return await self._run_command(call, request, idempotency_key)
         value = await self._handlers[type(request)](call, await self.resolve(request, tenant))
         return value if isinstance(value, TenantResult) else TenantResult(value, call.replayed)
 

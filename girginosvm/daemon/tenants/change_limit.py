@@ -5,6 +5,9 @@ A change costs 1, and 1 more for each KiB of its body. A request can name furthe
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator
 from typing import Final
 
 from girginosvm.core.clock import Clock
@@ -16,6 +19,8 @@ CHANGES_PER_S: Final = 10
 # The cost that one customer may cause, and all together. Each burst has room for the largest request.
 CUSTOMER_COST: Final = Rate(10, 400)
 TOTAL_COST: Final = Rate(30, 800)
+# A change that takes longer waits for something, such as a leader, and does not occupy the center.
+MAX_WAIT_FOR_TURN_S: Final = 1.0
 
 
 class ChangeLimit:
@@ -26,6 +31,16 @@ class ChangeLimit:
         self._second = 0
         self._count_by_customer: dict[str, int] = {}
         self._budget = Budget(CUSTOMER_COST, TOTAL_COST, lambda: clock.monotonic_ms() / 1000)
+        self._turn = asyncio.Lock()
+
+    @contextlib.asynccontextmanager
+    async def turn(self) -> AsyncIterator[None]:
+        """Run one change of tenants at a time, so that an operator's change shares the center with one at most."""
+        async with contextlib.AsyncExitStack() as stack:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(MAX_WAIT_FOR_TURN_S):
+                    await stack.enter_async_context(self._turn)
+            yield
 
     def count(self, customer: str, body_bytes: int) -> None:
         """Count a change. Raises Unavailable ``too-many`` or ``portal-busy`` if a limit is reached."""

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from girginosvm.daemon.api import right_of_way
-from girginosvm.daemon.tenants import read_limit
+from girginosvm.daemon.tenants import change_limit, read_limit
 from girginosvm.features.access.customer.commands import ChangeCustomer
 from girginosvm.features.access.portal.commands import ChangePortal
 from girginosvm.features.network.firewall import handlers
@@ -123,3 +123,20 @@ async def test_many_customers_share_a_limit_that_leaves_room_for_the_others(host
         codes = [(await client.send(*large)).code for client in clients[::-1]]
     assert codes == ["portal-busy"] * 4
     assert (await hosting.bob.send("POST", "/v1/vms/beta-vm/stop", {})).status == 202
+
+
+async def test_changes_of_tenants_take_turns_and_none_waits_for_ever(monkeypatch) -> None:
+    limit, begun = change_limit.ChangeLimit(SimpleNamespace(monotonic_ms=lambda: 0)), []
+
+    async def change(name: str) -> None:
+        async with limit.turn():
+            begun.append(name)
+
+    async with limit.turn():
+        waiting = asyncio.create_task(change("patient"))
+        await asyncio.sleep(0)
+        monkeypatch.setattr(change_limit, "MAX_WAIT_FOR_TURN_S", 0)
+        await change("overdue")
+        assert begun == ["overdue"]
+    await waiting
+    assert begun == ["overdue", "patient"]

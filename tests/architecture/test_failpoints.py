@@ -200,6 +200,8 @@ REASONS = {
     "self._get_snapshot": READS_DATABASE,
     "self._progress.refresh": "daemon/api/operation_progress.py: asks other nodes, and changes nothing",
     "self._latest.wait": IN_PROCESS,
+    "self.executor.viewpoint": ASKS_RAFT,
+    "stack.enter_async_context": IN_PROCESS,
     "self.executor.right_of_way.give": IN_PROCESS,
     "self._read_limit.read": READS_DATABASE,
     "self._session_use.record": PROPOSES,

@@ -8,7 +8,7 @@ import { t } from "../../i18n.js";
 
 /** `holder`: "center" or "portal". `text` explains the order, and the last argument has the values of the last one. */
 export function orderCertificate(holder, text, { email = "", directory = "" }) {
-  const path = `/v1/${holder}/certificate/acme`;
+  const path = { center: "/v1/center/certificate/acme", portal: "/v1/portal/certificate/acme" }[holder];
   const requestBody = (form) => ({
     email: form.get("email"),
     ...(form.get("directory") ? { directory: form.get("directory") } : {}),

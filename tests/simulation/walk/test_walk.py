@@ -19,7 +19,7 @@ from tests.simulation.walk.test_replicated_disks import prepare
 from tests.simulation.walk.vm_restores import RESTORE_COMMANDS, RESTORE_REPORTS
 from tests.simulation.walk.walk import walk
 
-CI_SEEDS = range(3, 13)
+CI_SEEDS = range(3, 7)
 # Events that tell apart the ways in which one command can succeed.
 RESULTS = {"vm.migrated", "vm.disks-moved", "vm.migration-failed", "vm.failed-over", "vm.task-failed", "vm.paused"}
 FIRST = int(os.environ.get("FIRST", CI_SEEDS.start))
@@ -39,19 +39,24 @@ def delete_replicated_vm():
     return succeeded
 
 
-def test_invariants_hold_and_every_action_succeeds():
-    """This is one test for all seeds, since no single walk reaches every action. Any change of timing gives a seed
-    another walk, so up to ten further seeds follow until each action has succeeded."""
+@pytest.mark.parametrize("seed", SEEDS)
+def test_invariants_hold_in_short_walk(seed):
+    assert walk(seed).world.succeeded
+
+
+@pytest.mark.soak
+def test_every_action_succeeds():
+    """Fails if an action of the walk never succeeds, so that the invariants say nothing about it.
+
+    No single walk reaches every action. Any change of timing gives a seed another walk, so up to ten further seeds
+    follow the first ten."""
     missing = {*COMMANDS, *INCIDENTS, *SENT_BY_NODES, "join_host", *RESULTS}
-    for run in map(walk, SEEDS):
-        missing -= {*run.world.succeeded, *run.audit.kinds}
-    if set(SEEDS) >= set(CI_SEEDS):
-        missing -= delete_replicated_vm() & {"ReportKeptCopy"}
-        for seed in range(SEEDS.stop, SEEDS.stop + 10):
-            if missing:
-                run = walk(seed)
-                missing -= {*run.world.succeeded, *run.audit.kinds}
-        assert missing == set()
+    missing -= delete_replicated_vm() & {"ReportKeptCopy"}
+    for number in range(20):
+        if number < 10 or missing:
+            run = walk(CI_SEEDS.start + number)
+            missing -= {*run.world.succeeded, *run.audit.kinds}
+    assert missing == set()
 
 
 @pytest.mark.soak

@@ -19,6 +19,7 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.daemon.agent.controllers import ControllerManager
 from girginosvm.daemon.id_prefix import find_by_id_prefix
 from girginosvm.features.access.quota.queries import ShowQuota
+from girginosvm.features.administration.batch.restores import PreviewRestores
 from girginosvm.features.registry import REGISTRY
 from tests.support.feature_engine import NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness
@@ -48,8 +49,9 @@ def example(kind: type[Query], engine: Engine) -> Query:
 def test_every_query_answers(older: Engine) -> None:
     for kind in REGISTRY.queries.values():
         query = example(kind, older)
-        is_about_one_object = kind is ShowQuota or any(field.required for field in msgspec.structs.fields(kind))
-        with contextlib.suppress(NotFound, Conflict) if is_about_one_object else contextlib.nullcontext():
+        has_argument = any(field.required for field in msgspec.structs.fields(kind))
+        needs_objects = has_argument or kind in (ShowQuota, PreviewRestores)
+        with contextlib.suppress(NotFound, Conflict) if needs_objects else contextlib.nullcontext():
             assert msgspec.json.encode(query.fetch(older.reader), enc_hook=list)  # pages of streamed ones
 
 

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from girginosvm.core.errors import Problem
+from girginosvm.features.access.customer.commands import CreateCustomer
 from girginosvm.features.access.quota.commands import SetQuota
 from girginosvm.features.network.ipam.history import ListLeaseHistory
 from girginosvm.features.network.ipam.reservations import ReserveAddress
@@ -86,7 +87,9 @@ def test_secondary_addresses_are_listed_everywhere_and_kept_from_others(engine, 
     added = ["203.0.113.2", "2001:db8::5", "2001:db8::11"]
     assert web.listed() == PRIMARY + added
     assert sorted(ListVms().fetch(engine.reader).items[0].addresses) == sorted(PRIMARY + added)
-    assert list(describe_vm(engine.reader, "", web.id).interfaces[0].secondary_addresses) == added
+    engine.run(CreateCustomer(name="acme", email="it@acme.example"))
+    in_portal = describe_vm(engine.reader, engine.reader.value("SELECT id FROM customer"), web.id)
+    assert list(in_portal.interfaces[0].secondary_addresses) == added
     assert not engine.run(CompareAddresses(repairs=True))["differences"]
     other = RunningVm(engine, "other", network=public)
     for address in added:

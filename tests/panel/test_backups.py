@@ -446,6 +446,20 @@ def test_backups_are_copied_and_a_deleted_one_is_brought_back(open_panel: Any, n
     node.call("DELETE", "/v1/backup-destinations/second", {})
 
 
+def test_backup_of_a_former_customer_is_restored_only_with_consent(open_panel: Any, node: BackupNode) -> None:
+    for name in ("former", "next"):
+        node.call("POST", "/v1/customers", {"name": name, "email": f"ops@{name}.example"})
+    vm = node.create_vm("given", project="former")
+    node.back_up(vm)
+    node.call("POST", f"/v1/vms/{vm}/settings", {"project": "next"})
+    page = open_panel(f"#/machines/{vm}/backups")
+    choose(page.locator(".entry-line"), "Restore in place…")
+    page.get_by_label("Allow a disk of another customer").check()
+    expect(page.locator("dialog")).to_contain_text("its VM has changed its customer")
+    submit(page, typed="given")
+    expect_toast(page, "given was restored.")
+
+
 def test_restored_cluster_is_checked_and_confirmed(open_panel: Any, node: BackupNode) -> None:
     """It replaces the state of the node, so it comes last."""
     gone = node.create_vm("gone")
@@ -471,17 +485,3 @@ def test_restored_cluster_is_checked_and_confirmed(open_panel: Any, node: Backup
         expect(page.locator(".backup-banners")).to_contain_text(text)
         page.wait_for_selector(".restored .with-button")
         assert check(page, f"backups-rehearsal-{look[0]}") == []
-
-
-def test_backup_of_a_former_customer_is_restored_only_with_consent(open_panel: Any, node: BackupNode) -> None:
-    for name in ("former", "next"):
-        node.call("POST", "/v1/customers", {"name": name, "email": f"ops@{name}.example"})
-    vm = node.create_vm("given", project="former")
-    node.back_up(vm)
-    node.call("POST", f"/v1/vms/{vm}/settings", {"project": "next"})
-    page = open_panel(f"#/machines/{vm}/backups")
-    choose(page.locator(".entry-line"), "Restore in place…")
-    page.get_by_label("Allow a disk of another customer").check()
-    expect(page.locator("dialog")).to_contain_text("its VM has changed its customer")
-    submit(page, typed="given")
-    expect_toast(page, "given was restored.")

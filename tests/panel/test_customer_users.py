@@ -49,7 +49,7 @@ def add_second_factor(node, session):
 def test_operator_adds_changes_locks_and_removes_a_user(chromium, node):
     with panel_sessions(chromium, node) as open_panel:
         page = open_panel("#/customers/acme", "operator")
-        user = page.locator(".entry-line", has_text=EMAIL)
+        user = page.locator(".entry-line", has_text=EMAIL).filter(has_not_text=f"· {EMAIL}")
         press(page, "Add user")
         send_dialog(page, email=EMAIL, password="short")
         expect(page.locator("[name=password]")).to_have_attribute("aria-invalid", "true")
@@ -77,7 +77,9 @@ def test_operator_adds_changes_locks_and_removes_a_user(chromium, node):
         expect(user).to_contain_text("Locked")
         assert sign_in(node, NEW_PASSWORD).json["code"] == "tenant-locked"
         narrow = open_panel("#/customers/acme", "viewer", LOOKS[1])
-        expect(narrow.locator(".entry-line", has_text=EMAIL)).to_contain_text("Kilitli")
+        expect(narrow.locator(".entry-line", has_text=EMAIL).filter(has_not_text=f"· {EMAIL}")).to_contain_text(
+            "Kilitli"
+        )
         expect(narrow.locator(".entry-line button")).to_have_count(0)
         assert check(page, "customer-users-1440") + check(narrow, "customer-users-390") == []
         choose(user, "Unlock")

@@ -307,7 +307,9 @@ def test_reader_gets_no_button_that_changes_something(visits: Visits, node: Port
     for address in ("vms", "networks", "create", *(f"vms/{vm}/{tab}" for tab in TABS if tab != "graphs")):
         visit(page, address)
         expect(
-            page.locator("main :is(button:visible:not([aria-label^=Copy]), iframe, .form-error:visible)")
+            page.locator(
+                "main :is(button:visible:not([aria-label^=Copy], :has-text('CSV')), iframe, .form-error:visible)"
+            )
         ).to_have_count(0)
 
 
@@ -316,7 +318,7 @@ def test_suspension_is_shown_with_its_reason(visits: Visits, node: PortalNode) -
     suspend(node, f"/v1/vms/{vm}", f"abuse {MARKUP}")
     refresh(page)
     expect_state(page, "Suspended")
-    expect(page.locator(".notes")).to_contain_text(f"Reason: abuse {MARKUP}")
+    expect(page.locator(".notes:not(.maintenance)")).to_contain_text(f"Reason: abuse {MARKUP}")
     expect(page.locator(".page-head button")).to_have_count(0)
     suspend(node, f"/v1/customers/{call(node, 'GET', f'/v1/vms/{vm}')['project']}", f"invoice {MARKUP}")
     refresh(page)

@@ -16,7 +16,7 @@ export default {
   "emptydisks.not-asked": "These nodes do not answer, and keep their disks: {names}.",
   "emptydisks.release": "Release…",
   "emptydisks.release.title": "Release the disks of {name}?",
-  "emptydisks.release.say": "They hold no volume. Their volume group is deleted, and they count as empty again. This is no secure erasure.",
+  "emptydisks.release.say": "They hold no volume. Their volume group is deleted, and they count as empty again. The data is not securely erased.",
   "emptydisks.release.do": "Release the disks of {name}",
   "emptydisks.add": "Add disks…",
   "emptydisks.add.title": "Add disks to {name}",

@@ -17,7 +17,7 @@ from girginosvm.cli.errors import RESTARTING_FAMILIES, STILL_RUNNING, CliError
 _POLL_S: Final = 0.5
 _MAX_OUTAGE_S: Final = 1800.0  # the node that answers reboots, too
 _MAX_NAMES: Final = 10
-_RESTARTS: Final = {"poweroff": "power-off", "network": "change of its network"}
+_RESTARTS: Final = {"poweroff": "power-off", "network": "network change"}
 _STEPS: Final = {
     "check": "checking what it needs",
     "download": "downloading packages",

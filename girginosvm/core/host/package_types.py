@@ -49,7 +49,7 @@ class Package(msgspec.Struct, frozen=True):
 
 
 class PackageJob(msgspec.Struct, frozen=True):
-    """Work for dnf. ``check`` reads the repositories anew, and lists what waits.
+    """Work for dnf. ``check`` refreshes the repositories, and lists what waits.
 
     ``download`` and ``install`` take exactly the versions in ``packages``, with what these require. They leave out a
     package that the host does not have, or has in that or a newer version. ``download`` also tests the transaction.

@@ -29,7 +29,7 @@ def ping_peers(tunnel: Tunnel, full_bytes: int) -> dict[str, LinkState]:
     peers = {peer.node: peer.addresses[0] for peer in tunnel.peers if peer.key}
     waiting = {secrets.token_bytes(8): (node, size) for node in peers for size in (_SMALL_BYTES, full_bytes)}
     family, protocol = (socket.AF_INET6, 58) if ":" in tunnel.address else (socket.AF_INET, 1)
-    # Without its device or its address, the tunnel reaches nobody.
+    # Without its device or its address, the tunnel reaches no peer.
     with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_RAW | socket.SOCK_NONBLOCK, protocol) as pings:
         pings.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, DEVICES[tunnel.network].encode())
         pings.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, marks.TUNNEL)

@@ -60,7 +60,7 @@ class Dnf:
         self._on_output = on_output
 
     async def check(self) -> list[Package]:
-        """Read the repositories anew, and return the newest version of each package that waits."""
+        """Refresh the repositories, and return the newest version of each package that waits."""
         waiting = rpm_database.not_installed(await self._updates("--refresh"), await rpm_database.installed_packages())
         if not waiting:
             return []

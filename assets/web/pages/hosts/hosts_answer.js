@@ -21,7 +21,7 @@ export function hostsAnswer({ path, tables = [], show, fail, isChanging = () => 
     const isDue = (last && isChanging(last)) || Date.now() - loadedAt > MAX_AGE_MS;
     if (isDue && !openRequests && !document.hidden) load();
   }, TICK_MS);
-  // After a lost connection, the failure of this request takes the place of a state that nobody can confirm.
+  // After a lost connection, the failure of this request takes the place of a state that cannot be confirmed.
   const stopWatching = watchStream(() => {
     if (wasConnected && stream.disconnectedAt) load();
     wasConnected = !stream.disconnectedAt;

@@ -47,7 +47,7 @@ async function releaseDisks(name, onEnd) {
   });
 }
 
-/** Disks are sent by their IDs, so that the choice holds if a host names its disks anew. */
+/** Disks are sent by their IDs, so that the choice holds if a host renames its disks. */
 function diskControl({ id, oninput }) {
   const input = h("div", { id, role: "group", tabindex: "-1", "aria-label": t("field.empty-disks"), oninput });
   const scanButton = smallButton(t("emptydisks.again"), load);

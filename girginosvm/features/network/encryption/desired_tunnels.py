@@ -15,7 +15,7 @@ from girginosvm.hypervisor.encryption.interface import EncryptionSpec, Peer, Tun
 from girginosvm.hypervisor.encryption.sizes import USUAL_MTU
 from girginosvm.state.reader import Reader
 
-# The present address of each node comes first. A copy keeps the former one until its VM can bear a new connection.
+# The present address of each node comes first. A copy keeps the former one until it can reconnect safely.
 _REPLICATION_ADDRESSES: Final = """SELECT node, address, 0 AS is_former FROM replication_address
 UNION SELECT node, address, 1 FROM replica_address WHERE address <> '' ORDER BY is_former, node, address"""
 

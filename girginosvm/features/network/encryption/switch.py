@@ -32,7 +32,7 @@ def begin(tx: Tx, phase: Phase) -> str:
 
 
 def obstacle(db: Database) -> Message | None:
-    """Return why a VM could not bear it now if the copies of its disks had to connect again."""
+    """Return why the copies of a VM's disks must not reconnect now, or None."""
     if name := db.value(_REPLICATED_VM.format(condition=IS_NEEDED)):
         return phrase("VM {name} depends on the copy of its disks on its standby node", name=name)
     if name := db.value(_REPLICATED_VM.format(condition=f"v.id IN ({activity.vms_with(activity.MIGRATION)})")):
@@ -44,7 +44,7 @@ def obstacle(db: Database) -> Message | None:
 
 
 def advance(tx: Tx) -> None:
-    """Go on if all nodes have carried the phase out, and give up if its time is over."""
+    """Continue if all nodes have carried the phase out, and give up if its time is over."""
     setting = load_setting(tx)
     if not setting.deadline_ms:
         return

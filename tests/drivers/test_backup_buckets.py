@@ -84,6 +84,14 @@ def test_no_deletion_is_refused_or_removes_a_version_although_the_key_may(server
     assert (list(server.bucket.files()), stored_versions(server), server.bucket.refusals) == (["trees"], 5, [])
 
 
+@pytest.mark.parametrize("forgets_uploads", [False, True], ids=["as-amazon", "as-minio"])
+def test_lost_answer_at_the_end_of_an_upload_does_not_fail_the_write(server: LockedBucket, forgets_uploads: bool):
+    server.bucket.lost_completions, server.bucket.forgets_uploads = 1, forgets_uploads
+    with open_destination(server.spec(), retry_s=0) as destination:
+        destination.write("file", b"data")
+    assert (server.bucket.files(), server.bucket.lost_completions) == ({"file": b"data"}, 0)
+
+
 def test_documented_key_prunes_without_leaving_a_lock_and_the_documented_rule_frees_the_space(server: LockedBucket):
     bucket, spec, disk = server.bucket, server.spec(path="site/a"), MemoryDisk(2 * MIB)
     bucket.actions = DOCUMENTED_ACTIONS

@@ -49,7 +49,11 @@ class Version:
 
 @dataclass
 class Bucket:
-    """``actions``: what the key may do; None is everything. ``needs_host_name``: requests by path are refused."""
+    """``actions``: what the key may do; None is everything. ``needs_host_name``: requests by path are refused.
+
+    Amazon repeats its answer if an upload is completed twice. With ``forgets_uploads``, that is refused, as in MinIO.
+    The answers to the next ``lost_completions`` completions are cut off.
+    """
 
     name: str
     access_key: str
@@ -57,9 +61,12 @@ class Bucket:
     retention_days: int = 30
     actions: set[str] | None = None
     needs_host_name: bool = False
+    forgets_uploads: bool = False
+    lost_completions: int = 0
     ahead_s: float = 0
     versions: dict[str, list[Version]] = field(default_factory=dict)  # the oldest first
     uploads: dict[str, tuple[float, dict[int, bytes]]] = field(default_factory=dict)
+    completions: dict[tuple[str, bytes], Reply] = field(default_factory=dict)  # by upload and list of parts
     refusals: list[str] = field(default_factory=list)  # of requests that changed or would have changed something
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -169,7 +176,10 @@ class _Handler(BaseHTTPRequestHandler):
         for name, value in (headers | {"Content-Length": str(len(body))}).items():
             self.send_header(name, value)
         self.end_headers()
-        if self.command != "HEAD":
+        if self.bucket.lost_completions and body.startswith(b"<CompleteMultipartUploadResult>"):
+            self.bucket.lost_completions -= 1
+            self.close_connection = True
+        elif self.command != "HEAD":
             self.wfile.write(body)
 
     do_HEAD = do_PUT = do_POST = do_DELETE = do_GET
@@ -289,6 +299,12 @@ class _Handler(BaseHTTPRequestHandler):
         return self.bucket.uploads[self.query["uploadId"]][1]
 
     def _complete(self, key: str) -> Reply:
+        request = (self.query["uploadId"], self.data)
+        if request not in self.bucket.completions or self.bucket.forgets_uploads:
+            self.bucket.completions[request] = self._join_parts(key)
+        return self.bucket.completions[request]
+
+    def _join_parts(self, key: str) -> Reply:
         numbers, parts = [int(text) for text in re.findall(rb"<PartNumber>(\d+)<", self.data)], self._parts()
         if not numbers or numbers != sorted(numbers) or not parts.keys() >= set(numbers):
             raise RefusedError(400, "InvalidPart")

@@ -33,6 +33,8 @@ from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.texts.phrases import phrase
 
 T = TypeVar("T")
+# rclone completes an upload again if the answer is lost, which MinIO refuses. The destination itself works.
+_COMPLETED_TWICE: Final = "NoSuchUpload"
 _FIRST_RETRY_S: Final = 0.25
 _MAX_RETRY_S: Final = 30
 _RESTIC_NAME: Final = re.compile("[0-9a-f]{64}")
@@ -210,6 +212,8 @@ class Destination:
                     return attempt()
                 except TransferError as error:
                     failures, deadline = failures + 1, deadline or time.monotonic() + self._retry_s
+                    if failures == 1 and _COMPLETED_TWICE in str(error):
+                        continue
                     delay_s = retry_delay_s(failures, first_s=_FIRST_RETRY_S, max_s=_MAX_RETRY_S)
                     left_s = deadline - time.monotonic()
                     note_failure(destination_failed(self._name, error))

@@ -58,7 +58,7 @@ class Remove(msgspec.Struct, frozen=True):
 
 
 class ConfirmKept(msgspec.Struct, frozen=True):
-    """Record in the log whether the copy that is retained of a deleted VM has all its data."""
+    """Record in the log whether this copy, which its VM no longer uses, has all its data."""
 
     is_current: bool
 
@@ -83,8 +83,8 @@ class DesiredReplica(protection.DesiredProtection, frozen=True, kw_only=True):
     ``is_known``: this copy was complete before, so a missing volume is not replaced by an empty one.
     ``discarded_node``: its copy may be overwritten where the copies differ. ``was_detached``: this copy has had an
     error, and has not caught up since. ``attach_requested`` is None below feature level 3, where only ``attempt`` shows
-    a request. ``waits_for_other`` and ``other_waits``: this copy of a deleted VM, or the other one, may be deleted only
-    if the one that is retained has all the data. ``other_is_behind``: the log knows that the other copy lacks writes.
+    a request. ``waits_for_other`` and ``other_waits``: this unused copy, or the other one, may be deleted only if
+    the one on the VM's node has all the data. ``other_is_behind``: the log knows that the other copy lacks writes.
     ``other_may_lack_write``: the other node has the VM, but is not known to have gone on alone as the primary. If its
     power has failed just when it got the VM, only this copy has the last write.
     ``is_replaced``: this copy no longer belongs to the others (``replacement.py``). ``is_restorable``: it is kept.

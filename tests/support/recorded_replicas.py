@@ -42,7 +42,7 @@ from girginosvm.features.replication.protection.failover_policy import Policy
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplica, ReportReplicaRemoved
 from girginosvm.features.replication.replication_network.commands import ReportReplicationAddress
 from girginosvm.features.replication.reserve.commands import SetReserve
-from girginosvm.features.storage.pool.commands import ReportDisk
+from girginosvm.features.storage.pool.commands import ForgetDisk, ReportDisk
 from girginosvm.features.vm.disk_change.reports import CommitDiskChange, ReportDiskChange
 from girginosvm.features.vm.hardware.disks import AddDisk, DetachDisk, GrowDisk
 from girginosvm.features.vm.migration.commands import MigrateVm
@@ -95,8 +95,13 @@ def record_replicas(log: LogRecorder, vm: str, fast: str) -> None:
     log.run(UnprepareVm(vm=vm))
     log.run(CompleteMigration(vm=vm, node=NODE, generation=_generation(log, vm)))
     _confirm(log, vm, NODE)
+    log.run(ReportKeptCopy(vm=vm, node=NODE, is_current=False))
+    earlier = log.engine.rows("SELECT id FROM disk_kept")
     for node in (NODE, OTHER):
         log.run(ReportReplicaRemoved(vm=vm, node=node), node=node)
+    for disk in log.engine.rows("SELECT id FROM disk_kept ORDER BY id"):
+        if disk not in earlier:
+            log.run(ForgetDisk(disk=disk["id"]))
     assert log.engine.rows("SELECT count(*) AS count FROM replica_set") == [{"count": 0}]
 
 

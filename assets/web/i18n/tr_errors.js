@@ -1339,6 +1339,8 @@ export default {
   "girginosvm membership undrain NODE, for a drained node that keeps running": "kapatmaya hazırlanmış ama çalışmayı sürdürecek bir düğüm için: girginosvm membership undrain DÜĞÜM",
   "join token {token} does not exist": "{token} katılım token'ı yok",
   "cannot remove node {name}: it is the only node of the cluster": "{name} düğümü çıkarılamıyor: kümenin tek düğümü",
+  "cannot remove node {name}: it has copies of the disks of {copies}": "{name} düğümü çıkarılamıyor: üzerinde şu sanal makinelerin disk kopyaları var: {copies}",
+  "move each copy (girginosvm ha prepare {vm} --target NODE), or end its replication (girginosvm ha unprepare {vm}); if the host is switched off for good, wait until it is unreachable and use --lost": "her kopyayı taşıyın (girginosvm ha prepare {vm} --target NODE) ya da replikasyonunu sonlandırın (girginosvm ha unprepare {vm}); sunucu kalıcı olarak kapalıysa erişilemez görünene kadar bekleyip --lost kullanın",
   "cannot remove node {name}: {reason}": "{name} düğümü çıkarılamıyor: {reason}",
   "1 VM": "1 sanal makine",
   "{count} VMs": "{count} sanal makine",

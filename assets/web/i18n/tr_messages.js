@@ -823,6 +823,7 @@ export default {
   "says.ha.no-replacement": "sanal makinenin diskleri için yeni kopya oluşturulamıyor: {why}",
   "says.event.vm.copy-restored": "{name} sanal makinesinin {node} düğümündeki disk kopyası yeniden güncel",
   "says.event.vm.copies-retained": "silinen {name} sanal makinesinin {node} üzerindeki kopyası eksik olabilir; bu yüzden {other} üzerindeki kopya da saklanıyor",
+  "says.event.vm.standby-copy-retained": "{name} sanal makinesinin replikasyonu sona ererken {node} üzerindeki depolama arızalanmış olabilir; bu yüzden {other} üzerindeki kopya saklanıyor",
   "says.event.vm.copies-differ": "{name} sanal makinesinin disk kopyaları birbirinden farklı ({nodes}); birini seçmeniz gerekiyor",
   "says.event.vm.copy-discarded": "{name} sanal makinesinin {node} düğümündeki disk kopyasının üzerine diğeri yazılıyor",
   "says.event.vm.copy-forced": "{name} sanal makinesi, son yazılanlar eksik olsa da {node} üzerindeki kopyasını kullanabilir",

@@ -31,6 +31,8 @@ class RemovalPreviewer:
             removal_preview.check_removable(reader, REGISTRY.holdings, request.member, lost=request.lost)
             if request.lost:
                 check_node_down(reader, request.member, isolated=is_isolated)
+            else:
+                removal_preview.require_no_copies(reader, request.member)
 
         await self._query_database(lambda reader: removal_preview.removed_name(reader, request.member))
         preview = await self._preview(request.member, check)

@@ -1,7 +1,10 @@
-"""Removals meet a replicated VM whose second copy is being made again, after its standby node was removed."""
+"""Copies of replicated disks are removed: while a new one is made, and just after the VM's own one has failed."""
+
+import asyncio
 
 import pytest
 
+from girginosvm.features.replication.replica.reconciler import ReplicaReconciler
 from tests.simulation.walk.sequences import run_sequence, step
 
 
@@ -25,9 +28,65 @@ async def begin_new_copy(run):
 def test_operation_of_a_new_copy_ends_with_the_copy(action, fields):
     async def sequence(run):
         await begin_new_copy(run)
-        await run.do("cut_power", node="h3", seconds=0)
+        await run.do("cut_power", node="h3", seconds=20 if action == "RemoveMember" else 0)
         assert await run.do(action, **fields) == ""
         await run.do("wait", seconds=20)
         assert run.cluster.list("ListOperations", filter="state=running") == []
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize("lost", [False, True])
+def test_standby_node_is_not_removed_although_no_node_has_reported_the_error_of_the_own_copy(monkeypatch, lost):
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web", target="h2")
+        with monkeypatch.context() as patch:
+            patch.setattr(ReplicaReconciler, "_report_if_changed", lambda *_, **__: None)
+            await run.do("break_disks", node="h1")
+            assert await run.do("RemoveMember", member="h2", lost=lost) == "node-has-copies"
+        await run.do("wait", seconds=5)
+        await run.settle()
+        await step(run, "PrepareVm", vm="web", target="h3")
+        await step(run, "RemoveMember", member="h2", lost=lost)
+
+    run_sequence(sequence, node_count=3)
+
+
+def retained_markers(run):
+    return [(disk.node, run.cluster.host_with(disk).read(disk.path)) for disk in run.cluster.list("ListDisks")]
+
+
+def last_marker(run):
+    return run.cluster.node("h1").host.read(run.find_vm("web").disks[0].path)
+
+
+@pytest.mark.parametrize("fails", ["before the request", "after the request", "never"])
+def test_unprepare_retains_the_standby_copy_only_if_the_own_one_has_failed(fails):
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        if fails == "before the request":
+            await run.do("break_disks", node="h1")
+        assert await run.do("UnprepareVm", vm="web") == ""
+        if fails == "after the request":
+            await run.do("break_disks", node="h1")
+        expected = [] if fails == "never" else [("h2", last_marker(run))]
+        await run.do("wait", seconds=20)
+        assert (run.cluster.list("ListReplicas"), retained_markers(run)) == ([], expected)
+        assert len(run.cluster.list("ListEvents", filter="kind=vm.standby-copy-retained")) == len(expected)
+
+    run_sequence(sequence)
+
+
+def test_standby_copy_is_retained_if_the_host_is_lost_at_the_end_of_unprepare():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web")
+        marker = last_marker(run)
+        assert await run.do("UnprepareVm", vm="web") == ""
+        async with asyncio.timeout(20):
+            while run.cluster.engine.rows("SELECT 1 FROM vm_migration"):  # noqa: ASYNC110 - the time is virtual
+                await asyncio.sleep(0.001)
+        await run.do("cut_power", node="h1", seconds=20)
+        await step(run, "RemoveMember", member="h1", lost=True)
+        assert retained_markers(run) == [("h2", marker)]
 
     run_sequence(sequence)

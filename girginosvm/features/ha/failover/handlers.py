@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import secrets
 from typing import Any, Final
 
@@ -23,9 +22,6 @@ from girginosvm.features.shared.needed_copies import needed_copy_error, vms_that
 from girginosvm.state import removals
 from girginosvm.state.reader import Reader
 
-# Time for either node of a replicated VM to report a copy that DRBD has just detached.
-_REPORT_WAIT_S: Final = 3.0
-
 
 async def create_replicas(context: NodeContext, command: PrepareVm, _: Actor) -> Command:
     """Return the command that replicates the disks, with a new secret for the connection of both nodes."""
@@ -38,19 +34,16 @@ async def create_replicas(context: NodeContext, command: PrepareVm, _: Actor) ->
 
 
 async def check_removal(context: NodeContext, command: RemoveMember, actor: Actor) -> Command:
-    """Delay the removal of a standby node, so that the log can learn of a disk that failed just before the request.
-
-    The command itself then refuses to give up the only current copy.
-    """
-    if not command.lost and await context.read(lambda reader: _is_removable_standby(reader, command.member)):
-        await asyncio.sleep(_REPORT_WAIT_S)
+    """Refuse the removal of a node that has copies of disks, or that is online although it is declared lost."""
+    if not command.lost:
+        await context.read(lambda reader: _check_copies(reader, command.member))
     return await require_node_down(context, command, actor)
 
 
-def _is_removable_standby(reader: Reader, node: str) -> bool:
-    """Return whether a node has copies of VMs, and the log knows of nothing that prevents its removal."""
-    sql = "SELECT 1 FROM replica JOIN vm ON vm.id = replica.vm WHERE replica.node = ? AND replica.removing = 0 LIMIT 1"
-    return reader.one(sql, (node,)) is not None and not removals.find_obstacle(reader, reader.holdings, "node", node)
+def _check_copies(reader: Reader, member: str) -> None:
+    """Below feature level 4 the command does not check the copies itself. Its other refusals come first."""
+    if not removals.find_obstacle(reader, reader.holdings, "node", member):
+        removal_preview.require_no_copies(reader, member)
 
 
 async def require_node_down(context: NodeContext, command: RemoveMember, _: Actor) -> Command:
@@ -66,7 +59,7 @@ async def require_node_down(context: NodeContext, command: RemoveMember, _: Acto
 
 def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
     """Raise SafetyCheckFailed ``node-answers`` if the leader reaches a member that has VMs, and ``replica-needed`` if
-    it reaches one whose copy a VM depends on.
+    it reaches one whose copy a VM depends on. For any other copy on such a member, raises InUse ``node-has-copies``.
 
     Raises NoQuorum ``no-leader`` if this node is ``isolated``: then it does not know whether the member is reachable.
     """
@@ -106,6 +99,8 @@ def check_node_down(reader: Reader, member: str, *, isolated: bool) -> None:
                 "switch the host off for good, wait until girginosvm node list shows it as unreachable, then repeat"
             ),
         )
+    if is_online:
+        removal_preview.require_no_copies(reader, member)
 
 
 HANDLERS: Final[dict[Any, Any]] = {PrepareVm: create_replicas, RemoveMember: check_removal}

@@ -98,6 +98,8 @@ MANIFEST: Final = Feature(
         "vm.copy-restored": "the copy of the disks of VM {name} on {node} is up to date again",
         "vm.copies-retained": "the copy of the deleted VM {name} on {node} may lack writes, so the one on {other} is "
         "retained, too",
+        "vm.standby-copy-retained": "the storage of VM {name} on {node} may have failed as its replication ended, so "
+        "the copy on {other} becomes a retained disk",
         "vm.new-copy-given-up": "the new copy of VM {name} on {node} was given up; its disks stay on {nodes}: {why}",
         "vm.old-copy-restored": "the replacement of the copy of VM {name} on {node} was taken back: the VM needs it",
         "vm.old-copy-retained": "the replaced copy of VM {name} on {node} may have writes that no other one has, so it "

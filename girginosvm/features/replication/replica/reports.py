@@ -225,13 +225,13 @@ def _name(tx: Tx, vm: str) -> str:
 @action(
     "POST /v1/vms/{vm}/replicas/kept",
     permission="replica.report",
-    summary="Report whether the retained copy of a deleted VM has all its data",
+    summary="Report whether a copy that its VM no longer uses has all its data",
     audit="report the retained copy of VM {vm} on node {node}",
     response=dict[str, bool],
     levels=(3,),
 )
 class ReportKeptCopy(Command, frozen=True, kw_only=True):
-    """Sent by the node that had the VM, when its guest has ended. The other copy is then deleted, or retained too."""
+    """Sent by the VM's node after a deletion or `ha unprepare`. The other copy is then deleted, or retained."""
 
     vm: Vm
     node: Node
@@ -248,9 +248,13 @@ class ReportKeptCopy(Command, frozen=True, kw_only=True):
         tx.execute(sql, (int(not self.is_current), self.vm, other))
         if not self.is_current:
             names = {"node": nodes.node_name(tx, self.node), "other": nodes.node_name(tx, other)}
-            text = event_text("vm.copies-retained", name=_name(tx, self.vm), **names)
-            tx.event("vm.copies-retained", "vm", self.vm, text)
+            kind = "vm.standby-copy-retained" if self._deletes_own_copy(tx) else "vm.copies-retained"
+            tx.event(kind, "vm", self.vm, event_text(kind, name=_name(tx, self.vm), **names))
         return {"accepted": True}
+
+    @since(level=4, before=lambda command, tx: False)
+    def _deletes_own_copy(self, tx: Tx) -> bool:
+        return tx.one("SELECT 1 FROM replica WHERE vm = ? AND node = ? AND NOT keeps", (self.vm, self.node)) is not None
 
 
 @action(

@@ -10,7 +10,7 @@ known to lack writes. ``discards``: the node whose copy may be overwritten where
 A set with the ``port`` 0 has no disks: its VM is on shared pools (``without_copies.py``).
 
 Of a copy, ``detached``: it has had an error, and has not caught up since. ``attach_requested``: a user wants it to be
-attached again. ``undecided``: its VM was deleted, and the VM's node has yet to say whether its own copy is enough.
+attached again. ``undecided``: its VM no longer uses it, and the VM's node has yet to say whether its own was current.
 """
 
 from typing import Final

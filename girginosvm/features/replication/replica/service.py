@@ -209,6 +209,25 @@ def _fail_new_copy(tx: Tx, vm: str) -> None:
     operations.overtake(tx, f"{vm} copy", problem.text, problem)
 
 
+def end_replication(tx: Tx, vm: str, node: str) -> None:
+    """Remove the copies of a VM that has changed to ordinary disks on ``node``."""
+    _keep_standby_copy(tx, vm, node)
+    remove_replicas(tx, vm)
+
+
+@since(level=4)
+def _keep_standby_copy(tx: Tx, vm: str, node: str) -> None:
+    """Keep the other copy until ``node`` has confirmed that its own has not failed: the new disks share its pool.
+
+    A new copy whose volumes may not exist yet is not kept.
+    """
+    tx.execute(
+        "UPDATE replica SET keeps = 1, undecided = 1 WHERE vm = ?1 AND node <> ?2 AND removing = 0 "
+        "AND (created OR node NOT IN (SELECT node FROM replica_incomplete WHERE vm = ?1))",
+        (vm, node),
+    )
+
+
 def release_deleted_vm(tx: Tx, vm: str, node: str, *, keeps_disks: bool) -> None:
     """Remove the copies of a VM that is deleted. With ``keeps_disks``, the copy on ``node`` becomes a retained disk."""
     if keeps_disks:

@@ -192,7 +192,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
             kind, values = "vm.replicated", {"nodes": replicas.replica_names(tx, self.vm)}
         elif used_replicas:
             kind, values = "vm.unreplicated", {"node": nodes.node_name(tx, self.node)}
-            replicas.remove_replicas(tx, self.vm)
+            replicas.end_replication(tx, self.vm, self.node)
         elif len(new) < len(disks_of(tx, self.vm)):
             kind, values = (
                 "vm.disk-moved",

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import ctypes
 import os
+import shutil
 import signal
 import time
 from asyncio.subprocess import DEVNULL, PIPE, Process
@@ -96,6 +97,11 @@ async def _expire_when_stalled(pid: int, stall_s: float, limit: asyncio.Timeout)
         before = now
         await asyncio.sleep(stall_s)
     limit.reschedule(0)
+
+
+def is_installed(program: str) -> bool:
+    """Return whether ``run`` would find a program."""
+    return shutil.which(program, path=_ENVIRONMENT["PATH"]) is not None
 
 
 async def run(

@@ -76,7 +76,7 @@ class Reader:
             timeout=600,
             check=False,
         )
-        print(f"$ {line}: exit code {done.returncode}\n{done.stdout[-600:]}{done.stderr[-600:]}", flush=True)
+        print(f"$ {line}: exit code {done.returncode}\n{done.stdout}{done.stderr}", flush=True)
         return done
 
 

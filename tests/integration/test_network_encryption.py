@@ -9,7 +9,8 @@ from girginosvm.core.system.own_secrets import own_secrets
 from girginosvm.hypervisor.encryption.interface import Encryption
 from tests.support.crash_cases import run_operation
 from tests.support.driver_failpoints import failpoint_names
-from tests.support.node_cluster import join, run_nodes
+from tests.support.node_cluster import create_join_token, is_member, join, request_join, run_nodes
+from tests.support.vm_pair import host_of
 
 PATH = "/v1/cluster/encryption"
 ENCRYPTION_FAILPOINTS = tuple(f"agent/{name}" for name in failpoint_names(Encryption, "encryption"))
@@ -31,6 +32,18 @@ def test_node_that_joins_gets_its_tunnel(nodes):
     assert [(item["node"], item["working_tunnels"]) for item in items] == [("n1", 1), ("n2", 1)]
     (check,) = (check for check in nodes[1].call("GET", "/v1/doctor")["checks"] if check["name"] == "encryption")
     assert (check["state"], "technology preview" in check["says"]) == ("ok", True)
+
+
+def test_host_without_wireguard_can_join_only_while_encryption_is_off(start_node):
+    first, second = start_node("n1"), start_node("n2")
+    run_operation(first.ready(), "POST", f"{PATH}/on", {})
+    with host_of(second.ready()).edit("encryption") as section:
+        section["problem"] = "the package wireguard-tools is not installed"
+    status, answer = request_join(second, first, create_join_token(first))
+    assert (status, answer.get("code"), is_member(first, "n2")) == (409, "join-conflicts", False)
+    assert "wireguard-tools" in answer["detail"]
+    run_operation(first, "POST", f"{PATH}/off", {})
+    assert request_join(second, first, create_join_token(first))[0] == 202
 
 
 def test_private_keys_are_in_no_other_file_and_are_redacted(nodes):

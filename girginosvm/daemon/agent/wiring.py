@@ -102,14 +102,14 @@ def build_components(
         executor, Actor(kind="node", id=f"node:{identity.member}", name=base.node_name, role=Role.ADMIN)
     )
     certificates = CertificateStore(base.config.path("pki"), uri=member_uri(identity.cluster, identity.member))
-    membership = _build_membership(base, identity, keyring, propose, certificates, restart, gate)
+    membership = _build_membership(base, identity, keyring, propose, certificates, restart, gate, lambda: context.host)
     reporter = Reporter(propose)
     peers = PeerClient(
         lambda node: base.readers.read(lambda reader: api_address_of(reader, node)),
         certificates.client_context,
         cluster=identity.cluster,
     )
-    context = _build_context(base, identity, keyring, reporter, membership, peers, seen, leader_contact)
+    context: NodeContext = _build_context(base, identity, keyring, reporter, membership, peers, seen, leader_contact)
     own_host = OwnHost(context, leader_contact.is_cut_off)
     executor.viewpoint = own_host.viewpoint
     register_preflight_checks(executor, context)
@@ -236,6 +236,7 @@ def _build_membership(
     certificates: CertificateStore,
     restart: Callable[[], None],
     gate: ProposalGate,
+    get_host: Callable[[], Host],
 ) -> MembershipService:
     return MembershipService(
         config=base.config,
@@ -252,6 +253,7 @@ def _build_membership(
         name=base.node_name,
         log_clock=base.log_clock,
         gate=gate,
+        wireguard_problem=lambda: get_host().encryption.missing_requirement(),
     )
 
 

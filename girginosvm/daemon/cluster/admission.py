@@ -19,6 +19,7 @@ from girginosvm.features.administration.join import conflicts as join_conflicts
 from girginosvm.features.administration.join.admission import AdmitMember
 from girginosvm.features.cluster.membership import join_tokens, requests, responses, service
 from girginosvm.features.cluster.membership.records import MemberRow
+from girginosvm.features.network.encryption.records import load_setting
 from girginosvm.features.shared.context import ReadFn
 from girginosvm.features.shared.restore_pause import is_rehearsal, restored_at_ms
 from girginosvm.features.shared.timestamps import rfc3339
@@ -113,12 +114,7 @@ class AdmissionHandler:
 
         rows, conflicts = await self._query_database(find_conflicts)
         if not request.request or conflicts:
-            restored = await self._query_database(restored_at_ms)
-            return Result(
-                value=responses.JoinAnswer(
-                    cluster=addresses.cluster, nodes=len(rows), conflicts=conflicts, restored_at_ms=restored
-                )
-            )
+            return Result(value=await self._dry_run_answer(addresses.cluster, len(rows), conflicts))
         self._sign(request, addresses.cluster)  # a malformed request must not use up the token
         outcome = await self._propose(
             AdmitMember(
@@ -151,6 +147,15 @@ class AdmissionHandler:
         )
         self._log.info("membership.admitted", member=request.member, name=request.name, address=request.address)
         return Result(value=value, index=outcome.index, status=200)
+
+    async def _dry_run_answer(self, cluster: str, nodes: int, conflicts: tuple[str, ...]) -> responses.JoinAnswer:
+        return responses.JoinAnswer(
+            cluster=cluster,
+            nodes=nodes,
+            conflicts=conflicts,
+            restored_at_ms=await self._query_database(restored_at_ms),
+            encrypted=(await self._query_database(load_setting)).phase != "off",
+        )
 
     def _sign(self, request: requests.RequestJoin, cluster: str) -> bytes:
         hosts = (address.rpartition(":")[0].strip("[]") for address in (request.address, request.api))

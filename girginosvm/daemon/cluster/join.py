@@ -40,7 +40,10 @@ _CONFLICTS_HINT: Final = phrase("nothing was changed; resolve these conflicts, t
 
 
 class JoinHandler:
-    """Executes `membership join`. ``restart``: restart the agent, which then completes the state swap."""
+    """Executes `membership join`. ``restart``: restart the agent, which then completes the state swap.
+
+    ``wireguard_problem`` returns why this host cannot use WireGuard, or an empty text.
+    """
 
     def __init__(
         self,
@@ -55,6 +58,7 @@ class JoinHandler:
         decrypt: Callable[[str], str],
         restart: Callable[[], None],
         gate: ProposalGate,
+        wireguard_problem: Callable[[], str] = lambda: "",
     ) -> None:
         self._config = config
         self._identity = identity
@@ -66,6 +70,7 @@ class JoinHandler:
         self._decrypt = decrypt
         self._restart = restart
         self._gate = gate
+        self._wireguard_problem = wireguard_problem
         self._in_progress = False
 
     @property
@@ -152,6 +157,7 @@ class JoinHandler:
         conflicts = (*answer.conflicts, *(await self._own_conflicts(addresses.member) if is_alone else ()))
         if obstacle := await self._query_database(lambda reader: rehearsal_obstacle(reader, addresses.member)):
             conflicts = (*conflicts, obstacle.text)
+        conflicts += self._encryption_conflicts(answer)
         archive = f"{addresses.cluster}-{self._clock.wall_ms()}"
         result = responses.JoinResult(
             member=admission.member,
@@ -190,6 +196,12 @@ class JoinHandler:
         admission = msgspec.structs.replace(admission, brought=inventory)
         await self._complete_join(request.center, admission, context, archive)
         return Result(value=result, status=202)
+
+    def _encryption_conflicts(self, answer: responses.JoinAnswer) -> tuple[str, ...]:
+        """Return why this host could not use the tunnels of the cluster. A witness needs none."""
+        if answer.encrypted and not self._config.witness and (problem := self._wireguard_problem()):
+            return (f"that cluster encrypts the traffic between its nodes, which this host cannot do: {problem}",)
+        return ()
 
     async def _own_conflicts(self, node: str) -> tuple[str, ...]:
         """What the VMs of this node would lose if it joined now."""

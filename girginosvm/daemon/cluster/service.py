@@ -92,6 +92,7 @@ class MembershipService:
         name: str,
         gate: ProposalGate,
         log_clock: LogClock | None = None,
+        wireguard_problem: Callable[[], str] = lambda: "",
     ) -> None:
         self._identity = identity
         self._name = name
@@ -123,6 +124,7 @@ class MembershipService:
             decrypt=decrypt,
             restart=restart,
             gate=gate,
+            wireguard_problem=wireguard_problem,
         )
         self._leave_handler = LeaveHandler(
             config=config,

@@ -13,7 +13,7 @@ from girginosvm.hypervisor.encryption.interface import NETWORKS, PORTS, Network,
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.iproute import get_parameter, set_parameter
 from girginosvm.hypervisor.net.routing_links import Links
-from girginosvm.hypervisor.process import run, run_checked
+from girginosvm.hypervisor.process import is_installed, run, run_checked
 
 DEVICES: Final[dict[Network, str]] = {name: f"{marks.WIREGUARD_PREFIX}{number}" for number, name in enumerate(NETWORKS)}
 # With it, a host that has booted greets its peers at once. They would use their old session for another 15 s.
@@ -60,11 +60,22 @@ async def set_up(tunnel: Tunnel, links: Links, private_key: str) -> None:
         raise HostError("encryption-failed", f"cannot open UDP port {PORTS[tunnel.network]}: {result.err.strip()}")
 
 
-async def create(name: str) -> None:
-    """Add a device. The kernel loads its module by itself. Raises HostError."""
+def check_requirements() -> None:
+    """Raise HostError if the host is in FIPS mode, or lacks wg(8)."""
     with contextlib.suppress(OSError):
         if int(_FIPS_MODE.read_bytes()):
             raise HostError("encryption-failed", "the host is in FIPS mode, which has no WireGuard")
+    if not is_installed("wg"):
+        raise _missing_tools()
+
+
+def _missing_tools() -> HostError:
+    return HostError("encryption-failed", "the package wireguard-tools is not installed")
+
+
+async def create(name: str) -> None:
+    """Add a device. The kernel loads its module by itself. Raises HostError."""
+    check_requirements()
     result = await run("ip", "link", "add", name, "type", "wireguard")
     if result.code:
         raise HostError("encryption-failed", f"the kernel has no WireGuard: {result.err.strip()}")
@@ -96,7 +107,7 @@ async def _wg(*arguments: str, stdin: str = "") -> str:
     except HostError as error:
         if error.code != "program-missing":
             raise
-        raise HostError("encryption-failed", "the package wireguard-tools is not installed") from error
+        raise _missing_tools() from error
     if result.code:
         raise HostError("encryption-failed", f"wg {arguments[0]} has failed: {result.err.strip()}")
     return result.out

@@ -32,6 +32,14 @@ class WireGuardEncryption:
         self._is_firewalld_open = False
         self._has_filter = False
 
+    def missing_requirement(self) -> str:
+        """See ``Encryption``."""
+        try:
+            devices.check_requirements()
+        except HostError as error:
+            return error.detail
+        return ""
+
     async def public_keys(self, node: str) -> dict[Network, str]:
         """See ``Encryption``."""
         return await asyncio.to_thread(self._keys.ensure, node)

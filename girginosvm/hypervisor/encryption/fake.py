@@ -62,6 +62,11 @@ class FakeEncryption:
     def _hosts(self) -> FakeHostState:
         return FakeHostState(self._state.storage.path.with_name("tunnels.json"))
 
+    def missing_requirement(self) -> str:
+        """See ``Encryption``. A kernel without WireGuard shows only in ``apply``."""
+        problem = _read(self._state).problem
+        return "" if problem.startswith("the kernel") else problem
+
     async def public_keys(self, node: str) -> dict[Network, str]:
         """See ``Encryption``."""
         await self._state.apply_faults("encryption.public_keys")
@@ -90,7 +95,8 @@ class FakeEncryption:
         )
         return ObservedEncryption(
             drops_clear_text=own.drops_clear_text,
-            is_complete=own.spec == spec,
+            # As on a real host, the MTU of guests only sets the size of the test packets.
+            is_complete=own.spec is not None and msgspec.structs.replace(own.spec, guest_mtu=spec.guest_mtu) == spec,
             unfragmented_mtu=sizes.unfragmented_mtu(spec.tunnels[0], sizes.USUAL_MTU) if spec.tunnels else 0,
             links=tuple(links),
         )

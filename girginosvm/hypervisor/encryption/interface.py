@@ -68,6 +68,10 @@ class ObservedEncryption(msgspec.Struct, frozen=True, kw_only=True):
 class Encryption(Protocol):
     """Puts the packets of DRBD and VXLAN into tunnels. Their addresses and connections stay as they are."""
 
+    def missing_requirement(self) -> str:
+        """Return why the host cannot use WireGuard, or an empty text. Only ``apply`` tries the kernel's module."""
+        ...
+
     async def public_keys(self, node: str) -> dict[Network, str]:
         """Return the public keys that the host has under this node ID. Missing keys are created."""
         ...

@@ -115,7 +115,7 @@ class Peer(msgspec.Struct, frozen=True):
 
 class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """What an admitted node needs: keys, certificate and members. A dry run has ``cluster``, ``nodes``,
-    ``conflicts``, and the time at which the center was last restored, or 0."""
+    ``conflicts``, the time at which the center was last restored, or 0, and whether the nodes use WireGuard."""
 
     cluster: str
     nodes: int
@@ -126,6 +126,7 @@ class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
     cluster_key: str = ""
     members: tuple[Peer, ...] = ()
     restored_at_ms: int = 0
+    encrypted: bool = False
 
 
 class JoinResult(msgspec.Struct, frozen=True, kw_only=True):

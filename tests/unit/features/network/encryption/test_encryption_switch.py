@@ -23,6 +23,9 @@ from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.replication.replica.reconciler import ReplicaReconciler
 from girginosvm.features.replication.replication_network.commands import ReportReplicationAddress
 from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.hypervisor import process
+from girginosvm.hypervisor.encryption import devices
+from girginosvm.hypervisor.encryption.driver import WireGuardEncryption
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.member_records import FIRST, SECOND, THIRD, add_member
@@ -121,6 +124,23 @@ async def test_vpc_with_a_smaller_mtu_needs_no_fragments(cluster):
     cluster.engine.run(CreateVpc(name="shop", cidr="10.0.0.0/24", mtu=1390))
     cluster.set_host(SECOND, drops_fragments=True)
     assert await cluster.switch(EnableEncryption()) == ("done", "")
+
+
+async def test_new_vpc_needs_no_change_of_the_tunnels(encrypted):
+    encrypted.engine.run(CreateVpc(name="shop", cidr="10.0.0.0/24"))
+    status = await encrypted.status(FIRST)
+    assert (status.state, status.problem) == ("encrypted", "")
+
+
+def test_real_driver_names_missing_tools_and_fips_mode(tmp_path, monkeypatch):
+    monkeypatch.setitem(process._ENVIRONMENT, "PATH", str(tmp_path))
+    monkeypatch.setattr(devices, "_FIPS_MODE", tmp_path / "fips_enabled")
+    driver = WireGuardEncryption(tmp_path / "keys")
+    assert "wireguard-tools" in driver.missing_requirement()
+    (tmp_path / "wg").touch(mode=0o755)
+    assert driver.missing_requirement() == ""
+    (tmp_path / "fips_enabled").write_text("1\n")
+    assert "FIPS mode" in driver.missing_requirement()
 
 
 async def test_switch_names_the_node_that_does_not_follow(encrypted):

@@ -142,14 +142,14 @@ def test_rule_is_changed_and_reset_and_its_alert_ends(open_panel: OpenPanel, nod
     page.get_by_label("Raise alerts").uncheck()
     page.get_by_label("Severity").select_option("warning")
     submit(page, delay="2h")
-    expect(rule).to_contain_text(re.compile("Disabled.*Warning · after 2h"))
+    expect(rule).to_contain_text(re.compile("Disabled.*Warning · after 2 h"))
     page.keyboard.type("ga")
     expect(page.locator("main")).to_contain_text("No alert is active")
     expect(lines_of(page, "Recently ended").first).to_contain_text(re.compile("sda.*lasted"))
     page.go_back()
     press(rule, "Reset…")
     submit(page)
-    expect(rule).to_contain_text("Critical · after 30s")
+    expect(rule).to_contain_text("Critical · after 30 s")
 
 
 def test_webhook_is_added_tested_changed_and_removed(open_panel: OpenPanel, node: Node, tmp_path: Path) -> None:

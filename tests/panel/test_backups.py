@@ -107,7 +107,7 @@ def test_node_applies_the_filter_of_a_long_list(open_panel: Any, node: BackupNod
     expect(page.locator(".list .foot")).to_contain_text("1,000")
     page.fill(".filter-field input", "WE")
     expect(page.locator(f"tr[data-id='{backup['id']}']")).to_be_visible()
-    for view in ("Of deleted VMs", "Damaged", "Protected"):
+    for view in ("Of deleted VMs", "Damaged", "Locked"):
         with page.expect_response(re.compile("/v1/vm-backups.*filter")) as answer:
             press(page, view)
         assert answer.value.json()["items"] == []

@@ -84,3 +84,13 @@ def test_slow_node_is_asked_less_often(open_page: Any, daemon: Any, answers: dic
     finally:
         daemon.fake.unreachable = set()
     assert times[1] - times[0] >= 10 * SLOW_ANSWER_S
+
+
+def test_narrow_dialog_cuts_no_vm_off(open_page: Any, answers: dict[str, Any]) -> None:
+    page = open_page("#/nodes", width=390, locale="tr-TR")
+    page.route("**/v1/incident?*", lambda route: route.fulfill(json=answers["incident"]))
+    plans = {"items": answers["plans"]["items"] * 3}
+    page.route(re.compile(r"/v1/nodes/.*/recover"), lambda route: route.fulfill(json=plans))
+    page.evaluate("location.hash = '#/incident'")
+    page.locator(".page-notes button.primary").click()
+    assert page.locator(".recovery-plan").evaluate("list => list.scrollHeight - list.clientHeight") == 0

@@ -27,11 +27,11 @@ def test_order_is_set_shown_in_both_directions_skipped_and_removed(chromium: Bro
         page.get_by_label("Ready when").select_option("tcp")
         page.get_by_label("TCP port", exact=True).fill("5432")
         submit(page)
-        expect(main).to_contain_text("Until TCP port 5432 of db is open · at most 300 s")
+        expect(main).to_contain_text("Waits until TCP port 5432 of db is open · at most 300 s")
         page.get_by_role("button", name="Change… db").click()
         page.get_by_label("Time limit").fill("600")
         submit(page)
-        expect(main).to_contain_text("Until TCP port 5432 of db is open · at most 600 s")
+        expect(main).to_contain_text("Waits until TCP port 5432 of db is open · at most 600 s")
 
         node.call("POST", "/v1/batches/stop", {"vms": [web, db], "force": True})
         node.wait_for("/v1/vms", lambda reply: {vm["state"] for vm in reply["items"]} == {"stopped"})

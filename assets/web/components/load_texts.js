@@ -10,5 +10,5 @@ export function rate(value) {
 /** Seconds as "3 d 2 h", "2 h 5 min" or "5 min". */
 export function uptime(seconds) {
   const [d, h, min] = [seconds / 86400, (seconds / 3600) % 24, (seconds / 60) % 60].map(Math.floor);
-  return d ? t("unit.d-h", { d: number(d), h }) : h ? t("unit.h-min", { h, min }) : t("unit.min", { min });
+  return d ? t("unit.d-h", { d: number(d), h }) : h ? t("unit.h-min", { h, min }) : t("unit.min", { n: min });
 }

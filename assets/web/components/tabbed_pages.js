@@ -25,10 +25,8 @@ export function tabbedPages(place, tabs, tabText) {
     );
   }
 
-  const crumbs = (tab) => [
-    [t(`place.${place}`), to(place)],
-    [tabText(tab), ""],
-  ];
+  // A narrow window has the last crumb as its only title, so the first tab keeps the name of the place.
+  const crumbs = (tab) => [[t(`place.${place}`), to(place)], ...(tab ? [[tabText(tab), ""]] : [])];
 
   /** A page of `makeParts()`, each {element, end()}. Without the permission, it says which role is needed. */
   function page(tab, makeParts, permission = tabs[tab]) {

@@ -16,7 +16,7 @@ export default {
   "checklist.line.network": "Network",
   "checklist.line.first-vm": "First VM",
   "checklist.line.backups": "Backups of VMs",
-  "checklist.line.center-backup": "Backup of the center",
+  "checklist.line.center-backup": "Backup of the cluster settings",
   "checklist.line.recovery-key": "Recovery key",
   "checklist.line.restore-test": "Restore test",
   "checklist.line.alerts": "Alert channel",

@@ -57,7 +57,7 @@ export default {
   "alert-rule.threshold": "from {percent}",
   "alert-rule.tag": "VMs with the tag {tag}",
   "field.alert-threshold": "Threshold",
-  "hint.alert-threshold": "The alert begins when the load has been this high for the delay. It ends a little below.",
+  "hint.alert-threshold": "The alert begins when the load has been this high for the delay. It ends when the load falls a little below this value.",
   "field.alert-tag": "Tag of VMs",
   "hint.alert-tag": "Only the VMs with this tag are watched. Empty: all.",
   "alert-rule.after": "after {delay}",

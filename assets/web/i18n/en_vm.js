@@ -14,7 +14,7 @@ export default {
   "vm-access.copy": "Copy {text}",
   "vm-access.copied": "{text} was copied.",
   "vm-access.not-copied": "The browser does not allow copying. Select the text and copy it yourself.",
-  "ssh.jump": "The network is NAT, so this needs your login on the node. A forwarded port does without it.",
+  "ssh.jump": "The network is NAT, so this command logs in to the node first. To connect directly, forward a port.",
   "ssh.no-key": "No ssh command: the VM was created without an SSH key.",
   "ssh.no-login": "No ssh command: its image has no login name. Set one on the page of the image.",
   "ssh.user-data": "No ssh command: its user-data decides who can log in.",

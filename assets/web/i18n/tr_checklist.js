@@ -16,7 +16,7 @@ export default {
   "checklist.line.network": "Ağ",
   "checklist.line.first-vm": "İlk sanal makine",
   "checklist.line.backups": "Sanal makine yedekleri",
-  "checklist.line.center-backup": "Merkezin yedeği",
+  "checklist.line.center-backup": "Küme ayarlarının yedeği",
   "checklist.line.recovery-key": "Kurtarma anahtarı",
   "checklist.line.restore-test": "Geri yükleme testi",
   "checklist.line.alerts": "Alarm kanalı",

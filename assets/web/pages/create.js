@@ -410,7 +410,7 @@ export function createPage(key) {
   const element = h(
     "div",
     { class: "page" },
-    h("div", { class: "head" }, h("h1", { class: "same" }, t(definition.title))),
+    h("div", { class: "head" }, h("h1", {}, t(definition.title))),
     definition.intro?.(),
     h("p", { class: "secondary" }, t("loading")),
   );

@@ -5,7 +5,7 @@ import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { serverText } from "../../components/server_text.js";
 import { stateMark } from "../../components/status.js";
-import { number, percent, t } from "../../i18n.js";
+import { number, percent, period, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { alertPage, severityChoices, severityText } from "./alert_frame.js";
@@ -43,7 +43,7 @@ function ruleLine(rule) {
         severityText(rule.severity),
         rule.threshold_percent && t("alert-rule.threshold", { percent: percent(rule.threshold_percent / 100) }),
         rule.tag && t("alert-rule.tag", { tag: rule.tag }),
-        rule.delay_s ? t("alert-rule.after", { delay: rule.delay }) : t("alert-rule.at-once"),
+        rule.delay_s ? t("alert-rule.after", { delay: period(rule.delay) }) : t("alert-rule.at-once"),
         rule.alerts > 0 && h("a", { class: "link", href: address }, t("alert-rule.active", { n: number(rule.alerts) })),
       ),
     ],

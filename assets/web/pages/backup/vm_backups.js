@@ -25,7 +25,7 @@ const views = () => [
   { id: "all", label: t("backups.view.all"), matches: () => true },
   { id: "deleted", label: t("backups.view.deleted"), matches: (row) => !row.vm_exists, filter: "vm_exists=0" },
   { id: "damaged", label: t("state.damaged"), matches: (row) => row.state === "damaged", filter: "state=damaged" },
-  { id: "protected", label: t("state.protected"), matches: (row) => row.protected, filter: "protected=1" },
+  { id: "protected", label: t("backups.view.locked"), matches: (row) => row.protected, filter: "protected=1" },
 ];
 
 /** The option `log` of `listPage`. If there are more backups than the store holds, the server applies the filter. */

@@ -1,6 +1,6 @@
 // The dialog of a recovery: the way of each VM from the dry run, and the user's word that the host is off.
 import { memberOf } from "../../cluster_state.js";
-import { h, shape } from "../../components/dom.js";
+import { h, icon, shape } from "../../components/dom.js";
 import { hintContent } from "../../components/error_hint.js";
 import { confirm, errorBox } from "../../components/forms/dialog.js";
 import { statusNote } from "../../components/status_note.js";
@@ -74,7 +74,8 @@ function targetChoice(host, onchange) {
     .map((node) => node.name);
   const options = [h("option", { value: "" }, t("recover.target.any")), names.sort().map((name) => h("option", {}, name))];
   const select = h("select", { class: "input", onchange }, options);
-  const element = h("label", { class: "field", hidden: true }, h("span", {}, t("recover.target")), select);
+  const control = h("span", { class: "select" }, select, icon("down"));
+  const element = h("label", { class: "field", hidden: true }, h("span", {}, t("recover.target")), control);
   return { select, element, show: () => (element.hidden = names.length < 2) };
 }
 

@@ -51,6 +51,7 @@ const poolForm = (kind, options) => ({
   button: "create.name",
   done: () => to("storage"),
   ...options,
+  overrides: { reserve_percent: { "x-unit": "%" }, ...options.overrides },
 });
 
 const sharedForm = (kind, fields) =>

@@ -9,7 +9,7 @@ import { column, fullWidthList, nameColumn, resourcePage } from "../../component
 import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
-import { bytes, causeText, number, t } from "../../i18n.js";
+import { bytes, causeText, number, percent, t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { acceptPool, deleteDisk, diskName, forgetDisk, removePool } from "../delete_dialogs.js";
@@ -129,7 +129,7 @@ function poolDetails(pool) {
       fact(t("col.kind"), kindOf(pool)),
       pool.shared && sharedFacts(pool),
       fact(t("col.path"), h("span", { class: "mono" }, pool.path)),
-      fact(t("field.reserve_percent"), number(pool.reserve_percent), bytes(pool.reserved_bytes)),
+      fact(t("field.reserve_percent"), percent(pool.reserve_percent / 100), bytes(pool.reserved_bytes)),
       fact(t("fact.overcommit"), overcommitText(pool)),
       fact(t("fact.id"), h("span", { class: "mono" }, pool.id)),
     ),

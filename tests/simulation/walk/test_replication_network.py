@@ -1,6 +1,9 @@
 """The copies of a running VM move to a replication network and back."""
 
+import asyncio
+
 import msgspec
+import pytest
 
 from tests.simulation.walk.sequences import run_sequence, step
 
@@ -25,6 +28,17 @@ def drbd_addresses(run):
 def protection_events(run):
     events = run.cluster.list("ListEvents", sort="index")
     return [event.kind for event in events if event.kind in ("vm.protected", "vm.unprotected", "vm.copies-separated")]
+
+
+def slow_down(node, method, *, seconds):
+    apply_faults = node.host.state.apply_faults
+
+    async def delay(called):
+        if called == method:
+            await asyncio.sleep(seconds)
+        await apply_faults(called)
+
+    node.host.state.apply_faults = delay
 
 
 async def protect(run):
@@ -65,5 +79,31 @@ def test_vm_that_depends_on_its_other_copy_keeps_its_connection_until_it_has_cau
         await run.settle()
         await step(run, "wait", seconds=30)
         assert drbd_addresses(run) == set(ADDRESSES.values())
+
+    run_sequence(sequence)
+
+
+@pytest.mark.parametrize(("node", "slow_step"), [("h1", "set_fencing"), ("h1", "ensure"), ("h2", "ensure")])
+def test_migration_succeeds_that_begins_before_a_node_has_connected_to_the_new_address(node, slow_step):
+    async def sequence(run):
+        await protect(run)
+        await set_address(run, "h1", ADDRESSES["h1"])
+        target = run.cluster.node("h2")
+        wanted = [""]
+        target.host.networking.replication_address = lambda: wanted[0]
+        target.host.state.section("facts")["addresses"] = (target.address, ADDRESSES["h2"])
+        await run.do("wait", seconds=80)
+        for each in run.cluster.nodes:
+            slow_down(each, "replicas.ensure", seconds=1.5)
+        slow_down(run.cluster.node(node), f"replicas.{slow_step}", seconds=4)
+        wanted[0] = ADDRESSES["h2"]
+        async with asyncio.timeout(60):
+            while protection_events(run)[-1] == "vm.protected":  # noqa: ASYNC110 - the time is simulated
+                await asyncio.sleep(0.05)
+        await asyncio.sleep(0.7)  # a node has begun its change, but the log still has the copies as connected
+        assert await run.do("MigrateVm", vm="web", target="h2") == ""
+        await run.do("wait", seconds=40)
+        assert (run.find_vm("web").node, drbd_addresses(run)) == ("h2", set(ADDRESSES.values()))
+        assert protection_events(run)[-1] == "vm.protected"
 
     run_sequence(sequence)

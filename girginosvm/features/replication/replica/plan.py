@@ -120,6 +120,7 @@ class LocalState(msgspec.Struct):
     applied: ReplicaSpec | None = None
     applied_attempt: int = -1
     two_primaries: bool | None = None  # DRBD refuses to connect copies that differ in it
+    has_untried_addresses: bool = False  # they have changed, and the copies have not been connected since
     attempt: int = -1
     reconnects: int = 0  # in this attempt
     next_reconnect_ms: int = 0
@@ -152,6 +153,8 @@ def plan(
     # During a migration, the options of the resource are not those of its file.
     if not desired.has_two_primaries and (steps := _plan_resource(desired, observed, state)):
         return steps
+    if desired.has_two_primaries and _must_change_addresses_first(desired, observed, state):
+        return (Ensure(),)
     waits = waits_after_boot(desired, observed, state, now_ms)
     promotion = () if waits else _plan_promotion(desired, observed, lease, now_ms)
     return (*_plan_connection(desired, observed, state, now_ms), *promotion)
@@ -169,6 +172,16 @@ def _has_old_connection(desired: DesiredReplica, observed: ObservedReplica, stat
     if {peer.node for peer in observed.peers} - {node.id for node in desired.spec.nodes}:
         return True
     return observed.disk != "missing" and (state.applied is None or state.applied.nodes != desired.spec.nodes)
+
+
+def _must_change_addresses_first(desired: DesiredReplica, observed: ObservedReplica, state: LocalState) -> bool:
+    """Return whether a migration has begun just after a change of addresses, which the other node may have made.
+
+    The connection stays once two primaries are allowed, and while one copy depends on the other.
+    """
+    if state.two_primaries or state.applied is None or state.applied.nodes == desired.spec.nodes:
+        return False
+    return observed.is_in_sync or (observed.disk != "missing" and not observed.is_connected)
 
 
 def waits_after_boot(desired: DesiredReplica, observed: ObservedReplica, state: LocalState, now_ms: int) -> bool:
@@ -243,7 +256,9 @@ def _plan_connection(
 ) -> tuple[Step, ...]:
     steps: list[Step] = []
     others_write = observed.primary and any(peer.primary for peer in observed.peers)
-    if desired.has_two_primaries != state.two_primaries and (desired.has_two_primaries or not others_write):
+    may_allow = observed.is_connected or not state.has_untried_addresses  # the other node first connects without it
+    may_change = may_allow if desired.has_two_primaries else not others_write
+    if desired.has_two_primaries != state.two_primaries and may_change:
         steps.append(AllowTwoPrimaries(desired.has_two_primaries))
     discards = desired.discarded_node == desired.spec.node and not (observed.primary or desired.other_may_lack_write)
     is_requested = desired.attempt != state.attempt

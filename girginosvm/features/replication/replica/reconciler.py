@@ -117,7 +117,7 @@ class ReplicaReconciler:
                 elif vm not in active:
                     state.failure = None
                 if replica is not None and replica.is_connected and vm not in active:
-                    state.may_discard = False
+                    state.may_discard = state.has_untried_addresses = False
                 steps = plans.plan(desired, replica, lease, state, now_ms)
                 if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
                     queue.cancel(vm)  # a guest may be waiting for the new steps

@@ -50,6 +50,7 @@ async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.St
                 if await _has_dropped_disk(context, desired.spec):
                     return
                 await _ensure(context, desired)
+            state.has_untried_addresses |= state.applied is not None and state.applied.nodes != desired.spec.nodes
             state.applied, state.applied_attempt, state.two_primaries = desired.spec, desired.attempt, None
             state.failure = None
         case plans.TakeDown():

@@ -99,6 +99,16 @@ def test_first_sync_is_skipped_for_new_disks_only() -> None:
     assert steps(peer(disk="inconsistent", connection="connecting"), disk="inconsistent", is_new=True) == ()
 
 
+def test_migration_takes_new_addresses_only_while_nothing_depends_on_the_connection() -> None:
+    spec = msgspec.structs.replace(SPEC, nodes=(ReplicaNode("n1", 0, "10.20.0.1"), ReplicaNode("n2", 1, "10.20.0.2")))
+    moving: dict[str, Any] = {"spec": spec, "is_moving": True}
+    assert steps(primary=True, **moving) == (Ensure(),)
+    assert steps(peer(primary=True), primary=True, allowed=True, **moving) == ()
+    for disk in ("missing", "inconsistent"):
+        assert Ensure() not in steps(primary=True, disk=disk, **moving)
+        assert Ensure() not in steps(peer(primary=True, disk=disk), has_vm=False, **moving)
+
+
 def test_two_primaries_end_after_one_of_them_was_demoted() -> None:
     both = peer(primary=True)
     assert steps(both, primary=True, has_vm=False, allowed=True) == (Demote(),)

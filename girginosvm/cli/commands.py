@@ -331,19 +331,26 @@ def translate_error(command: CliCommand, error: CliError, commands: Sequence[Cli
         pointer: by_pointer.get("/" + pointer.split("/")[1]) if "/" in pointer else None
         for pointer, _ in error.field_errors
     }
+    has_no_hint = error.hint == f"girginosvm explain {error.code}"  # the server has sent none
     if error.code in ("body-invalid", "query-invalid") and error.field_errors:
         named = [(_option_name(command, fields[pointer], pointer), detail) for pointer, detail in error.field_errors]
         details = [
             text if name[:2] == "--" and text.startswith(f"{name} ") else f"{name}: {text}" for name, text in named
         ]
         error.detail, error.field_errors = "; ".join(details), ()
-        if error.hint == f"girginosvm explain {error.code}":  # the server has sent none
+        if has_no_hint:
             error.hint = f"{prog} {command['name']} --help"
     elif error.code == "agent-unreachable" and command["name"] == "quorum":
         error.hint = (
             "To check both services: systemctl status girginosvm girginosvm-raft; "
             "to list the VMs: virsh -c qemu:///system list --all"
         )
+    elif error.code == "request-invalid" and error.field_errors and has_no_hint:
+        error.hint = f"{prog} {command['name']} --help"
+    elif error.code == "member-missing" and has_no_hint:
+        error.hint = f"to list the nodes: {prog} quorum"
+        if command["name"] == "node upgrade":  # a wrong command, such as `stop`, is taken for a node
+            error.hint = f"name a node, --all, or one of status, output, pause, resume and cancel; {error.hint}"
     elif error.family == "Missing":
         resources = [field["ref"] for field in fields.values() if field and field.get("ref")]
         lists = [candidate["name"] for resource in resources for candidate in commands if _lists(candidate, resource)]

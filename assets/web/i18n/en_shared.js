@@ -65,7 +65,7 @@ export default {
   "shared.fence.untried.say": "The fence was not tried.",
   "shared.fence.needed": "The VMs of this pool have no failover until a check proves it.",
   "shared.failover": "Failover",
-  "shared.failover.note": "for a protected VM, plus the guest's boot",
+  "shared.failover.note": "for a protected VM with the default failover settings, plus the guest's boot",
   "shared.error": "Ceph reports an error.",
   "shared.warning": "Ceph reports a warning.",
   "shared.no-failover": "Not possible",

@@ -121,6 +121,7 @@ export default {
   "this process has no connection to shared storage pools": "bu sürecin paylaşımlı depolama havuzlarına bağlantısı yok",
   "unknown type of cloud-init user-data: the first line must be #cloud-config, #! and a program, #cloud-boothook, #include, #cloud-config-archive, #part-handler, ## template: jinja, or the header of a MIME message": "cloud-init user-data türü bilinmiyor: ilk satır #cloud-config, #! ile bir program, #cloud-boothook, #include, #cloud-config-archive, #part-handler, ## template: jinja ya da bir MIME başlığı olmalı",
   "volume group {1} does not exist on this node; create it with vgcreate": "{1} birim grubu bu düğümde yok; vgcreate ile oluşturun",
+  "volume group {1} does not exist on this node; add a disk with girginosvm storage pool extend": "{1} birim grubu bu düğümde yok; girginosvm storage pool extend ile disk ekleyin",
   "volume group {1} has no thin pool {2} on this node; create it with lvcreate --type thin-pool": "bu düğümdeki {1} birim grubunda {2} thin havuzu yok; lvcreate --type thin-pool ile oluşturun",
   "{1} cannot be a {2} disk in the pool {3}": "{1}, {3} havuzunda {2} biçiminde bir disk olamaz",
   "{1} cannot have snapshots: it is in no thin pool": "{1} bir thin havuzda olmadığı için anlık görüntüsü alınamaz",

@@ -65,7 +65,7 @@ export default {
   "shared.fence.untried.say": "Fencing test edilmedi.",
   "shared.fence.needed": "Bir testle doğrulanana kadar bu havuzdaki sanal makineler için yük devretme yapılmaz.",
   "shared.failover": "Yük devretme",
-  "shared.failover.note": "korumalı sanal makineler için; konuğun açılışı hariç",
+  "shared.failover.note": "korumalı sanal makineler için, varsayılan yük devretme ayarlarıyla; konuğun açılışı hariç",
   "shared.error": "Ceph hata bildiriyor.",
   "shared.warning": "Ceph uyarı veriyor.",
   "shared.no-failover": "Yapılamaz",

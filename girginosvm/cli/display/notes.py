@@ -79,6 +79,11 @@ def result_notes(command: str, result: Any) -> list[str]:
             "No vote would be spare afterwards: one more failure would end the quorum, so no VM would be protected "
             "until enough voting nodes are online again."
         ]
+    if command == "storage pool show" and result.get("failover_ms"):
+        return [
+            "The time of a failover assumes the default settings. For yours, and for each VM: "
+            "girginosvm ha what-if --node NODE"
+        ]
     if command.startswith("update "):
         return _update_notes(command, result)
     if command in ("alert channel add", "alert channel set", "alert channel test"):

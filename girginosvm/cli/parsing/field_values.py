@@ -62,7 +62,7 @@ def _convert(field: CommandField, text: str) -> Any:
     if field.get("unit") == "seconds":
         return parse_duration_s(text)
     if field_type == "int":
-        return parse_whole_number(text)
+        return parse_whole_number(text.strip("% ") if field["name"].endswith("percent") else text)
     if (field["name"], field["flag"]) == ("rules", "rule"):
         return _parse_rule(text)
     if field_type == "json":

@@ -109,7 +109,7 @@ def _wait(run_id: str, invocation: Invocation, client: Client, console: Console)
         console.print_message(f"it continues: {hint}")
         raise
     if status is None:
-        console.print_message(f"{console.prog}: the end of the run was not seen; {hint}")
+        console.print_message(f"{console.prog}: the end of the run was not seen. To see its state: {hint}")
         return STILL_RUNNING
     if not console.has_reader(invocation):
         console.print_result(status, invocation)
@@ -154,6 +154,8 @@ def _rests(status: dict[str, Any]) -> bool:
 
 
 def _progress_lines(status: dict[str, Any]) -> list[str]:
+    if status["state"] == "scheduled":  # its hosts have their first step already, but do nothing yet
+        return [f"begins at {status['starts_at']}"]
     restart = _RESTARTS.get(status["kind"], "reboot")
     lines = [
         f"{host['name']}: {'failed' if host['failed'] else _STEPS[host['step']].format(restart=restart)}"

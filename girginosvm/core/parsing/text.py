@@ -31,6 +31,7 @@ _SYNONYMS: Final = {
     "egress": "out",
     "outbound": "out",
     "all": "any",
+    "lacp": "802.3ad",
 }
 
 

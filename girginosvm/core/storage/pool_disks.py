@@ -10,6 +10,7 @@ from girginosvm.core.host.pool_paths import lvm_pool
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
+GROUP_PREFIX: Final = "gvm-"
 THIN_POOL: Final = "thin"
 MIN_DISK_BYTES: Final = 1 << 30
 # The rest of the volume group is for the metadata of the thin pool, its spare copy, and a repair.
@@ -52,7 +53,7 @@ class DiskOrder(msgspec.Struct, frozen=True):
 
 def group_of(pool: str) -> str:
     """Return the volume group of the pool with this name."""
-    return f"gvm-{pool}"
+    return GROUP_PREFIX + pool
 
 
 def path_of(pool: str) -> str:

@@ -13,6 +13,7 @@ from girginosvm.core.host.host_types import PoolFacts
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.ids import is_uuid
 from girginosvm.core.parsing.units import GIB, MIB
+from girginosvm.core.storage.pool_disks import GROUP_PREFIX
 from girginosvm.hypervisor.disks import guest_devices
 from girginosvm.hypervisor.process import run_checked
 
@@ -160,6 +161,8 @@ async def physical_volumes(group: str) -> list[str]:
 def missing_group(group: str) -> HostError:
     """Return the error for a volume group that this host does not have."""
     detail = f"volume group {group} does not exist on this node; create it with vgcreate"
+    if group.startswith(GROUP_PREFIX):  # that of a pool on empty disks, which the node makes itself
+        detail = f"volume group {group} does not exist on this node; add a disk with girginosvm storage pool extend"
     return HostError("volume-group-missing", detail)
 
 

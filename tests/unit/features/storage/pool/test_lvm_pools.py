@@ -57,16 +57,22 @@ def test_cluster_at_level_1_has_no_pools_on_lvm() -> None:
     engine.close()
 
 
-async def test_node_without_the_volume_group_gets_no_vms(engine: Engine, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("group", "advice"),
+    [("other", "create it with vgcreate"), ("gvm-fast", "add a disk with girginosvm storage pool extend")],
+)
+async def test_node_without_the_volume_group_gets_no_vms(
+    engine: Engine, tmp_path: Path, group: str, advice: str
+) -> None:
     engine.furnish()
     harness = ReconcilerHarness(engine, tmp_path)
     async with harness.run_reconcilers(StorageReconciler(harness.context)):
-        harness.run(AddPool(name="fast", volume_group="other"))
+        harness.run(AddPool(name="fast", volume_group=group))
         sql = "SELECT problem FROM pool_found WHERE pool = ?"
         row = await harness.wait_for(lambda: harness.row(sql, find_pool(engine, "fast")), "a report")
-    assert row["problem"] == "volume group other does not exist on this node; create it with vgcreate"
+    assert row["problem"] == f"volume group {group} does not exist on this node; {advice}"
     assert pool_directories(engine.reader, NODE) == ("/var/lib/girginosvm/storage",)
-    with pytest.raises(HostError, match="volume group other does not exist"):
+    with pytest.raises(HostError, match=f"volume group {group} does not exist"):
         create_vm(engine, "web", pool=find_pool(engine, "fast"))
 
 

@@ -1,4 +1,4 @@
-"""VMs whose disks another node has too: real processes on fake hosts. All tests share the nodes."""
+"""VMs whose disks another node has too: real processes on fake hosts. Most tests share the nodes."""
 
 from __future__ import annotations
 
@@ -334,3 +334,14 @@ def test_vm_that_moves_refuses_other_moves(pair: Pair, vm: str) -> None:
     first.call("POST", f"/v1/vms/{vm}/migrate-cancel", {})
     assert wait_for_end(first, answer)["state"] == "failed"
     host_of(first).delay("migrations.send", 0)
+
+
+def test_standby_node_is_removed_when_the_node_of_its_vm_has_confirmed_the_own_copy(tmp_path: Path) -> None:
+    with run_pair(tmp_path) as pair:
+        first, second = pair.values()
+        vm = run_vm(pair)
+        assert prepare(first, vm)["state"] == "done"
+        wait_until_in_sync(second, vm)
+        assert first.request("GET", "/v1/replicas/checks")[0] == 403  # only nodes may ask
+        assert second.call("GET", "/v1/membership/members/n2/parting")["refused"] == ""
+        assert first.call("DELETE", "/v1/membership/members/n2", {})["name"] == "n2"

@@ -102,7 +102,7 @@ def build_components(
         executor, Actor(kind="node", id=f"node:{identity.member}", name=base.node_name, role=Role.ADMIN)
     )
     certificates = CertificateStore(base.config.path("pki"), uri=member_uri(identity.cluster, identity.member))
-    membership = _build_membership(base, identity, keyring, propose, certificates, restart, gate, lambda: context.host)
+    membership = _build_membership(base, identity, keyring, propose, certificates, restart, gate, lambda: context)
     reporter = Reporter(propose)
     peers = PeerClient(
         lambda node: base.readers.read(lambda reader: api_address_of(reader, node)),
@@ -236,7 +236,7 @@ def _build_membership(
     certificates: CertificateStore,
     restart: Callable[[], None],
     gate: ProposalGate,
-    get_host: Callable[[], Host],
+    get_context: Callable[[], NodeContext],
 ) -> MembershipService:
     return MembershipService(
         config=base.config,
@@ -253,7 +253,8 @@ def _build_membership(
         name=base.node_name,
         log_clock=base.log_clock,
         gate=gate,
-        wireguard_problem=lambda: get_host().encryption.missing_requirement(),
+        get_context=get_context,
+        wireguard_problem=lambda: get_context().host.encryption.missing_requirement(),  # noqa: PLW0108 - no context yet
     )
 
 

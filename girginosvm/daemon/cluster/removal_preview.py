@@ -1,4 +1,4 @@
-"""Preview what would be lost if a node were removed, from this node's database and view. Changes nothing."""
+"""Preview what would be lost if a node were removed, and why that would be refused. Changes nothing."""
 
 from __future__ import annotations
 
@@ -6,23 +6,32 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 
+from girginosvm.core.errors import Problem
 from girginosvm.daemon.cluster.leave import check_can_leave
 from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.features.cluster.membership import removal_preview, requests, responses
+from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement import is_state_current
-from girginosvm.features.ha.failover.handlers import check_node_down
+from girginosvm.features.ha.failover.handlers import check_node_down, require_current_copies
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.context import NodeContext, ReadFn
 from girginosvm.state.reader import Reader
 
 
 class RemovalPreviewer:
     """Answers the previews of `membership remove` and `membership leave`."""
 
-    def __init__(self, *, query_database: ReadFn, get_snapshot: Callable[[], Awaitable[ClusterSnapshot]]) -> None:
+    def __init__(
+        self,
+        *,
+        query_database: ReadFn,
+        get_snapshot: Callable[[], Awaitable[ClusterSnapshot]],
+        get_context: Callable[[], NodeContext],
+    ) -> None:
         self._query_database = query_database
         self._get_snapshot = get_snapshot
+        self._get_context = get_context
 
     async def preview_removal(self, request: requests.PreviewRemoval) -> responses.RemovalPreview:
         """What ``RemoveMember`` would delete, and why it would be refused. Raises NotFound for an unknown member."""
@@ -31,14 +40,20 @@ class RemovalPreviewer:
             removal_preview.check_removable(reader, REGISTRY.holdings, request.member, lost=request.lost)
             if request.lost:
                 check_node_down(reader, request.member, isolated=is_isolated)
-            else:
-                removal_preview.require_no_copies(reader, request.member)
 
         await self._query_database(lambda reader: removal_preview.removed_name(reader, request.member))
         preview = await self._preview(request.member, check)
         vms = await self._query_database(lambda reader: removal_preview.recoverable_vms(reader, request.member))
         warning = removal_preview.describe_recovery(preview.name, vms) if request.lost else ""
-        return msgspec.structs.replace(preview, recoverable=vms, warning=warning)
+        refused = preview.refused or await self._refusal_for_copies(request)
+        return msgspec.structs.replace(preview, refused=refused, recoverable=vms, warning=warning)
+
+    async def _refusal_for_copies(self, request: requests.PreviewRemoval) -> str:
+        try:
+            await require_current_copies(self._get_context(), RemoveMember(member=request.member, lost=request.lost))
+        except Problem as problem:
+            return removal_preview.describe_refusal(problem)
+        return ""
 
     async def preview_leave(self, member: str, *, removed: bool) -> responses.RemovalPreview:
         """The same for this node. ``removed``: other members report that it was removed already."""

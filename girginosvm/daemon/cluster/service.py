@@ -34,7 +34,7 @@ from girginosvm.daemon.id_prefix import find_by_id_prefix
 from girginosvm.features.cluster.membership import join_tokens, requests, responses, service
 from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.features.cluster.node import service as nodes
-from girginosvm.features.shared.context import ReadFn
+from girginosvm.features.shared.context import NodeContext, ReadFn
 from girginosvm.http import client as http_client
 from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
@@ -91,6 +91,7 @@ class MembershipService:
         identity: NodeIdentity,
         name: str,
         gate: ProposalGate,
+        get_context: Callable[[], NodeContext],
         log_clock: LogClock | None = None,
         wireguard_problem: Callable[[], str] = lambda: "",
     ) -> None:
@@ -137,7 +138,9 @@ class MembershipService:
             is_removed=lambda: self._removed,
             restart=restart,
         )
-        self._removal_previewer = RemovalPreviewer(query_database=query_database, get_snapshot=self.snapshot)
+        self._removal_previewer = RemovalPreviewer(
+            query_database=query_database, get_snapshot=self.snapshot, get_context=get_context
+        )
         self._port = config.port
         self._removed = False
         self._declared_lost = False

@@ -139,9 +139,14 @@ class Cluster:
             random_source=self._world,
         )
         context = SimpleNamespace(node=node, read=read, settings=Settings(witness=True), is_isolated=is_isolated)
+        context.node_name, context.peers = "witness", SimpleNamespace(forward=self._forward)
         register_preflight_checks(executor, context)
         executor.preflight_checks |= imports.preflight_checks(self) | recoveries.preflight_checks(self)
         return executor
+
+    def _forward(self, node, request):
+        """The witness reaches a node in the same way as the hosts do."""
+        return self.nodes[0].forward(node, request)
 
     async def _append(self, node, data):
         self.engine.ahead_ms = max(0, self._world.wall_ms() - START_MS - len(self.engine.log))

@@ -172,6 +172,17 @@ def test_drill_fails_soon_if_its_way_back_is_refused_and_the_vm_returns_later():
     run_sequence(sequence)
 
 
+def test_standby_node_is_not_removed_right_after_the_own_copy_has_failed():
+    async def sequence(run):
+        await step(run, "PrepareVm", vm="web", target="h2")
+        await run.do("break_disks", node="h1")
+        assert await run.do("RemoveMember", member="h2") == "node-has-machines"
+        await run.settle()
+        await step(run, "RemoveMember", member="h2")
+
+    run_sequence(sequence, node_count=3)
+
+
 def test_network_reset_in_an_unmounted_pool_lists_no_snapshot():
     async def sequence(run):
         await step(run, "StopVm", vm="web", force=True)

@@ -45,7 +45,7 @@ def test_vm_has_its_network_on_a_former_standby_node_that_has_learnt_of_its_remo
         await protect_with_third_host(run)
         vm, node = run.find_vm("web").id, run.cluster.node("h2")
         node.stop_agent()
-        remove(run, node, lost=True)
+        remove(run, node)
         await run.do("wait", seconds=10)
         assert await run.do("UnprepareVm", vm="web") == ""
         await run.do("wait", seconds=20)

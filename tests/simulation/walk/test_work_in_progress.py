@@ -29,10 +29,7 @@ REMOVALS = {
 async def remove_objects(run, work):
     refused = set()
     for name, (command, field, code) in REMOVALS.items():
-        result = await run.do(command, **{field: name})
-        if result == "node-has-copies":
-            refused.add("standby")
-        elif result not in ("", "image-missing"):
+        if (result := await run.do(command, **{field: name})) not in ("", "image-missing"):
             assert result == code
             refused.add(name)
     assert refused == work.needs

@@ -13,7 +13,7 @@ _KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0d
 
 class Work(NamedTuple):
     """``steps`` are actions with their fields; the last one begins the work, which goes on until the query ``stage``
-    has a row. ``needs`` names the objects that cannot be removed then; "standby" is h2, if only a copy keeps it."""
+    has a row. ``needs`` names the objects that cannot be removed then."""
 
     steps: tuple[tuple[str, dict], ...]
     needs: frozenset[str]
@@ -104,22 +104,18 @@ WORK = {
     "evacuation": _work(("BeginMaintenance", {"node": "h1"}), needs="h2", stage=_COPYING),
     "batch of migrations": _work(("MigrateVms", {"vms": ["web"]}), needs="h2"),
     "batch of snapshots": _work(("SnapshotVms", {"vms": ["web"], "name": "all"})),
-    "ha prepare": _work(_PREPARE, needs="standby"),
-    "ha unprepare": _work(_PREPARE, _web("UnprepareVm"), needs="standby"),
+    "ha prepare": _work(_PREPARE),
+    "ha unprepare": _work(_PREPARE, _web("UnprepareVm")),
     "new replicated disk": _work(
-        _PREPARE, _DISK, needs="big standby", stage="SELECT 1 FROM disk_change WHERE step = 'attached'"
+        _PREPARE, _DISK, needs="big", stage="SELECT 1 FROM disk_change WHERE step = 'attached'"
     ),
-    "larger replicated disk": _work(_PREPARE, _web("GrowDisk", size_gb=15), needs="standby"),
+    "larger replicated disk": _work(_PREPARE, _web("GrowDisk", size_gb=15)),
     "removal of a replicated disk": _work(
-        _DISK,
-        _PREPARE,
-        _web("DetachDisk", number=1, purge=True),
-        needs="big standby",
-        stage="SELECT 1 FROM disk_change",
+        _DISK, _PREPARE, _web("DetachDisk", number=1, purge=True), needs="big", stage="SELECT 1 FROM disk_change"
     ),
     "replicated rebuild": _work(_PREPARE, _web("RebuildVm", image="other", confirm=True), needs="other h2"),
     "replicated migration": _work(_PREPARE, _web("MigrateVm"), needs="h2", stage=_COPYING),
-    "deletion of a replicated VM": _work(_PREPARE, _web("DestroyVm", force=True), needs="standby"),
+    "deletion of a replicated VM": _work(_PREPARE, _web("DestroyVm", force=True)),
     "backup": _work(
         ("add_destination", {"name": "nas"}), _web("RunVmBackup"), stage="SELECT 1 FROM backup_run WHERE attempts"
     ),
@@ -134,6 +130,6 @@ WORK = {
         ("StartImport", SOURCE | {"name": "db", "node": "h1", "pool": "big", "network": "lan"}), needs="big lan"
     ),
     "restore in place": _work(*_BACKUP, _REPLACE, needs="big"),
-    "replicated restore": _work(_PREPARE, *_BACKUP, _REPLACE, needs="big standby"),
+    "replicated restore": _work(_PREPARE, *_BACKUP, _REPLACE, needs="big"),
     "deletion of an image": _work(("RemoveImage", {"image": "cd"})),
 }

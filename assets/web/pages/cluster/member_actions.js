@@ -143,7 +143,7 @@ export function removeMember(member) {
       impact,
       count > 0 && h("p", { class: "note" }, t("member.remove.machines")),
       count > 0 && [...rowsOf("pools").values()].some((pool) => pool.shared) && recoveryNote(member, path),
-      h("label", { class: "checkbox" }, lostBox, h("span", {}, t("member.lost", { name: member.name }))),
+      count > 0 && h("label", { class: "checkbox" }, lostBox, h("span", {}, t("member.lost", { name: member.name }))),
     ],
     async action(form) {
       await send("DELETE", path, { lost: form.has("lost") });

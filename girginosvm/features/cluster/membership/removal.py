@@ -9,7 +9,7 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.features.cluster.membership import legacy, service
-from girginosvm.features.cluster.membership.removal_preview import check_removable, require_no_copies
+from girginosvm.features.cluster.membership.removal_preview import check_removable
 from girginosvm.features.cluster.membership.responses import RemovalResult
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.state.tx import Tx
@@ -40,7 +40,6 @@ class RemoveMember(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> RemovalResult:
         name = check_removable(tx, tx.holdings, self.member, lost=self.lost)
-        self._require_no_copies(tx)
         vms = nodes.vm_names_on(tx, self.member)
         _record_lost_vms(tx, self.member)
         nodes.delete_node(tx, self.member)
@@ -49,11 +48,6 @@ class RemoveMember(Command, frozen=True, kw_only=True):
         text = event_text("membership.removed.lost" if vms else "membership.removed", name=name, names=", ".join(vms))
         tx.event("membership.removed", "membership", self.member, encode_message(text, tx.level, max_length=2000))
         return RemovalResult(self.member, name, vms, _unreachable_members(tx))
-
-    @since(level=4)
-    def _require_no_copies(self, tx: Tx) -> None:
-        if not self.lost:
-            require_no_copies(tx, self.member)
 
 
 @since(level=4)

@@ -22,9 +22,6 @@ from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 
 _MAX_LISTED_NAMES: Final = 10
-# A node that a recovery has declared lost is no member. A set with the port 0 has no disks.
-_VMS_WITH_COPY: Final = """SELECT s.name FROM replica r JOIN replica_set s ON s.vm = r.vm JOIN member m ON m.id = r.node
-  WHERE r.node = ? AND s.port > 0 AND (r.keeps OR NOT r.removing) ORDER BY s.name, s.vm"""
 
 
 class RemovalImpact(msgspec.Struct, frozen=True):
@@ -70,25 +67,6 @@ def check_removable(db: Reader | Tx, holdings: Iterable[Holding], member: str, *
         detail = phrase("cannot remove node {name}: {reason}", name=name, reason=obstacle.reason)
         raise InUse("node-has-machines", detail, hint=obstacle.hint)
     return name
-
-
-def require_no_copies(db: Reader | Tx, member: str) -> None:
-    """Raise InUse ``node-has-copies`` if a member has a copy of replicated disks that is in use or kept.
-
-    Whatever the last reports say, the VM's own copy may have failed since, so that only this one has every write.
-    """
-    if vms := tuple(db.column(_VMS_WITH_COPY, (member,))):
-        detail = phrase(
-            "cannot remove node {name}: it has copies of the disks of {copies}",
-            name=removed_name(db, member)[0],
-            copies=format_names(vms),
-        )
-        hint = phrase(
-            "move each copy (girginosvm ha prepare {vm} --target NODE), or end its replication (girginosvm ha "
-            "unprepare {vm}); if the host is switched off for good, wait until it is unreachable and use --lost",
-            vm=vms[0],
-        )
-        raise InUse("node-has-copies", detail, hint=hint)
 
 
 def format_vm_count(names: tuple[str, ...]) -> Message | str:
@@ -174,5 +152,10 @@ def error_text(check: Callable[[], object]) -> str:
     try:
         check()
     except Problem as problem:
-        return f"{problem.detail} ({problem.code})" + (f"; {problem.hint}" if problem.hint else "")
+        return describe_refusal(problem)
     return ""
+
+
+def describe_refusal(problem: Problem) -> str:
+    """Return a problem as the text of a preview."""
+    return f"{problem.detail} ({problem.code})" + (f"; {problem.hint}" if problem.hint else "")

@@ -43,6 +43,7 @@ MANIFEST: Final = Feature(
         queries.ExplainFailover,
         queries.ListDecisions,
         queries.ListFlaps,
+        queries.CheckCopies,
         failover.DecideFailover,
         failover.ReportNetworkOpen,
         failed_starts.MoveAfterFailedStart,

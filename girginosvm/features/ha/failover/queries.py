@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.core.action import AgentRequest, ListQuery, Query, action
 from girginosvm.core.errors import Invalid, NotFound, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.vm_types import VmOnHost
@@ -391,3 +391,14 @@ class SummarizeHa(Query, frozen=True, kw_only=True):
             network_after_ms=times_with(reader).network_ms,
             **msgspec.structs.asdict(load_policy(reader)),
         )
+
+
+@action(
+    "GET /v1/replicas/checks",
+    permission="replica.report",
+    summary="Ask a node which of its copies are up to date",
+    audit="",
+    response=responses.CheckedCopies,
+)
+class CheckCopies(AgentRequest, frozen=True, kw_only=True):
+    """The node reads the present state from DRBD, so the answer includes a disk error that it has yet to report."""

@@ -155,3 +155,9 @@ class HaSummary(msgspec.Struct, frozen=True, kw_only=True):
     dead_after_ms: int = 0
     lease_wait_ms: int = 0
     network_after_ms: int = 0
+
+
+class CheckedCopies(msgspec.Struct, frozen=True, kw_only=True):
+    """``current``: the IDs of the VMs whose copy on the node has neither failed nor fallen behind."""
+
+    current: list[str]

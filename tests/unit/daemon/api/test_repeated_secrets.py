@@ -56,6 +56,7 @@ async def create_join_token(node: LogNode, key: str, tmp_path: Path) -> Result:
     certificates.ensure_certificate(["n1"])
     membership = MembershipService(
         gate=None,
+        get_context=None,
         config=Settings(root=str(tmp_path), address="192.0.2.1"),
         client=None,
         query_database=node.readers.read_inline,

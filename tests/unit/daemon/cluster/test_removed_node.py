@@ -46,6 +46,7 @@ def membership(tmp_path: Path) -> MembershipService:
     unused: Any = None
     return MembershipService(
         gate=None,
+        get_context=None,
         config=Settings(root=str(tmp_path)),
         client=unused,
         query_database=query_database,

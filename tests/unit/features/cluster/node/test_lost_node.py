@@ -40,6 +40,11 @@ def cluster_of_two(engine: Engine) -> Engine:
     return engine
 
 
+def create_previewer(read, get_status):  # type: ignore[no-untyped-def]
+    context = SimpleNamespace(read=read)
+    return RemovalPreviewer(query_database=read, get_snapshot=get_status, get_context=lambda: context)
+
+
 async def check_removal(engine: Engine, *, cut_off: bool) -> None:
     async def read(fetch):  # type: ignore[no-untyped-def]
         return fetch(engine.reader)
@@ -74,9 +79,7 @@ async def test_dry_run_gives_the_same_result(cluster_of_two: Engine, age_ms: int
         rows = (*ROWS, msgspec.structs.replace(ROWS[1], id=OTHER))
         return snapshot(msgspec.structs.replace(FOLLOWER, leader_silent_ms=age_ms), rows=rows)
 
-    preview = await RemovalPreviewer(query_database=read, get_snapshot=get_status).preview_removal(
-        PreviewRemoval(member=OTHER, lost=True)
-    )
+    preview = await create_previewer(read, get_status).preview_removal(PreviewRemoval(member=OTHER, lost=True))
     assert f"({code})" in preview.refused
     assert [(one.name, one.state, one.heard) for one in preview.machines] == [("b", "running", age_ms == 60)]
 
@@ -89,9 +92,7 @@ async def test_preview_of_unknown_member_is_not_found(cluster_of_two: Engine) ->
         return snapshot(FOLLOWER)
 
     with pytest.raises(NotFound, match="node ghost is not a member"):
-        await RemovalPreviewer(query_database=read, get_snapshot=get_status).preview_removal(
-            PreviewRemoval(member="ghost")
-        )
+        await create_previewer(read, get_status).preview_removal(PreviewRemoval(member="ghost"))
 
 
 async def test_host_left_out_by_recovery_is_shown_by_name(cluster_of_two: Engine) -> None:
@@ -103,9 +104,7 @@ async def test_host_left_out_by_recovery_is_shown_by_name(cluster_of_two: Engine
 
     cluster_of_two.run(ReportNode(node=OTHER, name="h2", facts=FACTS), node=OTHER)
 
-    preview = await RemovalPreviewer(query_database=read, get_snapshot=get_status).preview_removal(
-        PreviewRemoval(member=OTHER)
-    )
+    preview = await create_previewer(read, get_status).preview_removal(PreviewRemoval(member=OTHER))
     assert (preview.name, [one.heard for one in preview.machines]) == ("h2", [False])
     assert node_name(cluster_of_two.reader, THIRD) == THIRD
 
@@ -117,7 +116,7 @@ async def test_preview_names_the_vms_that_shared_pools_would_save(cluster_of_two
     async def get_status():  # type: ignore[no-untyped-def]
         return snapshot(FOLLOWER, rows=(msgspec.structs.replace(ROWS[1], id=OTHER, name="n2"),))
 
-    previewer = RemovalPreviewer(query_database=read, get_snapshot=get_status)
+    previewer = create_previewer(read, get_status)
     request, pool = PreviewRemoval(member=OTHER, lost=True), add_shared_pool(cluster_of_two)
     cluster_of_two.run(AddDisk(vm=run_vm(cluster_of_two, "mixed", node=OTHER), pool=pool, size_gb=1))
     assert (await previewer.preview_removal(request)).warning == ""

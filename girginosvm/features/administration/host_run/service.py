@@ -25,6 +25,7 @@ from girginosvm.features.cluster.membership.records import find_member
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.records import cordons_of, find_node
 from girginosvm.features.shared.host_turns import STATUS_HINT, active_error
+from girginosvm.features.shared.timestamps import readable_time
 from girginosvm.features.shared.update_turns import nodes_in_turn
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -51,9 +52,16 @@ def is_update_at_work(db: Database) -> bool:
 def require_nothing_running(db: Database) -> None:
     """Raise Conflict unless a new run may begin."""
     if (run := find_run(db)) is not None and run.state not in ENDED:
-        raise active_error()
+        raise _scheduled_error(run) if run.state == "scheduled" else active_error()
     if is_update_at_work(db):
         raise Conflict("update-running", UPDATE_AT_WORK, hint=UPDATE_HINT)
+
+
+def _scheduled_error(run: Run) -> Conflict:
+    time = readable_time(run.starts_at_ms)
+    detail = phrase("an upgrade of hosts is scheduled for {time}, and only one run can exist at a time", time=time)
+    hint = phrase("cancel it with girginosvm node upgrade cancel, and schedule it again afterwards")
+    return Conflict("host-run-active", detail, hint=hint)
 
 
 def maintenance_since_ms(db: Database, node: str) -> int | None:

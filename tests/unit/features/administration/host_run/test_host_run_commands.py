@@ -45,6 +45,12 @@ def test_run_and_update_exclude_each_other(engine):
     assert refusal(engine, START).code == "update-running"
 
 
+def test_refusal_names_the_time_of_a_scheduled_upgrade(engine):
+    engine.run(CancelHostRun())
+    engine.run(replace(START, starts_at_ms=4_102_444_800_000))
+    assert "scheduled for 2100-01-01 00:00:00 UTC" in refusal(engine, StartHostRun(kind="reboot")).detail
+
+
 def test_late_entries_have_no_effect_and_no_node_reports_for_another(engine):
     go_to(engine, FIRST, "download")
     late = ReportHostStep(node=FIRST, step_index=find_turn(engine.reader, FIRST).step_index, result="done")

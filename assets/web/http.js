@@ -69,7 +69,7 @@ export async function request(path, { method = "GET", extraHeaders = {}, body, s
     });
   } catch (error) {
     if (error.name === "AbortError") throw error;
-    throw new Problem(0, { detail: t("problem.offline"), code: "offline" });
+    throw new Problem(0, { detail: t(method === "GET" ? "problem.offline.read" : "problem.offline"), code: "offline" });
   }
   if (!answer.ok) throw await readProblem(answer, token);
   return answer;

@@ -32,7 +32,7 @@ def nodes(start_node: StartNode, request: pytest.FixtureRequest) -> Nodes:
     nodes = start_voters(start_node, getattr(request, "param", 1))
     add_users(nodes["n1"])
     nodes["n1"].upload_image("tiny", create_qcow2(nodes["n1"].root / "tiny.qcow2"))
-    run_vm(nodes, node="n1")
+    run_vm(nodes, name="vm1", node="n1")
     for node in nodes.values():
         packages_of(node).publish(Package("kernel-core", "6.2.0-1"), Package("tzdata", "1.1-1", is_security=True))
     return nodes
@@ -200,4 +200,5 @@ def test_daily_check_alerts_and_a_lost_node_leaves_no_state_that_looks_current(
     expect(page.locator(".host-run")).to_contain_text("n1, which serves this page, does not answer")
     expect(page.locator(".host-run .state.unknown")).to_have_text("Installing packages")
     expect(hosts_of(page)).to_have_count(0)
+    expect(page.locator(".host-lists")).to_have_text("No answer from the server.")
     assert check(page, "hosts-away") == []

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
@@ -40,6 +41,6 @@ def test_disks_are_chosen_added_and_released(chromium: Browser, tmp_path: Path) 
             node.call("DELETE", "/v1/pools/vms")
             page.goto(form)
             page.get_by_role("button", name="Release…").first.click()
-            expect(page.locator("dialog")).to_contain_text("n1:sdc")
+            expect(page.locator("dialog")).to_contain_text(re.compile("n1:sdc.*released"))
             submit(page, typed="vms")
             expect(page.get_by_label("n1:sdc")).to_be_enabled()

@@ -298,6 +298,7 @@ export default {
   "verdict.to-off": "Requested: off. Current state: {state}.",
   "verdict.foreign": "Unmanaged VM on {node}. girginosvm does not change it until you adopt it.",
   "problem.code": "Error code: {code}.",
+  "problem.offline.read": "No answer from the server.",
   "problem.offline": "No answer from the server. Your request may or may not have been carried out: check before you repeat it.",
   "problem.status": "The server answered with status {status} and gave no reason.",
   "start": "Start",

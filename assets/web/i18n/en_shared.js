@@ -17,6 +17,7 @@ export default {
   "emptydisks.release": "Release…",
   "emptydisks.release.title": "Release the disks of {name}?",
   "emptydisks.release.say": "They hold no volume. Their volume group is deleted, and they count as empty again. The data is not securely erased.",
+  "emptydisks.released": "released",
   "emptydisks.release.do": "Release the disks of {name}",
   "emptydisks.add": "Add disks…",
   "emptydisks.add.title": "Add disks to {name}",

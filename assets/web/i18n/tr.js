@@ -298,6 +298,7 @@ export default {
   "verdict.to-off": "İstenen: kapalı. Şu anki durum: {state}.",
   "verdict.foreign": "{node} düğümünde yönetilmeyen sanal makine. Siz yönetime alana kadar girginosvm bunu değiştirmez.",
   "problem.code": "Hata kodu: {code}.",
+  "problem.offline.read": "Sunucudan yanıt yok.",
   "problem.offline": "Sunucudan yanıt yok. İsteğiniz yerine getirilmiş olabilir: tekrarlamadan önce kontrol edin.",
   "problem.status": "Sunucu {status} durum koduyla yanıt verdi ve neden bildirmedi.",
   "start": "Başlat",

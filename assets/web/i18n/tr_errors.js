@@ -1408,7 +1408,7 @@ export default {
   "the migration of these VMs has failed twice: {names}": "şu VM'lerin taşınması iki kez başarısız oldu: {names}",
   "the migration was cancelled": "taşıma iptal edildi",
   "the copying of the disks was cancelled": "disklerin kopyalanması iptal edildi",
-  "an upgrade of hosts is scheduled for {time}, and only one run can exist at a time": "{time} için bir sunucu yükseltmesi planlanmış; aynı anda yalnızca bir çalışma olabilir",
+  "an upgrade of hosts is scheduled for {time}, and only one run can exist at a time": "{time} için bir sunucu güncellemesi planlanmış; aynı anda yalnızca bir çalışma olabilir",
   "cancel it with girginosvm node upgrade cancel, and schedule it again afterwards": "girginosvm node upgrade cancel ile iptal edin, işiniz bitince yeniden planlayın",
   "girginosvm node upgrade status shows it, and node upgrade cancel ends it": "girginosvm node upgrade status ile görebilir, node upgrade cancel ile sonlandırabilirsiniz",
   "girginosvm or libvirt was restarted on the source": "kaynak düğümde girginosvm ya da libvirt yeniden başlatıldı",

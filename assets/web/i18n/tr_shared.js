@@ -17,6 +17,7 @@ export default {
   "emptydisks.release": "Serbest bırak…",
   "emptydisks.release.title": "{name} havuzunun diskleri serbest bırakılsın mı?",
   "emptydisks.release.say": "Bu disklerde birim yok. Birim grubu silinir ve diskler yeniden boş sayılır. Bu işlem güvenli silme değildir.",
+  "emptydisks.released": "boşaltılır",
   "emptydisks.release.do": "{name} disklerini serbest bırak",
   "emptydisks.add": "Disk ekle…",
   "emptydisks.add.title": "{name} havuzuna disk ekle",

@@ -36,7 +36,7 @@ async function releaseDisks(name, onEnd) {
     equivalent: { method: "POST", path, line: `girginosvm storage pool release ${name}` },
     body: [
       h("p", {}, t("emptydisks.release.say")),
-      impactList(plan.disks.map((disk) => ["storage", nameOf(disk), factsOf(disk).join(" · "), t("fate.erased")])),
+      impactList(plan.disks.map((disk) => ["storage", nameOf(disk), factsOf(disk).join(" · "), t("emptydisks.released")])),
       plan.not_asked.length > 0 && h("p", { class: "note" }, t("emptydisks.not-asked", { names: plan.not_asked.join(", ") })),
     ],
     async action() {
@@ -59,7 +59,7 @@ function diskControl({ id, oninput }) {
     const release = () => writeButton(smallButton(t("emptydisks.release"), () => releaseDisks(disk.pool, load)));
     return h(
       "div",
-      {},
+      { class: "host-disk" },
       checkbox(label, { value, disabled: !isEmpty, checked: isEmpty && chosen.includes(value) }),
       disk.state === "leftover"
         ? h("p", { class: "small secondary" }, t("emptydisks.leftover", { name: disk.pool }), " ", release())

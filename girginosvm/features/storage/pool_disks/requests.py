@@ -92,6 +92,6 @@ class PreviewDiskRelease(AgentRequest, frozen=True, kw_only=True):
 )
 class ReleasePoolDisks(AgentRequest, frozen=True, kw_only=True):
     """For a pool that was created with `--disk`. Each node that answers deletes the pool's volume group. That is
-    refused while it has a logical volume besides the thin pool. This is no secure erasure."""
+    refused while it has a logical volume besides the thin pool. The data is not securely erased."""
 
     name: Annotated[Name, field("Name of the removed pool.")]

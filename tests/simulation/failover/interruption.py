@@ -75,7 +75,9 @@ class _SavedFiles:
 
     def restore(self) -> None:
         for path, content, status in self._files:
-            path.write_bytes(content)
+            with path.open("r+b") as file:  # emptying it first would make the kernel allocate all its pages again
+                file.write(content)
+                file.truncate()
             os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns))
         shutil.rmtree(self._directory, ignore_errors=True)
         self._links.rename(self._directory)

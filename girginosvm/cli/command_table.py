@@ -5698,7 +5698,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/removed-pools/{name}/release',
         'kind': 'command',
         'summary': 'Make the disks of a removed storage pool empty again',
-        'doc': "For a pool that was created with `--disk`. Each node that answers deletes the pool's volume group. That is refused while it has a logical volume besides the thin pool. This is no secure erasure.",
+        'doc': "For a pool that was created with `--disk`. Each node that answers deletes the pool's volume group. That is refused while it has a logical volume besides the thin pool. The data is not securely erased.",
         'positionals': ['name'],
         'examples': [
             'girginosvm storage pool release vms',

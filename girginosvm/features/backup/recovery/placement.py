@@ -22,7 +22,7 @@ from girginosvm.features.cluster.processor.allocation import Booking
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.replication.reserve import service as reserve
 from girginosvm.features.storage.pool.space import with_space
-from girginosvm.features.vm.migration.start import vms_with_same_address
+from girginosvm.features.vm.migration.planning.addresses import vms_with_same_address
 from girginosvm.features.vm.order.locations import within_location_of
 from girginosvm.features.vm.vm.records import Vm, nics_of
 from girginosvm.features.vm.vm.requirements import with_processor, with_requirements

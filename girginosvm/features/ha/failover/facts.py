@@ -27,7 +27,7 @@ from girginosvm.features.replication.shared_disks.records import pools_of
 from girginosvm.features.replication.shared_disks.service import takeover_obstacle
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
-from girginosvm.features.vm.migration.start import address_conflict
+from girginosvm.features.vm.migration.planning.addresses import address_conflict
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx

@@ -17,7 +17,7 @@ from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.replication.reserve import service as reserve
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
-from girginosvm.features.vm.migration.start import place
+from girginosvm.features.vm.migration.planning.target_choice import place
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm, disks_of
 from girginosvm.features.vm.vm.requirements import missing_firmware

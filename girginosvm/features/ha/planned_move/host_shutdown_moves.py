@@ -12,7 +12,8 @@ from girginosvm.features.replication.protection.failover_policy import load_poli
 from girginosvm.features.replication.protection.service import ALL_NODES, PROTECTIONS
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.handover import can_hand_over
-from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of
+from girginosvm.features.vm.migration.planning.addresses import address_conflict
+from girginosvm.features.vm.migration.planning.target_choice import has_target, standby_of
 from girginosvm.features.vm.vm.records import Vm, find_observed
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx

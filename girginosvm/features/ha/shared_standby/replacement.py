@@ -19,7 +19,9 @@ from girginosvm.features.replication.reserve import service as reserve
 from girginosvm.features.shared import activity
 from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
-from girginosvm.features.vm.migration.start import address_conflict, group_members, placement_request, space_needed
+from girginosvm.features.vm.migration.planning.addresses import address_conflict
+from girginosvm.features.vm.migration.planning.space import space_needed
+from girginosvm.features.vm.migration.planning.target_choice import group_members, placement_request
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader

@@ -22,7 +22,9 @@ from girginosvm.features.replication.shared_disks import service as shared_disks
 from girginosvm.features.replication.shared_disks.records import has_only_fenced_disks, pools_of
 from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.storage.shared_pool.service import require_claimed_for
-from girginosvm.features.vm.migration.start import address_conflict, group_members, placement_request, space_needed
+from girginosvm.features.vm.migration.planning.addresses import address_conflict
+from girginosvm.features.vm.migration.planning.space import space_needed
+from girginosvm.features.vm.migration.planning.target_choice import group_members, placement_request
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.tasks import require_no_task
 from girginosvm.state.reader import Reader

@@ -17,7 +17,9 @@ from girginosvm.features.shared import activity
 from girginosvm.features.shared.host_turns import keeps_stopped_vms
 from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
-from girginosvm.features.vm.migration.start import address_conflict, has_target, standby_of, start_migration
+from girginosvm.features.vm.migration.planning.addresses import address_conflict
+from girginosvm.features.vm.migration.planning.target_choice import has_target, standby_of
+from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader

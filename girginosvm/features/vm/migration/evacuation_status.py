@@ -24,13 +24,10 @@ from girginosvm.features.vm.migration.automatic.plan import duration_ms, recent_
 from girginosvm.features.vm.migration.evacuation import is_evacuated, lacks_uplink
 from girginosvm.features.vm.migration.former_files.plan import count_staying, plan_files
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
-from girginosvm.features.vm.migration.start import (
-    address_conflict,
-    group_members,
-    migration_request,
-    require_ready,
-    space_needed,
-)
+from girginosvm.features.vm.migration.planning.addresses import address_conflict
+from girginosvm.features.vm.migration.planning.checks import require_ready
+from girginosvm.features.vm.migration.planning.space import space_needed
+from girginosvm.features.vm.migration.planning.target_choice import group_members, migration_request
 from girginosvm.features.vm.vm.records import UnmanagedVm, Vm
 from girginosvm.features.vm.vm.responses import PlacementReason
 from girginosvm.state.reader import Reader

@@ -8,7 +8,8 @@ from girginosvm.core.action import Query, action
 from girginosvm.core.fields import VmRef, field
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.storage.pool.space import with_space
-from girginosvm.features.vm.migration.start import group_members, migration_request, space_needed
+from girginosvm.features.vm.migration.planning.space import space_needed
+from girginosvm.features.vm.migration.planning.target_choice import group_members, migration_request
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 

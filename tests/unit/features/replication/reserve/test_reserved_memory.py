@@ -18,8 +18,8 @@ from girginosvm.features.vm.hardware.plan_commands import AddPlan
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.migration.evacuation import MoveVmAway
 from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
+from girginosvm.features.vm.migration.planning.target_choice import has_target
 from girginosvm.features.vm.migration.reports import EndMigration
-from girginosvm.features.vm.migration.start import has_target
 from girginosvm.features.vm.snapshot.clone import CloneVm
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.power import StartVm, StopVm

@@ -6,7 +6,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.parsing.units import MIB
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.plan_commands import AddPlan
-from girginosvm.features.vm.migration.start import placement_request
+from girginosvm.features.vm.migration.planning.target_choice import placement_request
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot, RevertSnapshot
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.power import RebootVm, StopVm

@@ -1,0 +1,1 @@
+"""Decides whether and where a VM can move, before its migration starts."""

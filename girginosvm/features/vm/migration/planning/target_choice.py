@@ -1,0 +1,178 @@
+"""Finds the nodes to which a VM can move."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+import msgspec
+
+from girginosvm.core.errors import Problem
+from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.messages import PlacementMessage
+from girginosvm.features.cluster.node.placement_types import GroupMembers, PlacementRequest, PlacementResult
+from girginosvm.features.cluster.node.qemu_versions import nodes_with_older_qemu
+from girginosvm.features.cluster.node.reserved_memory import reserved_by_node
+from girginosvm.features.cluster.processor import pinning_service as pinnings
+from girginosvm.features.cluster.processor import service as processors
+from girginosvm.features.network.network import service as networks
+from girginosvm.features.network.network.records import interfaces_of
+from girginosvm.features.replication.protection import service as protections
+from girginosvm.features.replication.replica import service as replicas
+from girginosvm.features.replication.reserve import service as reserve
+from girginosvm.features.storage.pool.space import with_space
+from girginosvm.features.vm.migration import legacy
+from girginosvm.features.vm.migration.handover import (
+    can_hand_over,
+    moves_offline,
+)
+from girginosvm.features.vm.migration.planning.addresses import vms_with_same_address
+from girginosvm.features.vm.migration.planning.checks import only_target, require_movable
+from girginosvm.features.vm.migration.planning.space import space_needed
+from girginosvm.features.vm.order.locations import within_location_of
+from girginosvm.features.vm.snapshot.service import snapshot_bytes
+from girginosvm.features.vm.vm.capacity import booked_size
+from girginosvm.features.vm.vm.options import get_options
+from girginosvm.features.vm.vm.records import Vm, disks_of, has_only_shared_disks
+from girginosvm.features.vm.vm.requirements import with_processor, with_requirements
+from girginosvm.features.vm.vm.service import group_members_by_node
+from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+
+def placement_request(
+    db: Reader | Tx, row: Vm, *, target: str = "", pool: str = "", live: bool = True
+) -> PlacementRequest:
+    """Return what a VM needs on another node.
+
+    Raises Conflict ``migration-unsupported`` if it cannot move. ``live`` says that its guest has to continue there, and
+    does not only boot. ``with_space`` divides its disks among their pools.
+    """
+    require_movable(db, row, pool)
+    disks = disks_of(db, row.id)
+    request = PlacementRequest(
+        memory_bytes=(booked_size(db, row) if live else row).memory_bytes,
+        disk_bytes=sum(disk.size_bytes for disk in disks) + snapshot_bytes(db, row),
+        pool=pool or disks[0].pool,
+        firmware=row.firmware,
+        node=target,
+        group=row.anti_affinity,
+        required=not row.anti_affinity_soft,
+        leaves=row.node,
+        avoided=nodes_with_older_qemu(db, row.node) if live else frozenset(),
+        excluded=networks.nodes_without(db, (nic.network.id for nic in interfaces_of(db, row.id))),
+    )
+    request = within_location_of(db, request, row.id)
+    request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
+    guest = processors.guest_processor(db, row) if live else None
+    return with_processor(db, request, processors.get_settings(db, row.id), guest)
+
+
+def _with_uplinks(db: Reader | Tx, row: Vm, request: PlacementRequest) -> PlacementRequest:
+    """Exclude the nodes on which a VM would lose the link of a network."""
+    lost = db.mapping(
+        "SELECT u.node, min(network.name) FROM vm_nic n JOIN network ON network.id = n.network "
+        "JOIN lost_uplink u ON u.bridge = network.bridge WHERE n.vm = ? "
+        "AND u.bridge NOT IN (SELECT bridge FROM lost_uplink WHERE node = ?) GROUP BY u.node ORDER BY u.node",
+        (row.id, row.node),
+    )
+    reasons = {
+        node: ("network-unavailable", PlacementMessage("network-no-link", {"network": name}))
+        for node, name in lost.items()
+    }
+    return msgspec.structs.replace(request, excluded={**reasons, **request.excluded})
+
+
+@since(level=3, before=legacy.with_free_addresses)
+def _with_free_addresses(db: Reader | Tx, row: Vm, request: PlacementRequest) -> PlacementRequest:
+    """Keep the cluster from choosing a node on which another VM has an address of this one."""
+    reasons = {
+        other["node"]: ("network-unavailable", PlacementMessage("address-taken", {"address": other["address"]}))
+        for other in vms_with_same_address(db, row.id)
+    }
+    return request if request.node else msgspec.structs.replace(request, excluded={**reasons, **request.excluded})
+
+
+def standby_of(db: Reader | Tx, row: Vm) -> str:
+    """Return the standby node of a VM, or an empty text. With replicated disks it can move to no other node."""
+    return protections.standby_node(db, row.id, row.node)
+
+
+def has_target(reader: Reader, row: Vm, *, target: str = "", uses_reserve: bool = False) -> bool:
+    """Whether ``target``, or else any other node, could take the VM now."""
+    try:
+        request = migration_request(reader, row, target=target, uses_reserve=uses_reserve)
+        request, pools = with_space(reader, request, space_needed(reader, row, target=request.node))
+    except Problem:
+        return False
+    return bool(nodes.preview_placement(reader, request, pools, group_members(reader, row)).node)
+
+
+def migration_request(
+    reader: Reader,
+    row: Vm,
+    *,
+    target: str = "",
+    pool: str = "",
+    uses_reserve: bool = False,
+    moved: Collection[str] = (),
+) -> PlacementRequest:
+    """Return what a migration of the VM would ask of placement now, after that of the VMs in ``moved``.
+
+    Raises the reason if it cannot move at all.
+    """
+    target = (
+        only_target(reader, row, target=target, pool=pool)
+        or target
+        or urgent_target(reader, row, uses_reserve=uses_reserve)
+    )
+    is_off = can_hand_over(reader, row) or moves_offline(reader, row)
+    request = placement_request(reader, row, target=target, pool=pool, live=not is_off)
+    if not uses_reserve:
+        request = _with_free_addresses(reader, row, _with_uplinks(reader, row, request))
+    return msgspec.structs.replace(
+        request, reserved=reserved_memory(reader, row, target, uses_reserve=uses_reserve, moved=moved)
+    )
+
+
+def urgent_target(db: Reader | Tx, row: Vm, *, uses_reserve: bool) -> str:
+    """Return the standby node for a move in place of a failover, although a VM on shared pools could go to any."""
+    return standby_of(db, row) if uses_reserve and protections.has_shared_standby(db, row.id) else ""
+
+
+def reserved_memory(
+    db: Reader | Tx, row: Vm, target: str, *, uses_reserve: bool, moved: Collection[str] = ()
+) -> dict[str, int] | None:
+    """Return the reserved memory that a moving VM may not use, as ``PlacementRequest`` has it."""
+    if has_only_shared_disks(db, row.id) and (standby := standby_of(db, row)):  # it can also move to any other node
+        kept_bytes = 0 if uses_reserve else reserve.kept_from_move(db, row.id, standby, moved=moved)
+        return reserved_by_node(db) | {standby: kept_bytes}
+    if target not in replicas.replica_nodes(db, row.id):
+        return None
+    return {} if uses_reserve else {target: reserve.kept_from_move(db, row.id, target, moved=moved)}
+
+
+def group_members(db: Reader | Tx, row: Vm) -> dict[str, GroupMembers]:
+    """Return the members of its anti-affinity group that a moving VM has to avoid. A replicated VM has only one node
+    to go to, so the copies of others do not count for it."""
+    with_copies = not protections.nodes_of(db, row.id)
+    return group_members_by_node(db, row.project, row.anti_affinity, with_copies=with_copies)
+
+
+def place(
+    tx: Tx,
+    row: Vm,
+    members: dict[str, GroupMembers],
+    *,
+    reserved: dict[str, int] | None,
+    target: str = "",
+    pool: str = "",
+    live: bool = True,
+    keeps_uplinks: bool = False,
+) -> PlacementResult:
+    """Find the other nodes that can take the VM with its disks. Raises the reason when there is none."""
+    request = placement_request(tx, row, target=target, pool=pool, live=live)
+    if keeps_uplinks:
+        request = _with_free_addresses(tx, row, _with_uplinks(tx, row, request))
+    request, pools = with_space(tx, request, space_needed(tx, row, target=target, pool=pool))
+    return nodes.place(tx, msgspec.structs.replace(request, reserved=reserved), pools, members)

@@ -76,7 +76,7 @@ IN_ORDER: Final = "in_order"
 SHOWN_TEXT: Final = "shown_text"
 _NUMBER: Final = re.compile("[0-9]+")
 _NUMBER_WIDTH: Final = 10
-_CACHED_STATEMENTS: Final = 400  # about as many as a release has
+_CACHED_STATEMENTS: Final = 400  # apsw keeps the statements of this many last executions; it allows up to 512
 
 Row = dict[str, Any]
 

@@ -66,6 +66,17 @@ async def test_copy_that_fails_or_is_cancelled_is_continued_by_the_next_one(run)
 
 
 @with_destination
+async def test_equal_requests_for_a_copy_each_have_their_event_and_copy_once(run):
+    await back_up(run)
+    await step(run, "add_destination", name="cloud")
+    for _ in range(2):
+        assert await run.do("CopyBackups", destination="nas", to="cloud") == ""
+    await run.settle()
+    assert len(run.cluster.list("ListEvents", filter="kind=backup.copy-asked")) == 2
+    assert places(run) == [("cloud", "complete"), ("nas", "complete")]
+
+
+@with_destination
 async def test_scan_finds_the_copies_again_and_counts_what_it_changes(run):
     await back_up(run)
     await copy(run)

@@ -17,15 +17,18 @@ KIND: Final = "backup.copy"
 def request_copy(
     tx: Tx, source: str, target: str, node: str, *, scope: Scope, vm: str = "", policy: str = "", bandwidth_bytes_s: int
 ) -> str:
-    """Let a node copy what the target lacks, and return the operation. An equal request that waits is used again."""
+    """Let a node copy what the target lacks, and return the operation.
+
+    A policy uses its waiting request again. That of a user has its own operation, event and limit of the bandwidth.
+    """
     row = {"node": node, "from_destination": source, "destination": target, "scope": scope, "vm": vm, "policy": policy}
     if policy:
         sql = (
             "INSERT INTO copy_debt (vm, policy, destination) VALUES (?, ?, ?) ON CONFLICT DO UPDATE SET has_failed = 1"
         )
         tx.execute(sql, (vm, policy, target))
-    if waiting := find_waiting(tx, row):
-        return waiting
+        if waiting := find_waiting(tx, row):
+            return waiting
     subject = f"destination-{tx.new_id()}"  # one of its own, so that it overtakes no other copy and no scan
     operation = operations.start(
         tx,

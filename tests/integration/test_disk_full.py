@@ -170,7 +170,7 @@ def test_full_disk_for_journal(small_disk: SmallDiskNode) -> None:
     small_disk.wait_until_consistent()
 
 
-@on_small_disk("db", 4096)
+@on_small_disk("db", 8192)
 def test_full_disk_for_database(small_disk: SmallDiskNode) -> None:
     small_disk.fill()
     in_log = create_tokens_until_refused(small_disk.node, "halted")

@@ -32,6 +32,10 @@ class Bridges(Protocol):
         """Return all bridges of the host, ordered by name."""
         ...
 
+    async def up_names(self) -> frozenset[str]:
+        """Return the names of the bridges that are up. This is much quicker than ``observe``, which reads all taps."""
+        ...
+
     async def uses(self) -> HostNetworkUsage:
         """Return the addresses and routes that the host uses itself, those of its bridges included."""
         ...

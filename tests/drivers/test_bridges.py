@@ -47,6 +47,20 @@ async def test_nat_bridge_ensure_is_idempotent(bridges: Bridges) -> None:
     assert (bridge.name, bridge.up, bridge.managed, bridge.addresses) == ("br-nat", True, True, ("192.0.2.1/24",))
 
 
+async def test_bridge_is_up_from_its_creation_to_its_removal(bridges: Bridges) -> None:
+    await bridges.ensure(NAT)
+    assert await bridges.up_names() == {"br-nat"}
+    await bridges.remove(NAT.name)
+    assert await bridges.up_names() == frozenset()
+
+
+@pytest.mark.host
+async def test_other_devices_and_stopped_bridges_are_not_among_those_that_are_up(namespace: str) -> None:
+    for line in ("br-up up type bridge", "br-down type bridge", "port up master br-up type veth peer name inside"):
+        run_program("ip", "link", "add", *line.split())
+    assert await NetlinkBridges().up_names() == {"br-up"}
+
+
 async def test_bridge_remove_is_idempotent(bridges: Bridges) -> None:
     await bridges.ensure(NAT)
     for _ in range(2):

@@ -28,7 +28,7 @@ SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAABAgMEBQYHCAkKCwwNDg8QERITFBUWF
 # The failpoints on the path of every write, and those of every pass of the reconcilers.
 WRITE = "agent/propose agent/propose:sent raft/journal.write raft/journal.flush raft/machine.apply"
 OBSERVE = (
-    "agent/domains.observe agent/volumes.observe agent/bridges.observe agent/filter.observe "
+    "agent/domains.observe agent/volumes.observe agent/bridges.observe agent/bridges.up_names agent/filter.observe "
     "agent/filter.block_management_ports agent/connections.apply"
 )
 

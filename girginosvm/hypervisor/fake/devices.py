@@ -239,6 +239,11 @@ class FakeBridges:
         bridges = (msgspec.convert(record, ObservedBridge) for record in records)
         return tuple(sorted(bridges, key=lambda bridge: bridge.name))
 
+    async def up_names(self) -> frozenset[str]:
+        await self._state.apply_faults("bridges.up_names")
+        bridges = msgspec.convert(list(self._state.section("bridges").values()), list[ObservedBridge])
+        return frozenset(bridge.name for bridge in bridges if bridge.up)
+
     async def uses(self) -> HostNetworkUsage:
         await self._state.apply_faults("bridges.uses")
         return self._uses()

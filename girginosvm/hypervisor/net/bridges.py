@@ -20,6 +20,7 @@ from girginosvm.core.host.networks import bridge_conflict
 from girginosvm.hypervisor.conntrack import masquerading
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.host_devices import Uplinks
+from girginosvm.hypervisor.net.iproute import show
 from girginosvm.hypervisor.net.nftables import chain, delete_table, hook
 from girginosvm.hypervisor.process import run, run_checked
 
@@ -59,6 +60,10 @@ class NetlinkBridges:
             )
             for index, bridge in bridges
         )
+
+    async def up_names(self) -> frozenset[str]:
+        """See ``Bridges``. ip(8) prints an empty object for a device that it leaves out."""
+        return frozenset(link["ifname"] for link in await show("link", "show", "up", "type", "bridge") if link)
 
     async def uses(self) -> HostNetworkUsage:
         """Return the addresses, routes and devices of the host."""

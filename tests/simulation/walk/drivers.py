@@ -23,7 +23,7 @@ from girginosvm.hypervisor.trial.fake import FakeTrials
 from tests.simulation.failover.simulated_drivers import MemoryState
 from tests.simulation.walk.loop import require_alive
 
-_READS = ("observe", "facts", "uses", "problem", "addresses", "sizes", "read_tpm", "open_ports")
+_READS = ("observe", "facts", "uses", "problem", "addresses", "sizes", "read_tpm", "open_ports", "up_names")
 _READS += ("shared_pools.probe", "read_notes", "shared_pools.clients", "is_locked")
 _REPEATED = ("facts.", "leases.", "routing.", "neighbours.", "volumes.ensure_pool")  # in each round, or nearly
 _REPEATED += ("networking.",)

@@ -117,7 +117,7 @@ class WarmStandbyReconciler:
         host = self._context.host
         if not vms or self._context.host_shutdown.has_begun():
             return None
-        bridges = {bridge.name for bridge in await host.bridges.observe() if bridge.up}
+        bridges = await host.bridges.up_names()
         taps = current_taps(tuple(vms), await host.filter.observe())
         for vm in vms:
             has_network = all(nic.bridge in bridges and nic.tap in taps for nic in vm.nics)

@@ -98,7 +98,7 @@ async def _attach_interface(work: TaskContext, task: AttachInterfaceTask) -> Non
     host, nic = work.node.host, next(nic for nic in work.vm.nics if nic.mac == task.mac)
 
     async def is_ready() -> bool:
-        has_bridge = any(bridge.name == nic.bridge and bridge.up for bridge in await host.bridges.observe())
+        has_bridge = nic.bridge in await host.bridges.up_names()
         return has_bridge and nic.tap in current_taps((work.vm,), await host.filter.observe())
 
     if not await is_ready():

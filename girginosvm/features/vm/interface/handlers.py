@@ -74,7 +74,7 @@ async def _connect(work: TaskContext, task: ChangeInterfaceTask) -> None:
     host, nic = work.node.host, next(nic for nic in work.vm.nics if nic.number == task.number)
 
     async def is_ready() -> bool:
-        has_bridge = any(bridge.name == nic.bridge and bridge.up for bridge in await host.bridges.observe())
+        has_bridge = nic.bridge in await host.bridges.up_names()
         return has_bridge and nic.tap in current_taps((work.vm,), await host.filter.observe())
 
     try:

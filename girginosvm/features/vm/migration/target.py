@@ -216,7 +216,7 @@ class Arrival:
         """Return the bridge or filter that the VM would lack if it continued here, or None."""
         host = self._context.host
         try:
-            bridges = {bridge.name for bridge in await host.bridges.observe() if bridge.up}
+            bridges = await host.bridges.up_names()
             taps = current_taps((vm,), await host.filter.observe())
         except HostError as error:
             return message("step.again", why=error.detail)

@@ -67,7 +67,7 @@ async def observe_host(
     bridges: frozenset[str] = frozenset()
     filtered_taps: frozenset[str] = frozenset()
     with contextlib.suppress(HostError):  # VMs wait for their network, and its reconciler reports the reason
-        bridges = frozenset(bridge.name for bridge in await host.bridges.observe() if bridge.up)
+        bridges = await host.bridges.up_names()
         filtered_taps = await compute(len(vms), partial(current_taps, vms, await host.filter.observe()))
     full_pools = await _full_pools(host, vms, domains, queue)
     return HostState(domains, frozenset(volumes), bridges, filtered_taps, full_pools, frozenset(unreadable))

@@ -15,7 +15,7 @@ async def wait_for_step(harness, response, text):
 async def test_start_without_a_network_fails_with_the_cause_and_is_still_carried_out(harness):
     vm = await started_vm(harness)
     assert await do(harness, StopVm(vm=vm, force=True)) == "done"
-    harness.host.state.fail("bridges.observe", "netlink", "no answer", times=10**6)
+    harness.host.state.fail("bridges.up_names", "netlink", "no answer", times=10**6)
     await wait_for_step(harness, harness.run(StartVm(vm=vm)), "waiting for bridge")
     start = harness.run(StartVm(vm=vm))
     await wait_for_step(harness, start, "waiting for bridge")  # also the second request for the same reason

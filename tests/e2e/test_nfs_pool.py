@@ -8,6 +8,7 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
@@ -64,7 +65,7 @@ class Lab:
 
 @pytest.fixture(scope="module")
 def lab() -> Iterator[Lab]:
-    with KernelCluster(PatientNode) as cluster:
+    with KernelCluster(partial(PatientNode, memory_mib=1280)) as cluster:  # h1 gets three VMs
         yield Lab(cluster)
 
 

@@ -30,7 +30,9 @@ _REFUSAL_S = 120
 class KernelCluster(Startable):
     """The nodes from h1 on, and a witness on the switch. ``api`` is that of the witness, which is not emulated."""
 
-    def __init__(self, kind: type[DrbdNode] = SplitNode, *, node_count: int = 2, source: Path = CHECKOUT) -> None:
+    def __init__(
+        self, kind: Callable[..., DrbdNode] = SplitNode, *, node_count: int = 2, source: Path = CHECKOUT
+    ) -> None:
         self._source = source
         self._state = Path(tempfile.mkdtemp(prefix="gvm-drbd-", dir="/var/tmp"))
         self._state.chmod(0o711)

@@ -6881,6 +6881,8 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'addresses', 'help': "[INTERFACE=]ADDRESS: an IP address that is set in the guest; auto: a free one instead of the source's.", 'flag': 'address', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'macs', 'help': "[INTERFACE=]MAC: another MAC address than the source's; auto: a generated one.", 'flag': 'mac', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'bandwidth_mib_s', 'help': 'Limit for the copy over SSH; 0: none.', 'flag': 'bandwidth', 'type': 'int', 'unit': 'MiB/s', 'default': 0},
+            {'name': 'disk_order', 'help': 'Disks that come first, by their names in the preview. The VM boots from the first.', 'flag': 'disk-order', 'type': 'list', 'item': 'str'},
+            {'name': 'skipped_disks', 'help': 'Disk that is not imported, by its name in the preview.', 'flag': 'skip-disk', 'type': 'list', 'item': 'str'},
         ],
         'idempotent': True,
     },

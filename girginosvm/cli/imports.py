@@ -141,7 +141,10 @@ def _offer_upload(invocation: Invocation, console: Console) -> None:
 
 def _preview(invocation: Invocation, client: Client, console: Console) -> int:
     preview = client.send("POST", "/v1/import-previews", invocation.parameters, "").value
-    shown = _only([name for name in preview if name not in ("remarks", "refused")], preview, invocation)
+    shown = _only([name for name in preview if name not in ("remarks", "refused", "kept")], preview, invocation)
+    if invocation.is_table:
+        kept = dict(preview.get("kept", {}))  # a node of 0.3.0 has none
+        shown |= {name: value for name, value in (kept.pop("limits", {}) | kept).items() if value}
     if console.has_reader(invocation) and shown.pop("installs_drivers"):
         for name in ("disk_bus", "nic_model"):
             if shown[name] != "virtio":

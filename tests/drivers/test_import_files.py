@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.backup.jobs import JobCancelled
+from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.file_jobs import CopyFiles, DescribeFiles
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import Problem
@@ -37,11 +38,11 @@ def ignore(done_bytes: int, total_bytes: int) -> None:
     pass
 
 
-def prepare(folder: Path, files: dict[str, bytes], target_format: str = "qcow2") -> CopyFiles:
+def prepare(folder: Path, files: dict[str, bytes], target_format: str = "qcow2", **choice) -> CopyFiles:
     directory = upload_directory(folder / "up,loads", files)
-    vm = describe_files(DescribeFiles(directory), ignore)
+    vm = describe_files(DescribeFiles(directory, DiskChoice(**choice)), ignore)
     targets = (new_target(folder / f"disk,{n}", disk.size_bytes, target_format) for n, disk in enumerate(vm.disks))
-    return CopyFiles(directory, vm, tuple(targets))
+    return CopyFiles(directory, vm, tuple(targets), disks=DiskChoice(**choice))
 
 
 def has_content(job: CopyFiles, *disks: bytes) -> bool:
@@ -60,6 +61,18 @@ def test_disks_of_all_formats_keep_content_and_order(tmp_path: Path) -> None:
     files |= {"a.img.xz": lzma.compress(DATA, preset=0), "b.vmdk.gz": gzip.compress(as_format(SYSTEM, "vmdk"))}
     vm = assert_imported(tmp_path, files, *disks.values(), DATA, SYSTEM)
     assert (vm.platform, vm.name, vm.firmware, vm.remarks) == ("file", "ş, raw", "bios", ())
+
+
+def test_chosen_first_disk_decides_the_firmware(tmp_path: Path) -> None:
+    boot = marked_disk(2, EFI_PARTITION)
+    files = {"a.raw": DATA, "b.raw": SYSTEM, "c.vmdk": as_format(boot, "vmdk")}
+    copy_files(job := prepare(tmp_path, files, order=("c.vmdk",), skipped=("b.raw",)), ignore)
+    assert (has_content(job, boot, DATA), job.expected.firmware) == (True, "uefi")
+
+
+def test_vmx_file_is_answered_with_what_to_import_instead(tmp_path: Path) -> None:
+    with pytest.raises(Problem, match="import its vmdk files"):
+        prepare(tmp_path, {"web.VMX": b'memsize = "2048"\n'})
 
 
 def test_disks_of_an_ova_are_read_in_place(tmp_path: Path) -> None:

@@ -15,9 +15,12 @@ from msgspec.structs import replace
 
 from girginosvm.core.backup.jobs import JobCancelled
 from girginosvm.core.clock import SystemClock
+from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.remote_jobs import CopyRemote, DescribeRemote, RemoteSource
+from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceNic, SourceVm, TargetDisk
 from girginosvm.core.errors import Problem
+from girginosvm.core.host.host_types import Limits
 from girginosvm.core.parsing.units import MIB
 from girginosvm.daemon.converter import passes, source_host
 from girginosvm.daemon.converter.transfer import BLOCK_BYTES, CHUNK_BYTES
@@ -76,9 +79,9 @@ def refused(code: str, text: str = "") -> Iterator[None]:
 
 
 class Import:
-    def __init__(self, host: SourceHost, url: str, target_format: str = "qcow2") -> None:
-        self.source = host.source(url)
-        self.vm = describe(self.source)
+    def __init__(self, host: SourceHost, url: str, target_format: str = "qcow2", **choice) -> None:
+        self.source, self.choice = host.source(url), DiskChoice(**choice)
+        self.vm = describe_remote(DescribeRemote(self.source, self.choice), lambda *_: None)
         self.targets = tuple(TargetDisk(f"{host.state}/copy-{disk.name}", target_format) for disk in self.vm.disks)
         for disk, target in zip(self.vm.disks, self.targets, strict=True):
             run("qemu-img", "create", "-f", target.format, target.path, str(disk.size_bytes + MIB))
@@ -89,7 +92,8 @@ class Import:
             if done == BLOCK_BYTES:
                 meanwhile()
 
-        return copy_remote(CopyRemote(self.source, self.vm, self.targets, is_last, mib_s), progress).copied_bytes
+        job = CopyRemote(self.source, self.vm, self.targets, is_last, mib_s, self.choice)
+        return copy_remote(job, progress).copied_bytes
 
     def equals(self, *disks: Path) -> bool:
         pairs = zip(disks, self.targets, strict=True)
@@ -241,6 +245,89 @@ scsi5: lvm:gone
     host.add_proxmox_vm(100, data, config=f"vmstate: lvm:state\n{config}\n".replace("ide2;scsi1", "virtio0"))
     hibernated = describe(job.source)
     assert (hibernated.is_running, hibernated.has_virtio_disk, hibernated.disks[0].name) == (True, True, "virtio0")
+
+
+def remarks_of(vm: SourceVm) -> list[str]:
+    """The beginning of each remark, or the names at its end."""
+    return [remark.text.rpartition(": ")[2].partition(";")[0].partition(" on the source")[0] for remark in vm.remarks]
+
+
+def test_proxmox_settings_are_kept_or_named(host: SourceHost) -> None:
+    config = f"""#%C5%9Eube%3A 1
+#second line
+tags: prod;db
+protection: 1
+agent: 1
+args: -fw_cfg secret
+setting_of_tomorrow: 1
+serial0: socket
+serial1: /dev/ttyS0
+boot: order=virtio0;virtio1;net0
+virtio0: local:100/vm-100-disk-0.raw,iops=500,mbps=9,serial=A1,cache=none
+virtio1: local:100/vm-100-disk-1.raw,iops=500
+net0: virtio={MAC},bridge=vmbr0,link_down=1,rate=12.5,firewall=1
+net3: virtio,bridge=vmbr0,trunks=10;20,rate=12.5
+[old]
+#of the snapshot"""
+    vm = describe(host.source(host.add_proxmox_vm(100, *[new_disk(host)] * 2, config=config)))
+    limits = Limits(disk_iops=500, network_mbit_s=105)
+    assert vm.kept == KeptSettings(
+        tags=("prod", "db"), notes="Şube: 1\nsecond line", delete_protection=True, limits=limits
+    )
+    assert remarks_of(vm) == [
+        "snapshots stay",
+        "interface 0 is disconnected",
+        "interface 1 is a VLAN trunk",
+        "the VM boots from its first disk virtio0 only, and the source also tries virtio1",
+        "args, setting_of_tomorrow, serial1, virtio0.serial, net0.firewall, virtio0.mbps",
+    ]
+
+
+def test_esxi_settings_are_kept_or_named(host: SourceHost) -> None:
+    config = """annotation = "one|0Atwo"
+sched.scsi0:0.throughputCap = "300IOps"
+sched.cpu.min = "0"
+sched.mem.min = "128"
+scsi0:0.sharing = "multi-writer"
+scsi0:7.sharing = "multi-writer"
+ethernet1.present = "TRUE"
+ethernet1.startConnected = "FALSE"
+ethernet1.opaqueNetwork.id = "segment-7"
+"""
+    vm = describe(host.source(host.add_esxi_vm(new_disk(host), config=config)))
+    assert (vm.kept, vm.nics[1].network) == (KeptSettings(notes="one\ntwo", limits=Limits(disk_iops=300)), "segment-7")
+    assert remarks_of(vm) == ["interface 1 is disconnected", "sched.mem.min, scsi0:0.sharing"]
+
+
+def test_libvirt_settings_are_kept_or_named(host: SourceHost) -> None:
+    devices = f"""<disk type='file'><source file='{new_disk(host)}'/><target dev='vda'/><serial>A1</serial>
+        <iotune><total_bytes_sec>{8 * MIB}</total_bytes_sec><read_iops_sec>9</read_iops_sec></iotune></disk>
+        <interface type='bridge'><source bridge='br0'/><link state='down'/><vlan><tag id='7'/><tag id='8'/></vlan>
+        <bandwidth><inbound average='12500'/><outbound average='12500'/></bandwidth></interface>
+        <serial type='pty'/><serial type='dev'><source path='/dev/ttyS0'/></serial>"""
+    vm = describe(host.source(host.add_libvirt_vm(devices, more="<title>Shop</title><clock offset='localtime'/>")))
+    assert vm.kept == KeptSettings(notes="Shop", limits=Limits(disk_mib_s=8, network_mbit_s=100))
+    assert remarks_of(vm) == [
+        "interface 0 is disconnected",
+        "interface 0 is a VLAN trunk",
+        "clock, devices/serial, vda/iotune/read_iops_sec, vda/serial",
+    ]
+
+
+def test_skipped_disk_is_never_opened_and_a_new_one_is_still_noticed(host: SourceHost) -> None:
+    data, system = new_disk(host), new_disk(host, "system.raw")
+    write(system, "-P 7 0 4k")
+    job = Import(
+        host, host.add_proxmox_vm(100, data, system, config="ide0: nas:a"), order=("virtio1",), skipped=("ide0",)
+    )
+    assert (job.vm.has_virtio_disk, job.vm.disk_names) == (True, ("ide0", "virtio0", "virtio1"))
+    job.copy(is_last=False)
+    host.add_proxmox_vm(100, data, system)
+    job.copy()
+    assert job.equals(system, data)
+    host.add_proxmox_vm(100, data, system, data)
+    with refused("import-source-changed", "virtio2"):
+        job.copy()
 
 
 def test_inactive_volume_is_activated_only_while_it_is_read(host: SourceHost, device: Path) -> None:

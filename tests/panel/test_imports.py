@@ -95,6 +95,12 @@ def test_operator_imports_an_ovf(chromium: Browser, node: Node) -> None:
         press(phone, "Yukarı taşı: sistem.raw")
         press(phone, "Yükle ve önizle")
         expect_text(phone, "Disk 01 GiB · sistem.raw")
+        phone.select_option("#f-disk1", "0")
+        press(phone, "Önizlemeyi yenile")
+        expect_text(phone, "Disk 01 GiB · veri.raw")
+        phone.select_option("#f-disk0", "none")
+        press(phone, "Önizlemeyi yenile")
+        expect_text(phone, "şu diskler hariç tutuluyor: sistem.raw")
         assert check(phone, "import-preview-phone") == []
         phone.evaluate("location.hash = '#/machines/imports'")
         expect_text(phone, "İçe aktarıldı")
@@ -117,6 +123,8 @@ def begin_import(page: Page, source: SourceHost) -> None:
     assert check(page, "import-host") == []
     press(page, "Keys match: preview")
     expect_text(page, "The source is running.")
+    expect_text(page, "Also keptTags: prod · Notes")
+    assert check(page, "import-host-preview") == []
     assert "PRIVATE KEY" not in page.content()
     press(page, "Start import")
     expect_text(page, "Waiting for you")
@@ -127,7 +135,7 @@ def test_import_from_a_host_is_cancelled_resumed_and_finished(
     chromium: Browser, source: SourceHost, node: Node, tmp_path: Path
 ) -> None:
     (disk := tmp_path / "web.raw").write_bytes(DISK)
-    source.add_proxmox_vm(100, disk)
+    source.add_proxmox_vm(100, disk, config="#Shop\ntags: prod")
     source.set_running(True)
     with panel_sessions(chromium, node) as open_panel:
         page = open_panel("#/machines/imports")

@@ -1,8 +1,11 @@
 """The part of the recorded log with an import that is finished, and one that is cancelled."""
 
+from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.file_jobs import DriverResult
+from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceDisk, SourceNic, SourceVm
 from girginosvm.core.errors import ErrorInfo
+from girginosvm.core.host.host_types import Limits
 from girginosvm.features.transfer.vm_import import commands
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
 from girginosvm.features.transfer.vm_import.reports import ContinueImport, CreateImport, ReportImport
@@ -27,9 +30,9 @@ def record_imports(log: LogRecorder) -> None:
     if log.engine.reader.level < 3:
         return
 
-    def start() -> tuple[str, dict]:
+    def start(**fields) -> tuple[str, dict]:
         choices = ImportChoices(name="imported", node=NODE, pool=log.id("pool", "default"))
-        vm = log.run(CreateImport(choices=choices, origin=ORIGIN, source=SOURCE))["vm"]
+        vm = log.run(CreateImport(choices=choices, origin=ORIGIN, source=SOURCE, **fields))["vm"]
         task = log.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)[0]["created_index"]
         return vm, {"vm": vm, "node": NODE, "task": task}
 
@@ -43,7 +46,8 @@ def record_imports(log: LogRecorder) -> None:
     log.run(ReportTask(**report, result={}))
     log.run(DestroyVm(vm=vm, purge=True))
     log.report_vm(vm, "gone", observed_generation=3)
-    vm, report = start()
+    kept = KeptSettings(tags=("old",), notes="kept", delete_protection=True, limits=Limits(disk_iops=500))
+    vm, report = start(kept=kept, disks=DiskChoice(skipped=("scsi1",))) if log.engine.reader.level >= 4 else start()
     log.run(ReportImport(**report, problem=ErrorInfo("ssh-denied", "refused")))
     log.run(ContinueImport(vm=vm))
     log.run(commands.CancelImport(name=vm))

@@ -5,17 +5,20 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.backup.jobs import Job
+from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import CopyResult, SourceVm, TargetDisk
 from girginosvm.core.texts.messages import Message
 
 
-class DescribeFiles(Job[SourceVm], frozen=True):
+class DescribeFiles(Job[DescribedVm], frozen=True):
     """Checks the files of a directory, which are named by position and name: ``0-web.ovf``, ``1-web-disk1.vmdk``.
 
     What it unpacks and finds out stays in a subdirectory, for ``CopyFiles``."""
 
     function = "file_imports.describe_files"
     directory: str
+    disks: DiskChoice = DiskChoice()
 
 
 class CopyFiles(Job[CopyResult], frozen=True):
@@ -28,6 +31,7 @@ class CopyFiles(Job[CopyResult], frozen=True):
     expected: SourceVm
     targets: tuple[TargetDisk, ...]
     done: int = 0
+    disks: DiskChoice = DiskChoice()
 
 
 class DriverResult(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,6 +6,8 @@ import msgspec
 
 from girginosvm.core.backup.jobs import Job
 from girginosvm.core.converter.addresses import SourceAddress
+from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import CopyResult, SourceVm, TargetDisk
 
 
@@ -22,13 +24,14 @@ class RemoteSource(msgspec.Struct, frozen=True, kw_only=True):
         return f"RemoteSource({self.address})"
 
 
-class DescribeRemote(Job[SourceVm], frozen=True):
+class DescribeRemote(Job[DescribedVm], frozen=True):
     """Read the configuration of a source. Without a host key it raises ``host-key-unconfirmed``."""
 
     function = "remote_imports.describe_remote"
     has_low_priority = False
 
     source: RemoteSource
+    disks: DiskChoice = DiskChoice()
 
 
 class CopyRemote(Job[CopyResult], frozen=True):
@@ -44,3 +47,4 @@ class CopyRemote(Job[CopyResult], frozen=True):
     targets: tuple[TargetDisk, ...]
     is_last: bool
     bandwidth_mib_s: int = 0
+    disks: DiskChoice = DiskChoice()

@@ -7,24 +7,28 @@ import posixpath
 import re
 from typing import Final
 
-from girginosvm.core.converter.source import SourceDisk, SourceNic, SourceVm
+from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.settings import DescribedVm
+from girginosvm.core.converter.source import SourceDisk, SourceNic
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import values
 from girginosvm.daemon.converter.disks import describe_disk, write_stamp
+from girginosvm.daemon.converter.esxi_settings import read_settings
 from girginosvm.daemon.converter.source_host import SourceHost
 
 _BUSES: Final = ("scsi", "sata", "nvme", "ide")
 _OTHER_DEVICES: Final = re.compile(r"(pcipassthru|serial|parallel|nvdimm)[0-9:]+")
 _EXTENT: Final = re.compile(r'^(?:RW|RDONLY|NOACCESS) +([0-9]+) +(\w+)(?: +"([^"\n]*)" *([0-9]*))?', re.MULTILINE)
+_NETWORK_KEYS: Final = ("dvs.portgroupid", "networkname", "opaquenetwork.id")  # the last is a segment of NSX
 _MAX_DESCRIPTOR_BYTES: Final = 65536
 _SECTOR_BYTES: Final = 512
 # The name of a datastore is a link to the directory with its UUID.
 _LIST_VMS: Final = 'for store in /vmfs/volumes/*; do test -L "$store" && ls "$store"/*/*.vmx; done; true'
 
 
-async def describe(host: SourceHost, path: str) -> SourceVm:
+async def describe(host: SourceHost, path: str, choice: DiskChoice) -> DescribedVm:
     """Describe the VM with this vmx file."""
     if not await host.test("-f", path):
         raise values.missing(path, (await host.shell(_LIST_VMS)).splitlines())
@@ -33,15 +37,19 @@ async def describe(host: SourceHost, path: str) -> SourceVm:
     devices = sorted((key.removesuffix(".present") for key in present), key=values.natural_order)
     drives = [name for bus in _BUSES for name in devices if re.fullmatch(bus + "[0-9]+:[0-9]+", name)]
     others = {name: None for name in drives if not config.get(f"{name}.filename", "").lower().endswith(".vmdk")}
-    first = config.get("bios.hddorder", "").lower().partition(",")[0]
-    names = sorted((name for name in drives if name not in others), key=lambda name: name != first)
+    tried = config.get("bios.hddorder", "").lower().replace(" ", "").split(",")
+    all_names = sorted((name for name in drives if name not in others), key=lambda name: name != tried[0])
     interfaces = [name for name in devices if re.fullmatch("ethernet[0-9]+", name)]
-    values.check_counts(names, interfaces)
+    values.check_counts(all_names, interfaces)
+    names = [all_names[position] for position in choice.positions(all_names)]
+    settings = read_settings(config, names, interfaces)
     disks = [await _disk(host, name, _beside(path, config[f"{name}.filename"])) for name in names]
     is_hibernated = bool(config.get("checkpoint.vmstate"))
     is_uefi = config.get("firmware", "").lower() == "efi"
+    # UEFI has its order in its variables, which are not read.
+    settings.note_boot_order([name for name in all_names if is_uefi or name in tried], names[0])
     left_behind = [*others, *filter(_OTHER_DEVICES.fullmatch, devices)]
-    return SourceVm(
+    return DescribedVm(
         platform="esxi",
         name=values.printable(config.get("displayname") or posixpath.basename(path)[:-4]),
         identity=values.printable(config.get("uuid.bios", "")),
@@ -54,7 +62,12 @@ async def describe(host: SourceHost, path: str) -> SourceVm:
         is_running=is_hibernated or await _is_powered_on(host, path) or await _is_locked(host, disks[0]),
         disks=tuple(disks),
         nics=tuple(_nic(config, name) for name in interfaces),
-        remarks=tuple(values.common_remarks(has_snapshots=False, is_hibernated=is_hibernated, devices=left_behind)),
+        remarks=(
+            *values.common_remarks(has_snapshots=False, is_hibernated=is_hibernated, devices=left_behind),
+            *settings.remarks(),
+        ),
+        kept=settings.kept,
+        disk_names=tuple(all_names),
     )
 
 
@@ -135,5 +148,5 @@ async def _is_locked(host: SourceHost, disk: SourceDisk) -> bool:
 def _nic(config: dict[str, str], name: str) -> SourceNic:
     is_static = config.get(f"{name}.addresstype", "").lower() == "static"
     mac = ("" if is_static else config.get(f"{name}.generatedaddress")) or config.get(f"{name}.address", "")
-    network = config.get(f"{name}.dvs.portgroupid") or config.get(f"{name}.networkname") or name
+    network = next(filter(None, (config.get(f"{name}.{key}") for key in _NETWORK_KEYS)), name)
     return SourceNic(network=values.printable(network), mac=values.mac_address(mac))

@@ -6,11 +6,14 @@ import re
 from typing import Final
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
-from girginosvm.core.converter.source import SourceDisk, SourceNic, SourceVm
+from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.settings import DescribedVm
+from girginosvm.core.converter.source import SourceDisk, SourceNic
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import values
 from girginosvm.daemon.converter.disks import describe_disk
+from girginosvm.daemon.converter.libvirt_settings import read_settings
 from girginosvm.daemon.converter.source_host import SourceHost
 
 _VIRSH: Final = ("virsh", "--readonly", "--connect", "qemu:///system")
@@ -22,7 +25,7 @@ _OTHER_DEVICES: Final = {
 }
 
 
-async def describe(host: SourceHost, name: str) -> SourceVm:
+async def describe(host: SourceHost, name: str, choice: DiskChoice) -> DescribedVm:
     """Describe the domain with this name or UUID."""
     info = await _domain_info(host, name)
     domain = _parse(await host.text(*_VIRSH, "dumpxml", "--inactive", f"--domain={name}"))
@@ -32,6 +35,10 @@ async def describe(host: SourceHost, name: str) -> SourceVm:
     disks.sort(key=lambda disk: values.number("boot order", _attribute(disk, "boot", "order") or str(2**32)))
     interfaces = domain.findall("devices/interface")
     values.check_counts(disks, interfaces)
+    all_names, tried = list(map(_name, disks)), [_name(disk) for disk in disks if _has(disk, "boot")]
+    disks = [disks[position] for position in choice.positions(all_names)]
+    settings = read_settings(domain, {_name(disk): disk for disk in disks}, interfaces)
+    settings.note_boot_order(tried, _name(disks[0]))
     is_windows = "microsoft.com" in _attribute(domain, "metadata//{*}os", "id") or _has(domain, "features/hyperv")
     bus = _attribute(disks[0], "target", "bus")
     controller = _attribute(domain, "devices/controller[@type='scsi']", "model")
@@ -46,7 +53,7 @@ async def describe(host: SourceHost, name: str) -> SourceVm:
         remarks.append(values.renamed_disks_remark())
     if info.get("Autostart") == "enable":
         remarks.append(values.autostart_remark())
-    return SourceVm(
+    return DescribedVm(
         platform="libvirt",
         name=values.printable(domain.findtext("name", name)),
         identity=values.printable(domain.findtext("uuid", "")),
@@ -61,7 +68,9 @@ async def describe(host: SourceHost, name: str) -> SourceVm:
         is_running=is_hibernated or info.get("State") != "shut off",
         disks=tuple([await _disk(host, disk) for disk in disks]),
         nics=tuple(map(_nic, interfaces)),
-        remarks=tuple(remarks),
+        remarks=(*remarks, *settings.remarks()),
+        kept=settings.kept,
+        disk_names=tuple(all_names),
     )
 
 
@@ -114,8 +123,12 @@ def _has_secure_boot(domain: Element) -> bool:
     return bool(re.search(r"\.(ms|secboot)\.", _attribute(domain, "os/nvram", "template")))
 
 
+def _name(disk: Element) -> str:
+    return values.printable(_attribute(disk, "target", "dev"))
+
+
 async def _disk(host: SourceHost, disk: Element) -> SourceDisk:
-    name, kind = _attribute(disk, "target", "dev"), disk.get("type", "")
+    name, kind = _name(disk), disk.get("type", "")
     for feature in ("encryption", "slices"):
         if _has(disk, f".//{feature}"):
             raise values.unsupported_disk(name, feature)

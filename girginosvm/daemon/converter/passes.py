@@ -7,7 +7,8 @@ from typing import Final
 
 from girginosvm.backup.stores.bandwidth import BandwidthLimit
 from girginosvm.core.backup.jobs import ReportProgress
-from girginosvm.core.converter.remote_jobs import CopyRemote, RemoteSource
+from girginosvm.core.converter.remote_jobs import CopyRemote, DescribeRemote
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import CopyResult, SourceVm
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.parsing.units import MIB
@@ -27,10 +28,10 @@ _DESCRIBE: Final = {
 _WATCH_INTERVAL_S: Final = 10.0
 
 
-async def describe(source: RemoteSource) -> SourceVm:
+async def describe(job: DescribeRemote) -> DescribedVm:
     """Return what the source says about itself."""
-    async with connect(source) as host:
-        return await _DESCRIBE[source.address.platform](host, source.address.path)
+    async with connect(job.source) as host:
+        return await _DESCRIBE[job.source.address.platform](host, job.source.address.path, job.disks)
 
 
 async def copy(job: CopyRemote, progress: ReportProgress) -> CopyResult:
@@ -74,7 +75,7 @@ async def _copy_disks(host: SourceHost, job: CopyRemote, vm: SourceVm, progress:
 
 async def _check(host: SourceHost, job: CopyRemote) -> SourceVm:
     """Describe the source, which must still be the expected one. Its disks may have moved to other storage."""
-    vm = await _DESCRIBE[job.source.address.platform](host, job.source.address.path)
+    vm = await _DESCRIBE[job.source.address.platform](host, job.source.address.path, job.disks)
     if vm.identity != job.expected.identity:
         raise _changed(phrase("another VM or disk has taken the place of the source"))
     if (now := _layout(vm)) != (before := _layout(job.expected)):

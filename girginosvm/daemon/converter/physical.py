@@ -5,7 +5,9 @@ from __future__ import annotations
 import uuid
 from typing import Final
 
-from girginosvm.core.converter.source import SourceNic, SourceVm
+from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.settings import DescribedVm
+from girginosvm.core.converter.source import SourceNic
 from girginosvm.core.errors import Conflict
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.phrases import phrase
@@ -21,7 +23,7 @@ _MICROSOFT_RESERVED: Final = uuid.UUID("e3c9e316-0b5c-4db8-817d-f92df00215ae").b
 _MBR_EFI_SYSTEM, _MBR_NTFS = b"\xef", b"\x07"
 
 
-async def describe(host: SourceHost, devices: str) -> SourceVm:
+async def describe(host: SourceHost, devices: str, choice: DiskChoice) -> DescribedVm:
     """Describe the host with these disks. It counts as running while one of them can be written."""
     facts = dict(line.partition(" ")[::2] for line in (await host.shell(script("host_facts.sh"))).split("\n"))
     nics = [
@@ -29,8 +31,9 @@ async def describe(host: SourceHost, devices: str) -> SourceVm:
         for key, mac in facts.items()
         if key.startswith("interface:")
     ]
-    paths = list(dict.fromkeys(devices.split(",")))
-    values.check_counts(paths, nics)
+    all_paths = list(dict.fromkeys(devices.split(",")))
+    values.check_counts(all_paths, nics)
+    paths = [all_paths[position] for position in choice.positions(all_paths)]
     disks = [await describe_disk(host, path.removeprefix("/dev/"), path, "raw") for path in paths]
     tables = [await _partition_table(host, path) for path in paths]
     users = [await host.shell(script("device_users.sh"), path, await host.python()) for path in paths]
@@ -39,7 +42,7 @@ async def describe(host: SourceHost, devices: str) -> SourceVm:
     is_uefi = bool(types & {_EFI_SYSTEM, _MBR_EFI_SYSTEM}) and (_BIOS_BOOT not in types or "firmware" in facts)
     usable_bytes = values.number("MemTotal", facts.get("memory_kib", "0")) * 1024
     remark = phrase("in use: {devices}; boot a rescue system before you finish the import", devices=in_use)
-    return SourceVm(
+    return DescribedVm(
         platform="physical",
         name=values.printable(facts.get("name", "").partition(".")[0]),
         identity=",".join(map(_disk_id, tables)),  # sda and sdb can change places at a reboot
@@ -51,6 +54,7 @@ async def describe(host: SourceHost, devices: str) -> SourceVm:
         disks=tuple(disks),
         nics=tuple(nics),
         remarks=(remark,) if in_use else (),
+        disk_names=tuple(all_paths),
     )
 
 

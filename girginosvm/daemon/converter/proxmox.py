@@ -6,14 +6,18 @@ import contextlib
 import ipaddress
 import re
 from typing import Final
+from urllib.parse import unquote
 
-from girginosvm.core.converter.source import SourceDisk, SourceNic, SourceVm
+from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.settings import DescribedVm
+from girginosvm.core.converter.source import SourceDisk, SourceNic
 from girginosvm.core.errors import Conflict, NotFound, Problem
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import values
 from girginosvm.daemon.converter.disks import describe_disk
+from girginosvm.daemon.converter.proxmox_settings import is_on, read_settings
 from girginosvm.daemon.converter.source_host import SourceHost
 
 _BUSES: Final = ("ide", "scsi", "virtio", "sata")  # in the order in which Proxmox looks for a boot disk
@@ -27,7 +31,7 @@ _ACTIVATE: Final = _STORAGE_CALL.format("activate_volumes")
 _DEACTIVATE: Final = 'qm status "$2" | grep -q stopped && ' + _STORAGE_CALL.format("deactivate_volumes")
 
 
-async def describe(host: SourceHost, vmid: str) -> SourceVm:
+async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> DescribedVm:
     """Describe the VM with this ID. Its volumes stay active until the connection ends."""
     try:
         config, sections = _parse(await host.read_file(f"/etc/pve/qemu-server/{vmid}.conf"))
@@ -42,22 +46,29 @@ async def describe(host: SourceHost, vmid: str) -> SourceVm:
             hint=phrase("wait until that task has ended"),
         )
     drives = {key: _options(config[key], "file") for bus in _BUSES for key in _numbered(config, bus)}
-    names = _boot_order(config, [key for key, drive in drives.items() if _is_disk(drive)])
-    interfaces = _numbered(config, "net")
-    values.check_counts(names, interfaces)
+    present, interfaces = [key for key, drive in drives.items() if _is_disk(drive)], _numbered(config, "net")
+    values.check_counts(present, interfaces)
+    tried = _boot_order(config, present, interfaces)
+    first = next((name for name in tried if name in present), None)
+    present.sort(key=lambda name: name != first)
+    names = [present[position] for position in choice.positions(present)]
+    settings = read_settings(
+        config, {name: drives[name] for name in names}, {key: _options(config[key], "model") for key in interfaces}
+    )
+    settings.note_boot_order(tried, names[0])
     is_uefi = config.get("bios") == "ovmf"
     # Linux has the drivers of all virtio disks at hand. Windows loads only the one that it has booted from.
     is_linux_on_scsi = (
         config.get("ostype") == "l26" and names[0].startswith("scsi") and "virtio" in config.get("scsihw", "")
     )
-    return SourceVm(
+    return DescribedVm(
         platform="proxmox",
         name=values.printable(config.get("name", f"vm-{vmid}")),
         identity=values.printable(_options(config.get("smbios1", "")).get("uuid", "")),
         vcpu=_count(config, "vcpus") if "vcpus" in config else _count(config, "sockets") * _count(config, "cores"),
         memory_bytes=_count(_options(config.get("memory", "512"), "current"), "current") * MIB,
         firmware="uefi" if is_uefi else "bios",
-        has_secure_boot=is_uefi and _options(config.get("efidisk0", "")).get("pre-enrolled-keys") == "1",
+        has_secure_boot=is_uefi and is_on(_options(config.get("efidisk0", "")).get("pre-enrolled-keys")),
         has_tpm="tpmstate0" in config,
         os="windows" if config.get("ostype", "").startswith("w") else "linux",
         has_virtio_disk=names[0].startswith("virtio") or is_linux_on_scsi,
@@ -65,19 +76,28 @@ async def describe(host: SourceHost, vmid: str) -> SourceVm:
         disks=tuple([await _disk(host, vmid, name, drives[name]) for name in names]),
         is_running="vmstate" in config or await host.text("qm", "status", vmid) != "status: stopped",
         nics=tuple(_nic(config, key) for key in interfaces),
-        remarks=(*_remarks(config, sections, drives), *([values.renamed_disks_remark()] if is_linux_on_scsi else [])),
+        remarks=(
+            *_remarks(config, sections, drives),
+            *([values.renamed_disks_remark()] if is_linux_on_scsi else []),
+            *settings.remarks(),
+        ),
+        kept=settings.kept,
+        disk_names=tuple(present),
     )
 
 
 def _parse(data: bytes) -> tuple[dict[str, str], list[str]]:
-    """Return the present settings, and the names of the sections that follow them."""
+    """Return the present settings, and the names of the sections that follow them. Comments are the notes."""
     config: dict[str, str] = {}
-    sections = []
+    sections, notes = [], []
     for line in map(str.strip, data.decode("utf-8-sig", errors="replace").split("\n")):
         if line.startswith("["):
             sections.append(line.strip("[]").lower())
+        elif not sections and line.startswith("#"):
+            notes.append(line[1:])
         elif not sections and (setting := re.fullmatch(r"([a-z][\w-]*):(.+)", line)):
             config[setting[1]] = setting[2].strip()
+    config["description"] = unquote("\n".join((*notes, config.get("description", ""))))
     return config, sections
 
 
@@ -106,12 +126,11 @@ def _is_disk(drive: dict[str, str]) -> bool:
     return drive.get("media") != "cdrom" and drive.get("file") not in ("none", "cdrom") and not _is_cloud_init(drive)
 
 
-def _boot_order(config: dict[str, str], disks: list[str]) -> list[str]:
-    """Put the disk first from which the VM boots."""
+def _boot_order(config: dict[str, str], disks: list[str], interfaces: list[str]) -> list[str]:
+    """Return the disks that the firmware tries, after an interface that it tries first."""
     order = _options(config.get("boot", "")).get("order", config.get("bootdisk", "")).split(";")
-    known = set(disks)
-    first = next((name for name in order if name in known), None)
-    return sorted(disks, key=lambda name: name != first)
+    tried = [name for name in order if name in disks or name in interfaces]
+    return [name for name in tried if name in disks or name == tried[0]]
 
 
 async def _disk(host: SourceHost, vmid: str, name: str, drive: dict[str, str]) -> SourceDisk:
@@ -153,7 +172,7 @@ def _remarks(config: dict[str, str], sections: list[str], drives: dict[str, dict
         remarks.append(
             phrase("the cloud-init drive stays behind; disable cloud-init in the guest to keep its settings")
         )
-    if config.get("onboot") == "1":
+    if is_on(config.get("onboot")):
         remarks.append(values.autostart_remark())
     return remarks
 

@@ -13,7 +13,8 @@ from urllib.parse import unquote
 import msgspec
 from msgspec.structs import replace
 
-from girginosvm.core.converter.source import SourceDisk, SourceVm
+from girginosvm.core.converter.settings import DescribedVm
+from girginosvm.core.converter.source import SourceDisk
 from girginosvm.core.errors import Invalid, NotFound
 from girginosvm.core.system.disk_space import require_space
 from girginosvm.core.texts.phrases import phrase
@@ -33,8 +34,14 @@ _MAX_REMARKS: Final = 10
 class Contents(msgspec.Struct, frozen=True):
     """A VM, and for each of its disks the file, unless the disk is empty."""
 
-    vm: SourceVm
+    vm: DescribedVm
     disks: tuple[FileDisk | None, ...]
+
+    async def with_firmware_of_first_disk(self, scratch: Path) -> Contents:
+        """Change to UEFI if the first disk needs it. Programs write BIOS into an OVF also for such a disk."""
+        if self.vm.firmware == "bios" and (first := self.disks[0]) and await file_disk.needs_uefi(first, scratch):
+            return replace(self, vm=replace(self.vm, firmware="uefi"))
+        return self
 
 
 def _key(name: str) -> str:
@@ -75,10 +82,7 @@ class FileSet:
                 raise Invalid("import-source-invalid", phrase("the files describe several VMs; import each by itself"))
         if not contents.disks:
             raise self._uploads[0].refusal(phrase("it contains no disk"))
-        vm, first = contents.vm, contents.disks[0]
-        # BIOS is what programs write into an OVF by default, also for a disk that it cannot boot.
-        if vm.firmware == "bios" and first and await file_disk.needs_uefi(first, self._scratch):
-            vm = replace(vm, firmware="uefi")
+        vm = (await contents.with_firmware_of_first_disk(self._scratch)).vm
         used = self._used.union(self._ending(*_DESCRIPTIONS))
         left = [phrase("the file {name} is not imported", name=file.name) for file in self._files if file not in used]
         return replace(contents, vm=replace(vm, remarks=(*vm.remarks, *left[:_MAX_REMARKS])))
@@ -173,7 +177,7 @@ class FileSet:
                 found[file] = await self._disk(file)
         disks = tuple(found[file] for file in self._candidates if file in found)
         name = re.sub(r"(?i)(-flat)?\.\w+(\.(gz|xz|bz2))?$", "", self._uploads[0].name)
-        return Contents(SourceVm(platform="file", name=name, disks=tuple(map(_described, disks))), disks)
+        return Contents(DescribedVm(platform="file", name=name, disks=tuple(map(_described, disks))), disks)
 
     async def _from_ovf(self, ovf: SourceFile) -> Contents:
         answer = await ask(self._use(ovf), "ovf", next(self._new_paths))

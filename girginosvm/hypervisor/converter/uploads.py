@@ -6,11 +6,13 @@ import contextlib
 import hashlib
 import re
 import shutil
+import tempfile
 from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
 
+from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.errors import NotFound
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
@@ -18,8 +20,20 @@ from girginosvm.hypervisor.converter.file_set import Contents, FileSet
 from girginosvm.hypervisor.converter.source_file import SourceFile
 
 
-async def examine(directory: Path) -> Contents:
-    """Return the VM in a directory. Files that have not changed are not read again."""
+async def examine(directory: Path, choice: DiskChoice) -> Contents:
+    """Return the VM in a directory, with the chosen disks. Files that have not changed are not read again."""
+    whole = await _examine_all(directory)
+    names = tuple(disk.name for disk in whole.vm.disks)
+    positions = choice.positions(names)
+    vm = replace(whole.vm, disks=tuple(whole.vm.disks[position] for position in positions), disk_names=names)
+    chosen = Contents(vm, tuple(whole.disks[position] for position in positions))
+    if positions[0] == 0:
+        return chosen
+    with tempfile.TemporaryDirectory(dir=directory / "unpacked") as scratch:
+        return await chosen.with_firmware_of_first_disk(Path(scratch))
+
+
+async def _examine_all(directory: Path) -> Contents:
     files = _list_uploads(directory)
     identity, scratch = _identity(files), directory / "unpacked"
     record = scratch / "contents.json"

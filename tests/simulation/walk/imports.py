@@ -3,8 +3,10 @@
 import asyncio
 import contextlib
 
+from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.remote_jobs import CopyRemote, DescribeRemote
-from girginosvm.core.converter.source import CopyResult, SourceDisk, SourceNic, SourceVm
+from girginosvm.core.converter.settings import DescribedVm, KeptSettings
+from girginosvm.core.converter.source import CopyResult, SourceDisk, SourceNic
 from girginosvm.core.errors import Conflict, HostError, Unavailable
 from girginosvm.features.transfer.vm_import.commands import FinishImport, ResumeImport, StartImport
 from girginosvm.features.transfer.vm_import.handlers import HANDLERS
@@ -14,6 +16,7 @@ from tests.simulation.walk.choices import NoChoice
 PASSWORD = "planted password of the source"
 SOURCE = {"source": "proxmox://pve1.invalid/100", "password": PASSWORD, "host_key": "SHA256:" + "a" * 43}
 _MAX_VMS = 7
+_DISKS = ("scsi0", "scsi1")
 
 
 class SourceHost:
@@ -21,23 +24,37 @@ class SourceHost:
 
     def __init__(self):
         self.markers, self.is_running, self.fault = ["source/0", "source/1"], False, ""
+        self.kept = KeptSettings()
+
+    def chosen_markers(self, fields):
+        choice = DiskChoice(order=fields.get("disk_order", ()), skipped=fields.get("skipped_disks", ()))
+        return [self.markers[position] for position in choice.positions(_DISKS)]
 
     def serve(self, workers):
         workers.answers |= {DescribeRemote: self._describe, CopyRemote: self._copy}
         return workers
 
     async def _describe(self, job, progress):
-        disks = tuple(SourceDisk(name=f"scsi{n}", path=f"/{n}", format="raw", size_bytes=2**30) for n in range(2))
+        positions = job.disks.positions(_DISKS)
+        disks = tuple(SourceDisk(name=_DISKS[n], path=f"/{n}", format="raw", size_bytes=2**30) for n in positions)
         nics = (SourceNic(network="vmbr0"),)
-        return SourceVm(platform="proxmox", name="old", is_running=self.is_running, disks=disks, nics=nics)
+        return DescribedVm(
+            platform="proxmox",
+            name="old",
+            is_running=self.is_running,
+            disks=disks,
+            nics=nics,
+            kept=self.kept,
+            disk_names=_DISKS,
+        )
 
     async def _copy(self, job, progress):
         if job.source.password != PASSWORD:
             raise Conflict("ssh-denied", "the host refused the password")
         if job.is_last and self.is_running:
             raise Conflict("import-source-running", "the source runs")
-        for target, marker in zip(job.targets, self.markers, strict=True):
-            _write(target.path, marker)
+        for target, position in zip(job.targets, job.disks.positions(_DISKS), strict=True):
+            _write(target.path, self.markers[position])
         await asyncio.sleep(4)
         if self.fault:
             raise HostError(self.fault, "the source has a fault")

@@ -147,7 +147,7 @@ class Run:
             self.markers.note(name, fields | {"later": later}, vm, request, clone=result.get("vm"))
             self.guest_states.note(name, fields, vm, clone=result.get("vm"))
         if name == "StartImport":
-            self.markers.note_import(result["vm"], self.world.source_host.markers)
+            self.markers.note_import(result["vm"], self.world.source_host.chosen_markers(fields))
         if name == "RestoreBackup":
             original = self.cluster.query("ShowVmBackup", backup=fields["backup"]).copy_of or fields["backup"]
             saved, vm = self.world.archive.saved(original)[-1], self.find_vm(result["vm"])

@@ -5,7 +5,9 @@ from unittest import mock
 
 import pytest
 
+from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.errors import HostError
+from girginosvm.core.host.host_types import Limits
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from tests.simulation.walk.imports import IMPORT_COMMANDS, PASSWORD, SOURCE
 from tests.simulation.walk.sequences import step
@@ -58,6 +60,24 @@ async def test_vm_is_of_no_use_before_finish_and_an_ordinary_one_afterwards(run)
     await back_up(run, "db")
     for command in ("StartVm", "MigrateVm", "PrepareVm"):
         await step(run, command, vm="db")
+
+
+@with_destination
+async def test_chosen_disks_and_kept_settings_survive_a_restart(run):
+    source = run.world.source_host
+    source.kept = KeptSettings(tags=("prod",), notes="Şube", delete_protection=True, limits=Limits(disk_iops=500))
+    source.is_running = True
+    assert await run.do("StartImport", name="db", skipped_disks=["scsi7"], **SOURCE) == "body-invalid"
+    await reach(run, "waiting", "StartImport", node="h2", skipped_disks=["scsi0"], **SOURCE)
+    assert not run.find_vm("db").delete_protection
+    await run.do("crash_agent", node="h2")
+    source.is_running = False
+    await step(run, "FinishImport", name="db")
+    vm = run.find_vm("db")
+    assert (len(vm.disks), list(vm.tags), vm.notes, vm.delete_protection) == (1, ["prod"], "Şube", True)
+    assert vm.limits.disk_iops == 500
+    said = " ".join(remark.says for remark in run.cluster.list("ListImports")[0].remarks)
+    assert ("left out: scsi0;" in said, "SMBIOS UUID" in said) == (True, True)
 
 
 @with_destination

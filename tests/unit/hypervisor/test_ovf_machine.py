@@ -47,6 +47,7 @@ def test_own_export(system: str, tpm: bool) -> None:
         vm, disks = parse_machine(tar.extractfile("db.ovf").read())
     assert (vm.name, vm.vcpu, vm.memory_bytes, vm.os, vm.nics[0].network) == ("db", 3, GIB, system, "lan")
     assert (vm.has_secure_boot, vm.has_tpm) == (True, tpm)
+    assert vm.remarks == ()
     assert [disk.name for disk in disks] == [f"db-disk{number}.vmdk" for number in range(16)]
 
 
@@ -71,6 +72,38 @@ def test_disks_are_ordered_by_controller_and_place_without_cds() -> None:
         items += item(kind, Parent=parent, AddressOnParent=place, HostResource=f"ovf:/disk/vmdisk{number}")
     _, disks = parse_machine(envelope(("loose", "c", "b", "a", "cd"), items))
     assert [disk.name for disk in disks] == ["a", "b", "c", "loose"]
+
+
+def test_settings_are_kept_or_named() -> None:
+    system = item(10, AutomaticAllocation="true") + item(10, AutomaticAllocation="false") + item(21, ElementName="COM1")
+    system += '<Config key="nestedHVEnabled" value="true"/><Config key="flags.vbsEnabled" value="false"/>'
+    system += "<AnnotationSection><Annotation>Shop</Annotation></AnnotationSection><BootOrderSection/>"
+    vm, _ = parse_machine(envelope((), system + '<ProductSection><Property key="pin" value="1"/></ProductSection>'))
+    assert vm.kept.notes == "Shop"
+    assert [remark.text for remark in vm.remarks] == [
+        "the device COM1 is not imported",
+        "interface 1 is disconnected on the source, and will be connected here",
+        "these settings are not taken over: bootordersection, nestedHVEnabled, Property pin",
+    ]
+
+
+@pytest.mark.parametrize(("value", "mib"), [("", 3), ('<Value configuration="s m" value="5"/>', 5)])
+@pytest.mark.parametrize("reference", [b"size", b"app.size"])
+def test_size_of_a_disk_is_the_default_of_its_property(reference: bytes, value: str, mib: int) -> None:
+    product = f'<ProductSection class="app"><Property key="size" value="3">{value}</Property></ProductSection>'
+    text = envelope(("",), product, '<Configuration id="m"/>').replace(b'capacity="2"', b'capacity="${%b}"' % reference)
+    assert parse_machine(text)[1][0].capacity_bytes == mib * MIB
+
+
+def test_windows_is_recognized_in_the_sections_of_ovf_0_9() -> None:
+    system = b'<Section xsi:type="ovf:OperatingSystemSection_Type" ovf:id="67"/>'
+    assert parse_machine(b"<Envelope><Content>%b</Content></Envelope>" % system)[0].os == "windows"
+
+
+def test_nvdimm_is_no_disk() -> None:
+    memory = item(20, ResourceSubType="vmware.nvdimm.device", ElementName="NVDIMM 1", HostResource="ovf:/disk/vmdisk0")
+    vm, disks = parse_machine(envelope(("memory", "system"), memory))
+    assert ([disk.name for disk in disks], vm.remarks[0].text) == (["system"], "the device NVDIMM 1 is not imported")
 
 
 REFUSED = {

@@ -1,4 +1,4 @@
-// The form for what an imported VM becomes: its name and size, and the network and addresses of each interface.
+// The form for what an imported VM becomes: its name and size, its disks, and the network and addresses of each interface.
 import { form } from "../../components/forms/form.js";
 import { number, t } from "../../i18n.js";
 import { rowsOf } from "../../store.js";
@@ -34,10 +34,26 @@ function interfaceFields(interfaces) {
   });
 }
 
+function diskFields(disks) {
+  const places = disks.map(({ number: n }) => [String(n), t(n ? "import.disk" : "import.boot-disk", { n })]);
+  const choices = [["", t("import.same-place")], ...places, ["none", t("import.left-out")]];
+  const field = (disk) => inGroup(t("import.source-disk", { name: disk.name }), "import-place", "import-place", { choices });
+  return disks.length > 1 ? disks.map((disk) => [`disk${disk.number}`, field(disk)]) : [];
+}
+
+/** The fields of the request for the places that `placeOf` gives. Disks without one fill the gaps in their order. */
+function diskLists(disks, placeOf) {
+  const skipped = disks.filter((disk) => placeOf(disk) === "none");
+  const moved = disks.filter((disk) => placeOf(disk) && !skipped.includes(disk));
+  const order = disks.filter((disk) => moved.length && !placeOf(disk));
+  for (const disk of moved.sort((one, other) => placeOf(one) - placeOf(other))) order.splice(placeOf(disk), 0, disk);
+  return { disk_order: order.map((disk) => disk.name), skipped_disks: skipped.map((disk) => disk.name) };
+}
+
 /** The form for the first `preview` of a source. Returns {element, values(), showErrors(list)}. */
 export function importChoices(schema, preview, onChange) {
-  const { interfaces } = preview;
-  const ofInterfaces = Object.fromEntries(interfaceFields(interfaces));
+  const { disks, interfaces } = preview;
+  const ofDevices = Object.fromEntries([...diskFields(disks), ...interfaceFields(interfaces)]);
   const isUpload = ["file", "ovf"].includes(preview.platform);
   const overrides = {
     name: inGroup("what"),
@@ -45,7 +61,7 @@ export function importChoices(schema, preview, onChange) {
     os: inGroup("what", "import-os"),
     vcpu: inGroup("size", "vcpu", "import-same"),
     memory_mb: inGroup("size", "memory_mb", "import-same"),
-    ...ofInterfaces,
+    ...ofDevices,
     node: inGroup("place"),
     pool: inGroup("place"),
     disk_gb: inGroup("place", "disk_gb", "import-disk"),
@@ -81,9 +97,10 @@ export function importChoices(schema, preview, onChange) {
         (all[`${field}${nic.number}`]?.match(/[^\s,]+/g) ?? []).map((value) => `${keyOf(nic)}=${value}`),
       );
     const networks = pairs("network", (nic) => nic.source_network);
-    const lists = Object.entries({ networks, addresses: pairs("address"), macs: pairs("mac") });
+    const ofDisks = diskLists(disks, (disk) => all[`disk${disk.number}`]);
+    const lists = Object.entries({ networks, addresses: pairs("address"), macs: pairs("mac"), ...ofDisks });
     return Object.fromEntries([
-      ...Object.entries(all).filter(([name]) => !(name in ofInterfaces)),
+      ...Object.entries(all).filter(([name]) => !(name in ofDevices)),
       ...lists.filter(([, list]) => list.length),
     ]);
   }

@@ -3,7 +3,7 @@ import { fact } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { dotted } from "../../components/lists/entry_lines.js";
 import { statusNote } from "../../components/status_note.js";
-import { bytes, errorText, t } from "../../i18n.js";
+import { bytes, errorText, number, t } from "../../i18n.js";
 import { remarkLines } from "./import_frame.js";
 
 const diskFact = (disk) => fact(t("import.disk", { n: disk.number }), bytes(disk.size_bytes), disk.name);
@@ -12,6 +12,16 @@ function interfaceFact(nic, isRefused) {
   const network = nic.network || t(isRefused ? "import.undecided" : "import.left-out");
   const way = nic.source_network ? `${nic.source_network} → ${network}` : network;
   return fact(t("import.interface", { n: nic.number }), dotted(way, nic.mac, ...nic.addresses));
+}
+
+function keptFact({ tags, notes, delete_protection: isLocked, limits }) {
+  const parts = [
+    tags.length > 0 && `${t("field.tags")}: ${tags.join(", ")}`,
+    notes && t("field.notes"),
+    isLocked && t("field.delete_protection"),
+    ...Object.entries(limits).map(([name, value]) => value > 0 && `${t(`field.${name}`)}: ${number(value)}`),
+  ];
+  return parts.some(Boolean) ? fact(t("import.kept"), dotted(...parts)) : null;
 }
 
 /** The elements for an answer of /v1/import-previews. */
@@ -30,6 +40,7 @@ export function previewParts(preview) {
       fact(t("import.devices"), preview.installs_drivers ? t("import.drivers", { devices }) : devices),
       preview.disks.map(diskFact),
       preview.interfaces.map((nic) => interfaceFact(nic, refused)),
+      keptFact(preview.kept),
       fact(t("field.node"), preview.node),
     ),
     refused && statusNote("fault", t("import.refused"), errorText(refused)),

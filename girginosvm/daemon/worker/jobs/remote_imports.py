@@ -10,15 +10,16 @@ from typing import Any, TypeVar
 
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.converter.remote_jobs import CopyRemote, DescribeRemote
-from girginosvm.core.converter.source import CopyResult, SourceVm
+from girginosvm.core.converter.settings import DescribedVm
+from girginosvm.core.converter.source import CopyResult
 from girginosvm.daemon.converter import passes
 
 T = TypeVar("T")
 
 
-def describe_remote(job: DescribeRemote, progress: ReportProgress) -> SourceVm:
+def describe_remote(job: DescribeRemote, progress: ReportProgress) -> DescribedVm:
     """Read the configuration of a source."""
-    return _run(passes.describe(job.source))
+    return _run(passes.describe(job))
 
 
 def copy_remote(job: CopyRemote, progress: ReportProgress) -> CopyResult:

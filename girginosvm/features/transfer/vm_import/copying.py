@@ -122,7 +122,14 @@ class _Import:
         source = await downloads.fetch_credentials(self._node, self._work.vm.id, task.origin)
         await self._work.show(message("step.import-copying"))
         async with self._open(self._work.vm.disks) as targets:
-            job = CopyRemote(source, task.source, targets, is_last=task.is_last, bandwidth_mib_s=task.bandwidth_mib_s)
+            job = CopyRemote(
+                source,
+                task.source,
+                targets,
+                is_last=task.is_last,
+                bandwidth_mib_s=task.bandwidth_mib_s,
+                disks=task.disk_choice,
+            )
             result = await self._node.workers.run(job, operation=task.operation)
         return replace(report, copied_bytes=result.copied_bytes, done_disks=len(targets) if task.is_last else 0)
 
@@ -133,13 +140,13 @@ class _Import:
             await self._work.show(message("step.import-fetching"))
             await downloads.fetch_files(self._node, self._work.vm.id, task.origin)
             async with self._node.workers.unpacking_slot:
-                self._fetched = await self._node.workers.run(DescribeFiles(directory=directory))
+                self._fetched = await self._node.workers.run(DescribeFiles(directory, task.disk_choice))
         await self._work.show(message("step.import-copying"))
         *done, disk = self._work.vm.disks[: task.done_disks + 1]
         await self._node.host.volumes.remove(disk.path)
         async with self._open([disk]) as opened:
             targets = (*(TargetDisk(each.path, each.format) for each in done), *opened)
-            job = CopyFiles(directory, self._fetched or task.source, targets, done=len(done))
+            job = CopyFiles(directory, self._fetched or task.source, targets, done=len(done), disks=task.disk_choice)
             result = await self._node.workers.run(job, operation=task.operation)
         return replace(report, copied_bytes=task.copied_bytes + result.copied_bytes, done_disks=len(targets))
 

@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from girginosvm.core.action import Request
+from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import MESSAGES
 
@@ -133,6 +134,20 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
         ),
     ] = ()
     bandwidth_mib_s: Bandwidth = 0
+    disk_order: Annotated[
+        tuple[_Entry, ...],
+        field(
+            "Disks that come first, by their names in the preview. The VM boots from the first.", max_length=64, since=2
+        ),
+    ] = ()
+    skipped_disks: Annotated[
+        tuple[_Entry, ...],
+        field("Disk that is not imported, by its name in the preview.", flag="skip-disk", max_length=64, since=2),
+    ] = ()
+
+    def disk_choice(self) -> DiskChoice:
+        """Return what the request says about the disks of the source."""
+        return DiskChoice(order=self.disk_order, skipped=self.skipped_disks)
 
     def choices(self) -> ImportChoices:
         """Return what the request says about the new VM."""

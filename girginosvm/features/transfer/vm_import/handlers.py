@@ -7,15 +7,17 @@ from collections.abc import AsyncIterator
 from typing import Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from girginosvm.core import access
 from girginosvm.core.access import Actor
 from girginosvm.core.converter.addresses import parse_source
 from girginosvm.core.converter.file_jobs import DescribeFiles
 from girginosvm.core.converter.remote_jobs import DescribeRemote, RemoteSource
-from girginosvm.core.converter.source import SourceVm
+from girginosvm.core.converter.settings import DescribedVm, KeptSettings
 from girginosvm.core.downloads import Attachment
 from girginosvm.core.errors import Forbidden, Invalid, Unavailable, field_error
+from girginosvm.core.feature_levels import newest_version
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.transfer.vm_import import commands, local_files, requests
@@ -33,7 +35,7 @@ _CONNECT: Final = "import.connect"
 
 async def _preview(context: NodeContext, request: requests.PreviewImport, actor: Actor) -> ImportPreview:
     source, origin, _ = await _describe(context, request, actor)
-    return await context.read(lambda reader: preview_import(reader, source, request.choices(), origin))
+    return await context.read(lambda reader: preview_import(reader, source, request.choices(), origin, source.kept))
 
 
 async def _start(context: NodeContext, command: commands.StartImport, actor: Actor) -> CreateImport:
@@ -41,19 +43,44 @@ async def _start(context: NodeContext, command: commands.StartImport, actor: Act
     if remote is not None:
         import_credentials(context).keep(origin.ticket, remote)
     return CreateImport(
-        choices=command.choices(), origin=origin, source=source, bandwidth_mib_s=command.bandwidth_mib_s
+        choices=command.choices(),
+        origin=origin,
+        source=source.for_log(),
+        bandwidth_mib_s=command.bandwidth_mib_s,
+        disks=command.disk_choice(),
+        kept=source.kept,
     )
 
 
 async def _describe(
     context: NodeContext, request: ImportFields, actor: Actor
-) -> tuple[SourceVm, ImportOrigin, RemoteSource | None]:
+) -> tuple[DescribedVm, ImportOrigin, RemoteSource | None]:
+    """Read the source, and add the remarks that hold for each kind of source."""
+    source, origin, remote = await _read_source(context, request, actor)
+    choice, kept = request.disk_choice(), source.kept
+    choice.check(source.disk_names)
+    remarks = [*source.remarks, *choice.remarks(source.disk_names)]
+    remarks.append(
+        phrase("the VM gets a new SMBIOS UUID, and its disks new serial numbers; licences may depend on them")
+    )
+    version = await context.read(lambda reader: newest_version(CreateImport.action.levels, reader.level))
+    if kept != KeptSettings() and version == 1:
+        kept = KeptSettings()
+        remarks.append(
+            phrase("tags, notes, limits and the deletion lock are not taken over until all nodes are updated")
+        )
+    return replace(source, remarks=tuple(remarks), kept=kept), origin, remote
+
+
+async def _read_source(
+    context: NodeContext, request: ImportFields, actor: Actor
+) -> tuple[DescribedVm, ImportOrigin, RemoteSource | None]:
     if bool(request.source) == bool(request.upload):
         detail = phrase("name either a source or an upload")
         raise Invalid("body-invalid", detail, errors=(field_error("/source", detail),))
     if request.upload:
         files = local_files.open_upload(context, request.upload)
-        job = DescribeFiles(directory=str(local_files.directory_of(context, request.upload)))
+        job = DescribeFiles(str(local_files.directory_of(context, request.upload)), request.disk_choice())
         async with context.workers.unpacking_slot:
             source = await context.workers.run(job)
         return source, ImportOrigin(holder=context.node, ticket=request.upload, files=files), None
@@ -61,7 +88,7 @@ async def _describe(
     origin, remote = _sign_in(context, request, request.source, request.host_key)
     context.log.info("import.source", source=origin.url, by=actor.name)
     async with context.workers.listing_slots:
-        return await context.workers.run(DescribeRemote(source=remote)), origin, remote
+        return await context.workers.run(DescribeRemote(remote, request.disk_choice())), origin, remote
 
 
 def _sign_in(context: NodeContext, request: SignInFields, url: str, host_key: str) -> tuple[ImportOrigin, RemoteSource]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import msgspec
 from msgspec.structs import replace
 
+from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.pool_paths import disk_path
@@ -27,10 +29,11 @@ from girginosvm.features.transfer.vm_import.plan import Hardware, choose_node, d
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.desired_state import tap_name
-from girginosvm.features.vm.vm.options import store_options
+from girginosvm.features.vm.vm.options import get_options, store_options
 from girginosvm.features.vm.vm.records import Disk, Nic, Vm
 from girginosvm.features.vm.vm.service import get_vm, save_placement
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def create_vm(
@@ -75,6 +78,13 @@ def create_vm(
     if guarded := [nic.network for nic in nics if nic.network.firewall != "open"]:
         firewalls.apply_preset_to_new_vm(tx, vm, "auto", guarded[0].id)
     return get_vm(tx, vm), [remark for nic in nics for remark in nic.remarks()]
+
+
+@since(version=2)
+def keep_settings(tx: Tx, vm: str, kept: KeptSettings) -> None:
+    """Give a new VM the tags, notes and limits of its source."""
+    rows.update_vm(tx, vm, tags=msgspec.json.encode(kept.tags).decode(), notes=kept.notes)
+    store_options(tx, vm, replace(get_options(tx, vm), limits=kept.limits))
 
 
 def _insert_disk(tx: Tx, vm: str, number: int, pool: str, size_bytes: int) -> None:

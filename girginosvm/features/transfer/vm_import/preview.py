@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import ErrorInfo, Problem
 from girginosvm.features.backup.vm_restore.request import as_remarks
@@ -19,7 +20,9 @@ from girginosvm.features.vm.vm.rows import check_name_free
 from girginosvm.state.reader import Reader
 
 
-def preview_import(reader: Reader, source: SourceVm, choices: ImportChoices, origin: ImportOrigin) -> ImportPreview:
+def preview_import(
+    reader: Reader, source: SourceVm, choices: ImportChoices, origin: ImportOrigin, kept: KeptSettings | None = None
+) -> ImportPreview:
     """A preview that is refused still describes the source, so that the user can choose better."""
     hardware = plan_hardware(source, choices)
     nics: list[NewInterface] = []
@@ -59,6 +62,7 @@ def preview_import(reader: Reader, source: SourceVm, choices: ImportChoices, ori
         disks=[PlannedDisk(n, disk.name, disk.format, hardware.disk_sizes[n]) for n, disk in enumerate(source.disks)],
         interfaces=_interfaces(source, nics),
         remarks=as_remarks((*hardware.remarks, *(remark for nic in nics for remark in nic.remarks()))),
+        kept=kept or KeptSettings(),
         refused=refused,
     )
 

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from girginosvm.core.action import Command, action
+from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.file_jobs import DriverResult
+from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.fields import field
@@ -17,7 +20,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.operation.requesters import attribute_events
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.transfer.vm_import.fields import Bandwidth, ImportChoices
-from girginosvm.features.transfer.vm_import.new_vm import create_vm
+from girginosvm.features.transfer.vm_import.new_vm import create_vm, keep_settings
 from girginosvm.features.transfer.vm_import.plan import plan_hardware
 from girginosvm.features.transfer.vm_import.task import ImportOrigin, ImportTask, get_task
 from girginosvm.features.vm.vm import tasks
@@ -35,7 +38,7 @@ _VmId = Annotated[str, field("ID of the VM.", max_length=64)]
     audit="import a VM from {origin}",
     response=OperationStarted,
     status=202,
-    levels=(3,),
+    levels=(3, 4),
 )
 class CreateImport(Command, frozen=True, kw_only=True):
     """`vm import` enters the log as this command. Quotas apply to it."""
@@ -44,10 +47,16 @@ class CreateImport(Command, frozen=True, kw_only=True):
     origin: Annotated[ImportOrigin, field("Where the data is.")]
     source: Annotated[SourceVm, field("What the source says about itself.")]
     bandwidth_mib_s: Bandwidth = 0
+    disks: Annotated[DiskChoice, field("Which disks of the source are taken.", since=2)] = DiskChoice()
+    kept: Annotated[KeptSettings, field("The settings that the VM takes from the source.", since=2)] = KeptSettings()
+
+    def needs_version(self) -> int:
+        return 2 if self.disks else 1
 
     def apply(self, tx: Tx) -> OperationStarted:
         hardware = plan_hardware(self.source, self.choices)
         vm, remarks = create_vm(tx, self.source, self.choices, hardware, self.origin)
+        keep_settings(tx, vm.id, self.kept)
         task = ImportTask(
             origin=self.origin,
             source=self.source,
@@ -56,6 +65,8 @@ class CreateImport(Command, frozen=True, kw_only=True):
             installs_drivers=hardware.installs_drivers,
             chooses_nic_model=self.choices.nic_model == "auto",
             remarks=(*hardware.remarks, *remarks),
+            disks=self.disks or UNSET,
+            delete_protection=self.kept.delete_protection or UNSET,
         )
         tx.event("vm.import-asked", "vm", vm.id, event_text("vm.import-asked", name=vm.name, source=str(self.origin)))
         return tasks.start_task(tx, vm, task)

@@ -6,6 +6,7 @@ from typing import Literal
 
 import msgspec
 
+from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import Platform
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.features.backup.vm_restore.request import Remark
@@ -87,4 +88,5 @@ class ImportPreview(msgspec.Struct, frozen=True, kw_only=True):
     disks: list[PlannedDisk]
     interfaces: list[PlannedInterface]
     remarks: list[Remark]
+    kept: KeptSettings
     refused: ErrorInfo | None

@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import Conflict, ErrorInfo
 from girginosvm.core.texts.messages import Message, event_text
@@ -63,6 +64,14 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
     copied_bytes: int = 0
     has_pass: bool = False  # whether the disks have been copied once
     problem: ErrorInfo | None = None
+    # These are not stored while they are unset, so that log entries of feature level 3 give the same rows.
+    disks: DiskChoice | msgspec.UnsetType = msgspec.UNSET
+    delete_protection: bool | msgspec.UnsetType = msgspec.UNSET  # begins with the end: a failure deletes the VM
+
+    @property
+    def disk_choice(self) -> DiskChoice:
+        """Which disks of the source are copied."""
+        return DiskChoice() if self.disks is msgspec.UNSET else self.disks
 
     @property
     def is_copied(self) -> bool:
@@ -79,6 +88,8 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         _record_end(tx, vm, replace(self, state="done", problem=None))
+        if self.delete_protection is True:
+            rows.set_delete_protection(tx, vm.id, is_on=True)
         tx.event("vm.import-done", "vm", vm.id, event_text("vm.import-done", name=vm.name, source=str(self.origin)))
         return True
 

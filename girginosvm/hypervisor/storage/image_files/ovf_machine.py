@@ -6,10 +6,12 @@ import re
 from typing import Final
 from xml.etree.ElementTree import Element, TreeBuilder
 
-from girginosvm.core.converter.source import SourceNic, SourceVm
+from girginosvm.core.converter.settings import DescribedVm
+from girginosvm.core.converter.source import SourceNic
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.storage.image_files import ovf
 from girginosvm.hypervisor.storage.image_files.ovf import OvfDisk, local_name, number
+from girginosvm.hypervisor.storage.image_files.ovf_settings import is_left_behind, read_settings
 from girginosvm.hypervisor.storage.qcow2 import MAX_VIRTUAL, unsafe_image_error
 
 # Values of ResourceType and of OSType in the CIM schema.
@@ -22,7 +24,7 @@ _TRUE: Final = ("true", "1")
 _SECURE_BOOT_KEYS: Final = ("bootoptions.efisecurebootenabled", "uefi.secureboot.enabled")
 
 
-def parse_machine(data: bytes) -> tuple[SourceVm, tuple[OvfDisk, ...]]:
+def parse_machine(data: bytes) -> tuple[DescribedVm, tuple[OvfDisk, ...]]:
     """Return the VM, and apart from it its disks in their order. An empty disk has no name.
 
     Raises Invalid ``image-unsafe``."""
@@ -34,24 +36,29 @@ def parse_machine(data: bytes) -> tuple[SourceVm, tuple[OvfDisk, ...]]:
     items = _items(root, system)
     if max(len(items), len(list(root.iter("disk")))) > _MAX_DEVICES:
         raise unsafe_image_error(f"the OVF has more than {_MAX_DEVICES} devices")
-    settings = {each.get("key", "").lower(): each.get("value", "").lower() for each in system.iter()}
+    keys = {each.get("key", "").lower(): each.get("value", "").lower() for each in system.iter()}
     is_uefi = ovf.parse_ovf(data).firmware == "uefi"
-    vm = SourceVm(
+    adapters = [each for each in system.findall("machine/hardware/network/adapter") if each.get("enabled") in _TRUE]
+    adapters, cards = adapters[:_MAX_DEVICES], [each for each in items if _kind(each) == _ETHERNET]
+    links = [each.get("cable", "") for each in adapters] or [_text(each, "automaticallocation") for each in cards]
+    settings = read_settings(system, [link.lower() not in ("false", "0") for link in links])
+    lost = [_printable(_text(each, "elementname") or _text(each, "caption")) for each in filter(is_left_behind, items)]
+    vm = DescribedVm(
         platform="ovf",
         name=_printable(_text(system, "name") or system.get("id", "")),
         vcpu=next((number(_text(each, "virtualquantity")) for each in items if _kind(each) == _PROCESSOR), 0),
         memory_bytes=next((_memory_bytes(each) for each in items if _kind(each) == _MEMORY), 0),
         firmware="uefi" if is_uefi else "bios",
-        has_secure_boot=is_uefi and any(settings.get(key) in _TRUE for key in _SECURE_BOOT_KEYS),
+        has_secure_boot=is_uefi and any(keys.get(key) in _TRUE for key in _SECURE_BOOT_KEYS),
         has_tpm=_has_tpm(system, items),
         os="windows" if _is_windows(system) else "linux",
         disks=(),
-        nics=_virtualbox_nics(system) or tuple(_nic(each) for each in items if _kind(each) == _ETHERNET),
-        remarks=tuple(
-            phrase("the device {name} is not imported", name=_printable(_text(each, "elementname")))
-            for each in items
-            if "passthrough" in _text(each, "resourcesubtype") and _kind(each) not in _REMOVABLE_DRIVES
+        nics=_virtualbox_nics(adapters) or tuple(map(_nic, cards)),
+        remarks=(
+            *(phrase("the device {name} is not imported", name=name or "?") for name in lost),
+            *settings.remarks(),
         ),
+        kept=settings.kept,
     )
     return vm, _disks(root, items)
 
@@ -68,7 +75,10 @@ def _parse(data: bytes) -> Element:
         raise unsafe_image_error(
             f"the OVF cannot be read ({str(error)[:200]}); export it again, or import only its disks"
         ) from error
-    return tree.close()
+    root = tree.close()
+    for section in list(root.iter("section")):  # OVF 0.9 has their kinds in an attribute
+        section.tag = local_name(section.get("type", "section")).removesuffix("_type")
+    return root
 
 
 def _text(parent: Element, path: str) -> str:
@@ -83,10 +93,14 @@ def _kind(item: Element) -> int:
     return number(_text(item, "resourcetype"))
 
 
+def _default_size(root: Element) -> str | None:
+    sizes = sorted(root.findall(".//configuration[@id]"), key=lambda each: each.get("default") not in _TRUE)
+    return sizes[0].get("id") if sizes else None
+
+
 def _items(root: Element, system: Element) -> list[Element]:
     """An appliance may offer hardware for several hypervisors, and several sizes. This takes the default ones."""
-    sizes = sorted(root.findall(".//configuration[@id]"), key=lambda each: each.get("default") not in _TRUE)
-    size = sizes[0].get("id") if sizes else None
+    size = _default_size(root)
     return [
         each
         for each in next(system.iter("virtualhardwaresection"), system).iter()
@@ -122,15 +136,14 @@ def _nic(item: Element) -> SourceNic:
     return SourceNic(network=_printable(_text(item, "connection")) or "none", mac=mac)
 
 
-def _virtualbox_nics(system: Element) -> tuple[SourceNic, ...]:
+def _virtualbox_nics(adapters: list[Element]) -> tuple[SourceNic, ...]:
     """Only VirtualBox's own section has MAC addresses, and tells two networks of one kind from each other."""
-    adapters = [each for each in system.findall("machine/hardware/network/adapter") if each.get("enabled") in _TRUE]
     return tuple(
         SourceNic(
             network=next((_printable(to.get("name", "NAT")) for to in adapter if to.tag != "disabledmodes"), "none"),
             mac=_mac(adapter.get("macaddress", "")),
         )
-        for adapter in adapters[:_MAX_DEVICES]
+        for adapter in adapters
     )
 
 
@@ -154,10 +167,27 @@ def _disks(root: Element, items: list[Element]) -> tuple[OvfDisk, ...]:
     for disk in disks:
         if (item := drives.get(disk.get("diskid", ""))) is None:
             places.append(((_MAX_DEVICES, 0, 0), disk))
-        elif _kind(item) not in _REMOVABLE_DRIVES:
+        elif _kind(item) not in _REMOVABLE_DRIVES and "nvdimm" not in _text(item, "resourcesubtype").lower():
             controller = controllers.get(_text(item, "parent"), item)
             kinds.append(_kind(controller))
             bus, unit = number(_text(controller, "address")), number(_text(item, "addressonparent"))
             places.append(((kinds.index(kinds[-1]), bus, unit), disk))
     places.sort(key=lambda each: each[0])
-    return tuple(ovf.disk_of({"fileref": "", **disk.attrib}, files) for _, disk in places)
+    defaults = _property_defaults(root)
+    return tuple(
+        ovf.disk_of({"fileref": ""} | {key: defaults.get(text, text) for key, text in disk.items()}, files)
+        for _, disk in places
+    )
+
+
+def _property_defaults(root: Element) -> dict[str, str]:
+    """Return the value of each reference such as ``${size}``, which an appliance leaves to its deployment."""
+    size, defaults = _default_size(root), {}
+    for section in root.iter("productsection"):
+        for each in section.findall("property"):
+            sized = (value for value in each.findall("value") if size in value.get("configuration", "").split())
+            value = next(sized, each).get("value", "")
+            whole = ".".join(filter(None, (section.get("class"), each.get("key"), section.get("instance"))))
+            defaults[f"${{{whole}}}"] = value
+            defaults.setdefault(f"${{{each.get('key')}}}", value)
+    return defaults

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from girginosvm.core.converter.source import SourceVm
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.hypervisor.storage.image_files.finding import Kind, Size
 from girginosvm.hypervisor.storage.image_files.ovf import OvfDisk
 
@@ -42,6 +42,6 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     flat_file: str = ""  # what a VMDK descriptor names
     members: tuple[Member, ...] = ()
     checksums: dict[str, tuple[str, str]] = {}
-    vm: SourceVm | None = None
+    vm: DescribedVm | None = None
     disks: tuple[OvfDisk, ...] = ()
     refusal: Annotated[str, msgspec.Meta(max_length=1000)] = ""

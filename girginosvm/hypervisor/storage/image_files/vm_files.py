@@ -113,6 +113,10 @@ def _disk(file: IO[bytes], kind: str, question: Question) -> Answer:
     if kind in ("zstd", "lz4"):
         raise unsafe_image_error(f"{kind} is not supported; unpack the file first: {kind} -d FILE")
     if kind in ("", "luks") and not disk_headers.vhd_footer(file):
+        if question.name.lower().endswith(".vmx"):
+            raise unsafe_image_error(
+                "a vmx file is no disk; import its vmdk files, or the VM with esxi://HOST/PATH.vmx"
+            )
         if not _RAW_NAME.search(question.name):
             raise unsafe_image_error(f"{formats.why_unusable(kind)}; if it is a raw disk, let its name end in .raw")
         return _raw_disk(file, question.size_bytes)

@@ -1,0 +1,133 @@
+"""Sorts the settings of a source into those that its copy keeps, and those that a remark has to name.
+
+Each reader lists what it takes or knows to be harmless. So a setting that nobody has thought of is named, too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from girginosvm.core.converter.source import SourceVm
+from girginosvm.core.host.host_types import Limits
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+
+# The bounds of `vm set`.
+_TAG: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,39}")
+_MAX_TAGS: Final = 32
+_MAX_NOTES_CHARS: Final = 4000
+_MAX_LIMITS: Final = Limits(disk_iops=10**7, disk_mib_s=10**6, network_mbit_s=30_000)
+_MAX_KNOWN_CHARS: Final = 200  # some patterns would take very long for a megabyte
+_MAX_NAMED: Final = 60
+_MAX_NAME_CHARS: Final = 60
+
+
+class KeptSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """What an imported VM takes from its source, beside the hardware."""
+
+    tags: tuple[str, ...] = ()
+    notes: str = ""
+    delete_protection: bool = False
+    limits: Limits = Limits()
+
+
+class DescribedVm(SourceVm, frozen=True, kw_only=True):
+    """What a reader returns. ``disk_names`` also has the disks that the user has left out."""
+
+    kept: KeptSettings = KeptSettings()
+    disk_names: tuple[str, ...] = ()
+
+    def for_log(self) -> SourceVm:
+        """Return the part that every release stores with an import."""
+        return SourceVm(**{name: getattr(self, name) for name in SourceVm.__struct_fields__})
+
+
+def one_of(*patterns: str) -> re.Pattern[str]:
+    """Return a pattern for known settings. Each word of ``patterns`` matches a ``name``, or a ``name=value``."""
+    return re.compile("|".join(" ".join(patterns).split()), re.IGNORECASE)
+
+
+class Settings:
+    """Collects the settings of one source. Remarks have no values of unknown settings, which may be secrets."""
+
+    def __init__(self) -> None:
+        self.kept = KeptSettings()
+        self._lost: dict[str, None] = {}
+        self._remarks: list[Message] = []
+
+    def lose(self, name: str) -> None:
+        """Note a setting that the copy does not get."""
+        self._lost["".join(filter(str.isprintable, name[:_MAX_NAME_CHARS]))] = None
+
+    def lose_unknown(self, settings: Mapping[str, str], known: re.Pattern[str], prefix: str = "") -> None:
+        """Note each setting that ``known`` does not match."""
+        for name, value in settings.items():
+            if not any(len(text) <= _MAX_KNOWN_CHARS and known.fullmatch(text) for text in (name, f"{name}={value}")):
+                self.lose(prefix + name)
+
+    def keep_labels(self, *, notes: str, tags: Iterable[str] = (), delete_protection: bool = False) -> None:
+        """Keep as much of them as a VM can have."""
+        kept_tags: list[str] = []
+        for tag in dict.fromkeys(tags):
+            if _TAG.fullmatch(tag) and len(kept_tags) < _MAX_TAGS:
+                kept_tags.append(tag)
+            else:
+                self.lose(f"tags.{tag}")
+        notes = re.sub(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]", "", notes).strip()
+        if len(notes) > _MAX_NOTES_CHARS:
+            self._remarks.append(phrase("the notes are cut after {count} characters", count=_MAX_NOTES_CHARS))
+        self.kept = msgspec.structs.replace(
+            self.kept, tags=tuple(kept_tags), notes=notes[:_MAX_NOTES_CHARS], delete_protection=delete_protection
+        )
+
+    def keep_limit(self, field: str, limits: Mapping[str, str], factor: float = 1) -> None:
+        """Keep a field of ``Limits`` if all devices have the same value, since a VM has one for all.
+
+        ``limits`` has the setting of each device by its name, and is empty or 0 for one without a limit.
+        """
+        texts = set(limits.values())
+        text = texts.pop() if len(texts) == 1 else ""
+        value = round(float(text) * factor) if re.fullmatch(r"[0-9]{1,16}(\.[0-9]{1,16})?", text) else 0
+        if 0 < value <= getattr(_MAX_LIMITS, field):
+            changed = msgspec.structs.replace(self.kept.limits, **{field: value})
+            self.kept = msgspec.structs.replace(self.kept, limits=changed)
+            return
+        for name in (name for name, limit in limits.items() if limit not in ("", "0")):
+            self.lose(name)
+
+    def note_interface(self, number: int, *, is_connected: bool, is_trunk: bool = False) -> None:
+        """Warn of an interface whose copy would reach more, or less, than it does."""
+        if not is_connected:
+            self._remarks.append(
+                phrase("interface {number} is disconnected on the source, and will be connected here", number=number)
+            )
+        if is_trunk:
+            self._remarks.append(
+                phrase("interface {number} is a VLAN trunk; here its tagged frames are dropped", number=number)
+            )
+
+    def note_boot_order(self, devices: Sequence[str], first_disk: str) -> None:
+        """Warn of a source that may boot from something else than the first disk of its copy."""
+        if others := [device for device in dict.fromkeys(devices) if device != first_disk]:
+            self._remarks.append(
+                phrase(
+                    "the VM boots from its first disk {name} only, and the source also tries {others}; "
+                    "change the order of the disks if the system is on another one",
+                    name=first_disk,
+                    others=_join(others),
+                )
+            )
+
+    def remarks(self) -> list[Message]:
+        """Return all that has to be said."""
+        lost = phrase("these settings are not taken over: {names}", names=_join(list(self._lost)))
+        return [*self._remarks, *([lost] if self._lost else [])]
+
+
+def _join(names: Sequence[str]) -> str:
+    more = [f"+{len(names) - _MAX_NAMED}"] if len(names) > _MAX_NAMED else []
+    return ", ".join((*names[:_MAX_NAMED], *more))

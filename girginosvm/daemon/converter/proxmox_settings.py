@@ -1,0 +1,60 @@
+"""Knows which settings of qm.conf(5) an import takes, and which of the others are harmless."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+from girginosvm.core.converter.settings import Settings, one_of
+from girginosvm.core.parsing.units import MIB
+
+Devices = Mapping[str, Mapping[str, str]]  # the options of each device
+
+_KNOWN: Final = one_of(
+    # These are taken.
+    r"name arch bios boot bootdisk cores sockets vcpus memory ostype scsihw description tags protection",
+    r"(ide|sata|scsi|virtio|net|ipconfig)\d+ efidisk0 smbios1=uuid=[^,]*",
+    # These have remarks of their own. The second line is the content of the cloud-init drive.
+    r"(hostpci|usb|unused|virtiofs|parallel)\d+ tpmstate0 onboot parent vmstate running\S*",
+    r"ci(user|password|type|custom|upgrade) sshkeys nameserver searchdomain",
+    # Our VMs have the same, or the setting is only about the work of Proxmox itself.
+    r"agent rng0 tablet serial0=socket vga=std acpi=1 kvm=1 numa=0 balloon=0 template=0 freeze=0 reboot=1",
+    r"meta digest lock hotplug keyboard vmgenid vmstatestorage migrate_speed migrate_downtime autostart",
+)
+_KNOWN_OF_DISK: Final = one_of(
+    "file volume format size media iops mbps",
+    "aio cache discard detect_zeroes iothread queues ssd replicate backup=1 ro=0 shared=0 snapshot=0",
+)
+_KNOWN_OF_INTERFACE: Final = one_of(
+    r"model [\w-]+=([0-9a-f]{2}:){5}[0-9a-f]{2} bridge tag rate link_down trunks", "queues firewall=0 mtu=1500"
+)
+
+
+def is_on(value: str | None) -> bool:
+    """Return whether a switch is on, in any spelling that Proxmox accepts."""
+    return (value or "").lower() in ("1", "on", "yes", "true")
+
+
+def read_settings(config: Mapping[str, str], disks: Devices, interfaces: Devices) -> Settings:
+    """Sort the settings of a VM and of the devices that it takes along. A megabyte of Proxmox is one MiB."""
+    settings = Settings()
+    settings.lose_unknown(config, _KNOWN)
+    settings.keep_labels(
+        notes=config.get("description", ""),
+        tags=re.findall(r"[^;,\s]+", config.get("tags", "")),
+        delete_protection=is_on(config.get("protection")),
+    )
+    for name, options in disks.items():
+        settings.lose_unknown(options, _KNOWN_OF_DISK, f"{name}.")
+    for number, (name, options) in enumerate(interfaces.items()):
+        settings.lose_unknown(options, _KNOWN_OF_INTERFACE, f"{name}.")
+        settings.note_interface(number, is_connected=not is_on(options.get("link_down")), is_trunk="trunks" in options)
+    settings.keep_limit("disk_iops", _of_each(disks, "iops"))
+    settings.keep_limit("disk_mib_s", _of_each(disks, "mbps"))
+    settings.keep_limit("network_mbit_s", _of_each(interfaces, "rate"), 8 * MIB / 10**6)
+    return settings
+
+
+def _of_each(devices: Devices, option: str) -> dict[str, str]:
+    return {f"{name}.{option}": options.get(option, "") for name, options in devices.items()}

@@ -1,0 +1,41 @@
+"""A setting of a source is either kept within the bounds of `vm set`, or named."""
+
+import msgspec
+import pytest
+
+from girginosvm.core.converter.settings import Settings, one_of
+from girginosvm.features.vm.hardware.commands import ChangeVm
+
+
+def said(settings):
+    return "; ".join(remark.text for remark in settings.remarks())
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "kept", "named"),
+    [
+        ("500", "500", 500, ""),
+        ("", "0", 0, ""),
+        ("500", "", 0, "a"),
+        ("500", "600", 0, "a, b"),
+        *((text, text, 0, "a, b") for text in ("0.2", "10000001", "inf", "-1")),
+    ],
+)
+def test_limit_is_kept_only_if_all_devices_can_have_it(first, second, kept, named):
+    settings = Settings()
+    settings.keep_limit("disk_iops", {"a": first, "b": second})
+    assert (settings.kept.limits.disk_iops, said(settings).partition(": ")[2]) == (kept, named)
+
+
+def test_kept_labels_are_valid_for_vm_set():
+    settings = Settings()
+    settings.keep_labels(notes="a\x1b\r\n" + "ş" * 5000, tags=["c++", "0", *map(str, range(33))])
+    request = msgspec.convert({"vm": "web", "tags": settings.kept.tags, "notes": settings.kept.notes}, ChangeVm)
+    assert (request.tags, request.notes) == (tuple(map(str, range(32))), "a\n" + "ş" * 3998)
+    assert said(settings).endswith("cut after 4000 characters; these settings are not taken over: tags.c++, tags.32")
+
+
+def test_many_and_long_names_give_a_short_remark_that_counts_the_rest():
+    settings = Settings()
+    settings.lose_unknown({f"{number}{'a' * 10**4}": "secret" for number in range(100)}, one_of("name"))
+    assert (said(settings).endswith(", +40"), len(said(settings)) < 4000) == (True, True)

@@ -9,6 +9,7 @@ import socket
 import struct
 from collections.abc import Iterator
 from ipaddress import ip_address
+from unittest import mock
 
 import pytest
 
@@ -144,10 +145,9 @@ def test_busy_guest_costs_few_reads_and_is_heard_again(link: Link, monkeypatch: 
     request = probe_frames.neighbour_request(MAC, "ff:ff:ff:ff:ff:ff", ip_address("10.1.0.9"))
     for number in range(2000):
         os.write(link.tap, request[: 14 + number % 29])
-    read, is_answer = [], probe_frames.is_answer
-    monkeypatch.setattr(probe_frames, "is_answer", lambda *values: read.append(values) or is_answer(*values))
+    monkeypatch.setattr(probe_frames, "is_answer", read := mock.Mock(wraps=probe_frames.is_answer))
     assert not link.exchange()
-    assert 0 < len(read) <= MAX_FRAMES
+    assert 0 < read.call_count <= MAX_FRAMES
     assert link.answers()
 
 

@@ -149,14 +149,14 @@ async def test_vmdk_that_names_other_files_is_refused(raw, upload, tmp_path):
     with pytest.raises(Problem, match="refers to other files"):
         await convert(upload)
     upload.write_bytes(descriptor)
-    with pytest.raises(Problem, match="no image"):
+    with pytest.raises(Problem, match="not an image"):
         await convert(upload)
 
 
 @pytest.mark.parametrize(
     ("data", "reason"),
     [
-        (b"<html>Not found</html>", "no image"),
+        (b"<html>Not found</html>", "not an image"),
         (b"\x28\xb5\x2f\xfd....", "zstd -dc"),
         (gzip.compress(bytes(range(256)) * 99)[:-20], "incomplete"),
         (b"vhdxfile" + bytes(999), "damaged"),

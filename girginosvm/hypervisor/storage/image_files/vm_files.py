@@ -115,7 +115,7 @@ def _disk(file: IO[bytes], kind: str, question: Question) -> Answer:
     if kind in ("", "luks") and not disk_headers.vhd_footer(file):
         if question.name.lower().endswith(".vmx"):
             raise unsafe_image_error(
-                "a vmx file is no disk; import its vmdk files, or the VM with esxi://HOST/PATH.vmx"
+                "a vmx file is not a disk; import its vmdk files, or the VM with esxi://HOST/PATH.vmx"
             )
         if not _RAW_NAME.search(question.name):
             raise unsafe_image_error(f"{formats.why_unusable(kind)}; if it is a raw disk, let its name end in .raw")

@@ -123,7 +123,7 @@ REFUSED = {
     "1024 bytes are missing": {"a.ovf": ovf("a.raw", file=f'ovf:size="{DISK_BYTES}"'), "a.raw": DATA[:-1024]},
     "since a snapshot": {"a.vmdk": vmdk_descriptor("a-flat.vmdk", parent="12ab34cd"), "a-flat.vmdk": DATA},
     "exactly one flat file": {"a.vmdk": vmdk_descriptor("a-f001.vmdk") + b'RW 8 FLAT "a-f002.vmdk" 0\n'},
-    "no image": {"a.qcow2": DATA},
+    "not an image": {"a.qcow2": DATA},
     "no whole sectors": {"a.img": b"<html>Not found</html>"},
     "several VMs": {"a.ovf": b"", "b.ovf": b""},
     "contains no disk": {"a.ovf": vmware_ovf()},

@@ -124,7 +124,7 @@ REFUSED = {
     "since a snapshot": {"a.vmdk": vmdk_descriptor("a-flat.vmdk", parent="12ab34cd"), "a-flat.vmdk": DATA},
     "exactly one flat file": {"a.vmdk": vmdk_descriptor("a-f001.vmdk") + b'RW 8 FLAT "a-f002.vmdk" 0\n'},
     "not an image": {"a.qcow2": DATA},
-    "no whole sectors": {"a.img": b"<html>Not found</html>"},
+    "not whole sectors": {"a.img": b"<html>Not found</html>"},
     "several VMs": {"a.ovf": b"", "b.ovf": b""},
     "contains no disk": {"a.ovf": vmware_ovf()},
 }

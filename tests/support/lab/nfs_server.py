@@ -12,7 +12,7 @@ LEASE_S = 15
 _START = """
 modprobe nfsd
 mkdir -p /srv/nfs /run/rpc_pipefs /var/lib/nfs/nfsdcld
-mke2fs -q -t ext4 -E nodiscard -J size=4 /dev/vdb 2G
+mke2fs -q -t ext4 -E nodiscard -J size=4 /dev/vdb 4G
 mount /dev/vdb /srv/nfs
 cd /srv/nfs
 mkdir vms read-only squashed open small

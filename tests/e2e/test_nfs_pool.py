@@ -21,12 +21,14 @@ from tests.support.lab.lab_node import CHECKOUT, CommandError
 from tests.support.lab.nfs_server import NfsServer
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
+# A guest continues only if the server is back within its lease, and these hosts need most of a minute for a new VM.
+LEASE_S = 120
 
 
 class Lab:
     def __init__(self, cluster: KernelCluster) -> None:
         self.cluster, self.nodes = cluster, cluster.nodes
-        self.server = NfsServer(self.nodes["h2"].kernel)
+        self.server = NfsServer(self.nodes["h2"].kernel, lease_s=LEASE_S)
         self.nodes["h2"].upload_image("counter", build_cached("counter.qcow2", (GUEST,), build_guest))
 
     def __call__(self, command: str) -> Any:

@@ -34,8 +34,8 @@ sleep 2
 class NfsServer:
     """It exports ``/vms``, ``/small`` with 1 MiB, and ``/read-only``, ``/squashed`` and ``/open`` with a fault each."""
 
-    def __init__(self, host: KernelHost) -> None:
-        self.host = host
+    def __init__(self, host: KernelHost, *, lease_s: int = LEASE_S) -> None:
+        self.host, self._lease_s = host, lease_s
         host.run("sh", "-ec", _START, timeout=300)
         self._start(2)
 
@@ -46,7 +46,7 @@ class NfsServer:
 
     def _start(self, newest_minor: int) -> None:
         versions = " ".join(f"{'-V' if minor <= newest_minor else '-N'} 4.{minor}" for minor in range(3))
-        start = f"rpc.nfsd -N 3 {versions} --lease-time {LEASE_S} --grace-time 10 8"
+        start = f"rpc.nfsd -N 3 {versions} --lease-time {self._lease_s} --grace-time 10 8"
         self.host.run(*start.split(), timeout=200)
         wait_until(lambda: "Y" in self.host.run("cat", "/proc/fs/nfsd/v4_end_grace").stdout, 120, "the end of grace")
 

@@ -47,6 +47,15 @@ class MarkedVm:
         host = self.cluster.nodes[shown["node"]].host
         return [host.run("qemu-io", "-f", d["format"], *options, d["path"]).stdout for d in shown["disks"]]
 
+    def wait_for_primary(self, node):
+        """The move of a VM that is off does not wait until DRBD lets its new node open the disks. Starts do."""
+        host = self.cluster.nodes[node].host
+
+        def can_open(shown):
+            return not host.run("head", "-c0", shown["disks"][0]["path"], check=False).returncode
+
+        self.cluster.wait_for(self.path, can_open, f"{node} to be the primary")
+
     def mark(self, marker):
         self.each_disk("-c", f"write -P {marker} {MARKER_OFFSET} 512")
 
@@ -114,6 +123,7 @@ def test_revert_reaches_the_standby_node_which_can_use_its_own_snapshot(vm):
     vm.do("stop", force=True)
     vm.do("snapshots/thin/revert")
     vm.do("migrate", target="h2")
+    vm.wait_for_primary("h2")
     assert vm.markers() == [1, 1]
     vm.do("snapshots/replicated/revert", memory=False)
     assert vm.markers() == [3, 3]

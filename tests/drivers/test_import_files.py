@@ -70,6 +70,12 @@ def test_chosen_first_disk_decides_the_firmware(tmp_path: Path) -> None:
     assert (has_content(job, boot, DATA), job.expected.firmware) == (True, "uefi")
 
 
+def test_skipped_disk_takes_along_neither_its_namesake_nor_the_firmware(tmp_path: Path) -> None:
+    job = prepare(tmp_path, {"a.raw": marked_disk(2, EFI_PARTITION), "A.raw": SYSTEM}, skipped=("a.raw",))
+    copy_files(job, ignore)
+    assert (has_content(job, SYSTEM), job.expected.firmware, job.expected.disks[0].name) == (True, "bios", "A.raw-2")
+
+
 def test_vmx_file_is_answered_with_what_to_import_instead(tmp_path: Path) -> None:
     with pytest.raises(Problem, match="import its vmdk files"):
         prepare(tmp_path, {"web.VMX": b'memsize = "2048"\n'})

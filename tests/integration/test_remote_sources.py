@@ -262,7 +262,7 @@ args: -fw_cfg secret
 setting_of_tomorrow: 1
 serial0: socket
 serial1: /dev/ttyS0
-boot: order=virtio0;virtio1;net0
+boot: order=net3;virtio0;virtio1;net0
 virtio0: local:100/vm-100-disk-0.raw,iops=500,mbps=9,serial=A1,cache=none
 virtio1: local:100/vm-100-disk-1.raw,iops=500
 net0: virtio={MAC},bridge=vmbr0,link_down=1,rate=12.5,firewall=1
@@ -278,8 +278,8 @@ net3: virtio,bridge=vmbr0,trunks=10;20,rate=12.5
         "snapshots stay",
         "interface 0 is disconnected",
         "interface 1 is a VLAN trunk",
-        "the VM boots from its first disk virtio0 only, and the source also tries virtio1",
-        "args, setting_of_tomorrow, serial1, virtio0.serial, net0.firewall, virtio0.mbps",
+        "the VM boots from its first disk virtio0 only, and the source tries virtio1",
+        "args, setting_of_tomorrow, serial1, virtio0.serial, net0.firewall, virtio0.mbps, boot.net3",
     ]
 
 
@@ -297,6 +297,7 @@ ethernet1.opaqueNetwork.id = "segment-7"
     vm = describe(host.source(host.add_esxi_vm(new_disk(host), config=config)))
     assert (vm.kept, vm.nics[1].network) == (KeptSettings(notes="one\ntwo", limits=Limits(disk_iops=300)), "segment-7")
     assert remarks_of(vm) == ["interface 1 is disconnected", "sched.mem.min, scsi0:0.sharing"]
+    assert [nic.network for nic in vm.with_mapped_nics(["Ethernet1=lan"]).nics] == ["VM Network", "ethernet1"]
 
 
 def test_libvirt_settings_are_kept_or_named(host: SourceHost) -> None:

@@ -284,7 +284,7 @@ export default {
   "the notes are cut after {count} characters": "notların yalnızca ilk {count} karakteri alınır",
   "interface {number} is disconnected on the source, and will be connected here": "{number} numaralı arayüzün bağlantısı kaynakta kesik; burada ağa bağlanacak",
   "interface {number} is a VLAN trunk; here its tagged frames are dropped": "{number} numaralı arayüz bir VLAN trunk; burada etiketli çerçeveleri düşürülür",
-  "the VM boots from its first disk {name} only, and the source also tries {others}; change the order of the disks if the system is on another one": "sanal makine yalnızca ilk diskinden ({name}) açılır, kaynak ise şunları da dener: {others}; sistem başka bir diskteyse disklerin sırasını değiştirin",
+  "the VM boots from its first disk {name} only, and the source tries {others}; change the order of the disks if the system is on another one": "sanal makine yalnızca ilk diskinden ({name}) açılır, kaynak ise şunları dener: {others}; sistem başka bir diskteyse disklerin sırasını değiştirin",
   "these settings are not taken over: {names}": "şu ayarlar aktarılmaz: {names}",
   "the VM gets a new SMBIOS UUID, and its disks new serial numbers; licences may depend on them": "sanal makinenin SMBIOS UUID değeri ve disklerinin seri numaraları değişir; lisanslar bunlara bağlı olabilir",
   "tags, notes, limits and the deletion lock are not taken over until all nodes are updated": "bütün düğümler güncellenene kadar etiketler, notlar, sınırlar ve silme kilidi aktarılmaz",

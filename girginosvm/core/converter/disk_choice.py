@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import unicodedata
 from collections.abc import Sequence
 
@@ -50,6 +51,16 @@ class DiskChoice(msgspec.Struct, frozen=True, kw_only=True):
         left = ", ".join(name for position, name in enumerate(names) if position not in taken)
         remark = phrase("these disks are left out: {names}; a guest that mounts them may not boot", names=left)
         return [remark] if left else []
+
+
+def distinct_names(names: Sequence[str]) -> tuple[str, ...]:
+    """Give each repeated name a number, so that a choice can tell the disks apart."""
+    distinct: dict[str, str] = {}
+    for name in names:
+        numbered = (f"{name}-{number}" if number > 1 else name for number in itertools.count(1))
+        free = next(each for each in numbered if _key(each) not in distinct)
+        distinct[_key(free)] = free
+    return tuple(distinct.values())
 
 
 def _key(name: str) -> str:

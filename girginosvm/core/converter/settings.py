@@ -40,6 +40,15 @@ class DescribedVm(SourceVm, frozen=True, kw_only=True):
 
     kept: KeptSettings = KeptSettings()
     disk_names: tuple[str, ...] = ()
+    nic_names: tuple[str, ...] = ()
+
+    def with_mapped_nics(self, pairs: Sequence[str]) -> DescribedVm:
+        """Let ``--map`` name an interface in place of its network, as release 0.3.0 required for NSX."""
+        mapped, nics = {pair.rpartition("=")[0].strip().casefold() for pair in pairs}, list(self.nics)
+        for number, name in enumerate(self.nic_names):
+            if name in mapped and all(nic.network.casefold() != name for nic in self.nics):
+                nics[number] = msgspec.structs.replace(nics[number], network=name)
+        return msgspec.structs.replace(self, nics=tuple(nics))
 
     def for_log(self) -> SourceVm:
         """Return the part that every release stores with an import."""
@@ -115,7 +124,7 @@ class Settings:
         if others := [device for device in dict.fromkeys(devices) if device != first_disk]:
             self._remarks.append(
                 phrase(
-                    "the VM boots from its first disk {name} only, and the source also tries {others}; "
+                    "the VM boots from its first disk {name} only, and the source tries {others}; "
                     "change the order of the disks if the system is on another one",
                     name=first_disk,
                     others=_join(others),

@@ -68,6 +68,7 @@ async def describe(host: SourceHost, path: str, choice: DiskChoice) -> Described
         ),
         kept=settings.kept,
         disk_names=tuple(all_names),
+        nic_names=tuple(interfaces),
     )
 
 

@@ -55,7 +55,9 @@ async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> Described
     settings = read_settings(
         config, {name: drives[name] for name in names}, {key: _options(config[key], "model") for key in interfaces}
     )
-    settings.note_boot_order(tried, names[0])
+    settings.note_boot_order([name for name in tried if name in present], names[0])
+    if tried and tried[0] in interfaces:
+        settings.lose(f"boot.{tried[0]}")
     is_uefi = config.get("bios") == "ovmf"
     # Linux has the drivers of all virtio disks at hand. Windows loads only the one that it has booted from.
     is_linux_on_scsi = (
@@ -127,10 +129,9 @@ def _is_disk(drive: dict[str, str]) -> bool:
 
 
 def _boot_order(config: dict[str, str], disks: list[str], interfaces: list[str]) -> list[str]:
-    """Return the disks that the firmware tries, after an interface that it tries first."""
+    """Return the disks and interfaces that the firmware tries, in their order."""
     order = _options(config.get("boot", "")).get("order", config.get("bootdisk", "")).split(";")
-    tried = [name for name in order if name in disks or name in interfaces]
-    return [name for name in tried if name in disks or name == tried[0]]
+    return [name for name in order if name in disks or name in interfaces]
 
 
 async def _disk(host: SourceHost, vmid: str, name: str, drive: dict[str, str]) -> SourceDisk:

@@ -36,12 +36,14 @@ class Contents(msgspec.Struct, frozen=True):
 
     vm: DescribedVm
     disks: tuple[FileDisk | None, ...]
+    has_firmware_of_disk: bool = False
 
     async def with_firmware_of_first_disk(self, scratch: Path) -> Contents:
-        """Change to UEFI if the first disk needs it. Programs write BIOS into an OVF also for such a disk."""
-        if self.vm.firmware == "bios" and (first := self.disks[0]) and await file_disk.needs_uefi(first, scratch):
-            return replace(self, vm=replace(self.vm, firmware="uefi"))
-        return self
+        """Let the first disk decide, unless an OVF says UEFI. Programs write BIOS also for a disk that needs UEFI."""
+        if self.vm.firmware == "uefi" and not self.has_firmware_of_disk:
+            return self
+        is_uefi = (first := self.disks[0]) and await file_disk.needs_uefi(first, scratch)
+        return replace(self, vm=replace(self.vm, firmware="uefi" if is_uefi else "bios"), has_firmware_of_disk=True)
 
 
 def _key(name: str) -> str:
@@ -82,8 +84,8 @@ class FileSet:
                 raise Invalid("import-source-invalid", phrase("the files describe several VMs; import each by itself"))
         if not contents.disks:
             raise self._uploads[0].refusal(phrase("it contains no disk"))
-        vm = (await contents.with_firmware_of_first_disk(self._scratch)).vm
-        used = self._used.union(self._ending(*_DESCRIPTIONS))
+        contents = await contents.with_firmware_of_first_disk(self._scratch)
+        vm, used = contents.vm, self._used.union(self._ending(*_DESCRIPTIONS))
         left = [phrase("the file {name} is not imported", name=file.name) for file in self._files if file not in used]
         return replace(contents, vm=replace(vm, remarks=(*vm.remarks, *left[:_MAX_REMARKS])))
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.disk_choice import DiskChoice, distinct_names
 from girginosvm.core.errors import NotFound
 from girginosvm.core.system.durable_files import fsync_path, write_file
 from girginosvm.core.texts.phrases import phrase
@@ -23,10 +23,11 @@ from girginosvm.hypervisor.converter.source_file import SourceFile
 async def examine(directory: Path, choice: DiskChoice) -> Contents:
     """Return the VM in a directory, with the chosen disks. Files that have not changed are not read again."""
     whole = await _examine_all(directory)
-    names = tuple(disk.name for disk in whole.vm.disks)
+    names = distinct_names([disk.name for disk in whole.vm.disks])
     positions = choice.positions(names)
-    vm = replace(whole.vm, disks=tuple(whole.vm.disks[position] for position in positions), disk_names=names)
-    chosen = Contents(vm, tuple(whole.disks[position] for position in positions))
+    disks = tuple(replace(whole.vm.disks[position], name=names[position]) for position in positions)
+    vm = replace(whole.vm, disks=disks, disk_names=names)
+    chosen = replace(whole, vm=vm, disks=tuple(whole.disks[position] for position in positions))
     if positions[0] == 0:
         return chosen
     with tempfile.TemporaryDirectory(dir=directory / "unpacked") as scratch:

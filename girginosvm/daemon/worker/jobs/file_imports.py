@@ -23,7 +23,7 @@ def describe_files(job: DescribeFiles, progress: ReportProgress) -> DescribedVm:
 def copy_files(job: CopyFiles, progress: ReportProgress) -> CopyResult:
     """See ``CopyFiles``. Progress and result count the bytes of the disks, with their zeros."""
     contents = asyncio.run(uploads.examine(Path(job.directory), job.disks))
-    if contents.vm.identity != job.expected.identity:
+    if contents.vm.identity != job.expected.identity or len(contents.disks) != len(job.expected.disks):
         raise Conflict("import-source-changed", phrase("the uploaded files have changed; start the import again"))
     sizes = [disk.size_bytes if disk else 0 for disk in contents.disks]
 

@@ -146,7 +146,8 @@ class _Import:
         await self._node.host.volumes.remove(disk.path)
         async with self._open([disk]) as opened:
             targets = (*(TargetDisk(each.path, each.format) for each in done), *opened)
-            job = CopyFiles(directory, self._fetched or task.source, targets, done=len(done), disks=task.disk_choice)
+            expected = replace(task.source, identity=(self._fetched or task.source).identity)
+            job = CopyFiles(directory, expected, targets, done=len(done), disks=task.disk_choice)
             result = await self._node.workers.run(job, operation=task.operation)
         return replace(report, copied_bytes=task.copied_bytes + result.copied_bytes, done_disks=len(targets))
 

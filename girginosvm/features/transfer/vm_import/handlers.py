@@ -69,7 +69,7 @@ async def _describe(
         remarks.append(
             phrase("tags, notes, limits and the deletion lock are not taken over until all nodes are updated")
         )
-    return replace(source, remarks=tuple(remarks), kept=kept), origin, remote
+    return replace(source.with_mapped_nics(request.networks), remarks=tuple(remarks), kept=kept), origin, remote
 
 
 async def _read_source(

@@ -144,6 +144,8 @@ def _preview(invocation: Invocation, client: Client, console: Console) -> int:
     shown = _only([name for name in preview if name not in ("remarks", "refused", "kept")], preview, invocation)
     if invocation.is_table:
         kept = dict(preview.get("kept", {}))  # a node of 0.3.0 has none
+        kept.pop("links", None)  # the remarks have them
+        kept["disk_serials"] = [f"{disk}={serial}" for disk, serial in kept.get("disk_serials", ())]
         shown |= {name: value for name, value in (kept.pop("limits", {}) | kept).items() if value}
     if console.has_reader(invocation) and shown.pop("installs_drivers"):
         for name in ("disk_bus", "nic_model"):

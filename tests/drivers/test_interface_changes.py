@@ -13,29 +13,14 @@ from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.vm.interface.commands import (
     AddVmAddress,
     ChangeInterface,
-    CommitInterfaceChange,
     RemoveVmAddress,
 )
 from girginosvm.features.vm.vm.on_host.cloud_init import network_config
 from girginosvm.features.vm.vm.on_host.load_desired import desired_vm
-from girginosvm.features.vm.vm.reports import ReportVm
-from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.network_lab import OUTSIDE, OUTSIDE6, Guest
-from tests.support.network_scenarios import DUAL_STACK, add_routed_subnet, assert_carries
+from tests.support.network_scenarios import DUAL_STACK, add_routed_subnet, assert_carries, change
 
 pytestmark = pytest.mark.host
-
-
-def change(lab, guest, kind, **fields):
-    """Run a command with the reports of the guest's node."""
-    engine, own = lab.engine, {"vm": guest.id, "node": guest.node.id}
-    answer = engine.run(kind(vm=guest.id, **fields))
-    task = engine.reader.value("SELECT created_index FROM vm_task")
-    for report in (CommitInterfaceChange(task=task, **own), ReportTask(task=task, result={}, **own)):
-        engine.run(report, node=guest.node.id)
-    guest.generation = engine.reader.value("SELECT generation FROM vm WHERE id = ?", (guest.id,))
-    engine.run(ReportVm(state="running", observed_generation=guest.generation, **own), node=guest.node.id)
-    return answer
 
 
 def add_address(lab, guest, **fields):

@@ -60,6 +60,12 @@ def test_scenario_passes_and_next_agent_has_nothing_to_change(scenario, new_lab,
     ("scenario", "options"),
     [
         pytest.param(network_scenarios.vlan_is_tagged_on_the_uplink_and_locked, ["--without-services"], id="vlan"),
+        pytest.param(
+            network_scenarios.trunk_gets_replies_in_its_vlan_and_opens_no_firewall_of_a_neighbour,
+            ["--without-services"],
+            id="trunk",
+            marks=pytest.mark.soak,
+        ),
         *(
             pytest.param(scenario, [], id=scenario.__name__, marks=pytest.mark.soak)
             for scenario in (network_scenarios.network_manager_leaves_the_vlan_on_its_card_alone, *SCENARIOS)

@@ -6,9 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.host_types import DomainSpec, Limits
+from girginosvm.core.host.host_types import DomainSpec, Limits, disk_target
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
-from girginosvm.features.vm.vm.on_host.step_executor import disk_target
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices
 from girginosvm.hypervisor.libvirt.devices import LibvirtDevices
 from tests.drivers.domain_drivers import MIB, Driver, FakeDriver, QemuDriver

@@ -59,6 +59,7 @@ def samples(root: Path) -> Values:
         "libvirt_uri": "test:///default",
         "fake_host": True,
         "image_mirror": str(root / "mirror"),
+        "distribution_images": False,
         "image_trust_key": str(root / "mirror.pub"),
         "image_sources": f"{root}/one,{root}/two",
         "token": token,

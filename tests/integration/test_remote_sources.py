@@ -20,7 +20,7 @@ from girginosvm.core.converter.remote_jobs import CopyRemote, DescribeRemote, Re
 from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceNic, SourceVm, TargetDisk
 from girginosvm.core.errors import Problem
-from girginosvm.core.host.host_types import Limits
+from girginosvm.core.host.host_types import Limits, Link
 from girginosvm.core.parsing.units import MIB
 from girginosvm.daemon.converter import passes, source_host
 from girginosvm.daemon.converter.transfer import BLOCK_BYTES, CHUNK_BYTES
@@ -264,7 +264,7 @@ serial0: socket
 serial1: /dev/ttyS0
 boot: order=net3;virtio0;virtio1;net0
 virtio0: local:100/vm-100-disk-0.raw,iops=500,mbps=9,serial=A1,cache=none
-virtio1: local:100/vm-100-disk-1.raw,iops=500
+virtio1: local:100/vm-100-disk-1.raw,iops=500,serial=A1
 net0: virtio={MAC},bridge=vmbr0,link_down=1,rate=12.5,firewall=1
 net3: virtio,bridge=vmbr0,trunks=10;20,rate=12.5
 [old]
@@ -272,14 +272,18 @@ net3: virtio,bridge=vmbr0,trunks=10;20,rate=12.5
     vm = describe(host.source(host.add_proxmox_vm(100, *[new_disk(host)] * 2, config=config)))
     limits = Limits(disk_iops=500, network_mbit_s=105)
     assert vm.kept == KeptSettings(
-        tags=("prod", "db"), notes="Şube: 1\nsecond line", delete_protection=True, limits=limits
+        tags=("prod", "db"),
+        notes="Şube: 1\nsecond line",
+        delete_protection=True,
+        limits=limits,
+        boot_disks=(0, 1),
+        disk_serials=((0, "A1"),),
+        smbios_uuid=UUID,
+        links=(Link(is_connected=False), Link(vlans="10,20")),
     )
     assert remarks_of(vm) == [
         "snapshots stay",
-        "interface 0 is disconnected",
-        "interface 1 is a VLAN trunk",
-        "the VM boots from its first disk virtio0 only, and the source tries virtio1",
-        "args, setting_of_tomorrow, serial1, virtio0.serial, net0.firewall, virtio0.mbps, boot.net3",
+        "args, setting_of_tomorrow, serial1, net0.firewall, virtio1.serial, virtio0.mbps, boot.net3",
     ]
 
 
@@ -287,6 +291,7 @@ def test_esxi_settings_are_kept_or_named(host: SourceHost) -> None:
     config = """annotation = "one|0Atwo"
 sched.scsi0:0.throughputCap = "300IOps"
 sched.cpu.min = "0"
+uuid.bios = "52 0c 1f 5e 3b 7a 1d 4c-9e 2f 01 23 45 67 89 ab"
 sched.mem.min = "128"
 scsi0:0.sharing = "multi-writer"
 scsi0:7.sharing = "multi-writer"
@@ -295,8 +300,10 @@ ethernet1.startConnected = "FALSE"
 ethernet1.opaqueNetwork.id = "segment-7"
 """
     vm = describe(host.source(host.add_esxi_vm(new_disk(host), config=config)))
-    assert (vm.kept, vm.nics[1].network) == (KeptSettings(notes="one\ntwo", limits=Limits(disk_iops=300)), "segment-7")
-    assert remarks_of(vm) == ["interface 1 is disconnected", "sched.mem.min, scsi0:0.sharing"]
+    links, limits = (Link(), Link(is_connected=False)), Limits(disk_iops=300)
+    assert vm.kept == KeptSettings(notes="one\ntwo", limits=limits, boot_disks=(0,), smbios_uuid=UUID, links=links)
+    assert vm.nics[1].network == "segment-7"
+    assert remarks_of(vm) == ["sched.mem.min, scsi0:0.sharing"]
     assert [nic.network for nic in vm.with_mapped_nics(["Ethernet1=lan"]).nics] == ["VM Network", "ethernet1"]
 
 
@@ -307,12 +314,14 @@ def test_libvirt_settings_are_kept_or_named(host: SourceHost) -> None:
         <bandwidth><inbound average='12500'/><outbound average='12500'/></bandwidth></interface>
         <serial type='pty'/><serial type='dev'><source path='/dev/ttyS0'/></serial>"""
     vm = describe(host.source(host.add_libvirt_vm(devices, more="<title>Shop</title><clock offset='localtime'/>")))
-    assert vm.kept == KeptSettings(notes="Shop", limits=Limits(disk_mib_s=8, network_mbit_s=100))
-    assert remarks_of(vm) == [
-        "interface 0 is disconnected",
-        "interface 0 is a VLAN trunk",
-        "clock, devices/serial, vda/iotune/read_iops_sec, vda/serial",
-    ]
+    assert vm.kept == KeptSettings(
+        notes="Shop",
+        limits=Limits(disk_mib_s=8, network_mbit_s=100),
+        disk_serials=((0, "A1"),),
+        smbios_uuid=UUID,
+        links=(Link(is_connected=False, vlans="7-8"),),
+    )
+    assert (vm.nics[0].network, remarks_of(vm)) == ("br0", ["clock, devices/serial, vda/iotune/read_iops_sec"])
 
 
 def test_skipped_disk_is_never_opened_and_a_new_one_is_still_noticed(host: SourceHost) -> None:

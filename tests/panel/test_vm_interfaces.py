@@ -29,3 +29,17 @@ def test_address_is_added_and_removed_and_mac_address_is_changed(page: Page, nod
     button(page, f"Remove… {address}").click()
     page.click("dialog [type=submit]")
     expect(page.locator(".facts", has_text="Secondary address")).to_have_count(0)
+
+
+def test_interface_becomes_a_disconnected_trunk_and_an_ordinary_one_again(page: Page, node: Node) -> None:
+    node.call("POST", "/v1/networks", {"name": "lan", "bridge": "br-lan", "kind": "bridge"})
+    vm = create_vm(node, "router", network="lan")
+    visit(page, f"machines/{vm}/network")
+    for is_connected, vlans in ((False, "10,20-29"), (True, "")):
+        button(page, "Change… Network interface 0").click()
+        page.locator("dialog [name=connected]").set_checked(is_connected)
+        page.fill("dialog [name=vlans]", vlans)
+        page.click("dialog [type=submit]")
+        for text in ("Disconnected", "10,20-29"):
+            expect(page.locator(".facts", has_text=text)).to_have_count(0 if is_connected else 1)
+        node.wait_for("/v1/operations?filter=state=running", lambda operations: not operations["items"])

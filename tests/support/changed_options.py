@@ -23,4 +23,9 @@ CHANGED_OPTIONS = VmOptions(
     disk_bus="sata",
     nic_model="e1000e",
     second_iso="drivers",
+    boot_disks=(1, 0),
+    disk_serials=((0, "A1"),),
+    smbios_uuid="5e1f0c52-7a3b-4c1d-9e2f-0123456789ab",
+    disconnected=(0,),
+    trunks=((0, "10,20-29"),),
 )

@@ -15,6 +15,9 @@ from girginosvm.features.network.firewall.handlers import show_firewall
 from girginosvm.features.network.firewall.queries import CheckPacket, ShowFirewall
 from girginosvm.features.network.network.commands import AddNetwork, RemoveNetwork
 from girginosvm.features.network.network.vpc import CreateVpc
+from girginosvm.features.vm.interface.commands import ChangeInterface, CommitInterfaceChange
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.lab.namespaces import wait_until
 from tests.support.network_lab import ADMIN, OUTSIDE, OUTSIDE6, NetworkLab
 
@@ -31,6 +34,18 @@ def assert_routed_web_server(lab, guest):
     for outside, own in ((OUTSIDE, guest.address), (OUTSIDE6, guest.address6)):
         assert (guest.seen_as(lab.outside, outside), lab.outside.seen_as(guest, own)) == (own, outside)
         assert lab.outside.is_blocked(guest, own, 22)
+
+
+def change(lab, guest, kind, **fields):
+    """Run a command with the reports of the guest's node."""
+    engine, own = lab.engine, {"vm": guest.id, "node": guest.node.id}
+    answer = engine.run(kind(vm=guest.id, **fields))
+    task = engine.reader.value("SELECT created_index FROM vm_task")
+    for report in (CommitInterfaceChange(task=task, **own), ReportTask(task=task, result={}, **own)):
+        engine.run(report, node=guest.node.id)
+    guest.generation = engine.reader.value("SELECT generation FROM vm WHERE id = ?", (guest.id,))
+    engine.run(ReportVm(state="running", observed_generation=guest.generation, **own), node=guest.node.id)
+    return answer
 
 
 def add_routed_subnet(lab):
@@ -147,6 +162,28 @@ def connections_of_one_network_open_no_firewall_in_another(lab):
     server.sendto(b"a" * 4000, ("10.8.0.1", 53))
     assert locked.recv(5000) == b"a" * 4000
     assert not select.select([other_locked], [], [], 0.2)[0]
+
+
+def trunk_gets_replies_in_its_vlan_and_opens_no_firewall_of_a_neighbour(lab):
+    network = lab.run(AddNetwork(name="lan", bridge="br-lan", cidr="10.8.0.0/24"))
+    router, peer, neighbour = (lab.create_guest(network, firewall=preset) for preset in ("locked", "open", "locked"))
+    for number, guest in enumerate((router, peer), 1):
+        change(lab, guest, ChangeInterface, vlans="10")
+        guest.ip("link add link eth0 name vlan up type vlan id 10", f"address add 10.10.0.{number}/24 dev vlan")
+    lab.reconcile()
+    assert router.seen_as(peer, "10.10.0.2") == "10.10.0.1"
+    assert peer.is_blocked(router, "10.10.0.1")
+    # In its VLAN the router has the address of the neighbour, and sends a question to the peer.
+    router.ip(f"address add {neighbour.address} dev vlan", f"route add {peer.address} via 10.10.0.2")
+    peer.set("ipv4/conf/all/rp_filter", 2)
+    ends = {guest: guest.socket(socket.AF_INET, socket.SOCK_DGRAM) for guest in (router, peer, neighbour)}
+    for guest, end in ends.items():
+        end.bind(((peer if guest is peer else neighbour).address, 53))
+    ends[router].sendto(b"question", (peer.address, 53))
+    assert ends[peer].recv(100) == b"question"
+    peer.ip(f"neighbour replace {neighbour.address} lladdr {neighbour.nic.mac} dev eth0")
+    ends[peer].sendto(b"unasked", (neighbour.address, 53))
+    assert not select.select([ends[neighbour]], [], [], 0.5)[0]
 
 
 def firewall_does_what_its_test_says(lab):

@@ -123,7 +123,7 @@ def _record_interface_changes(log: LogRecorder, vm: str) -> None:
     address = log.run(AddVmAddress(vm=vm, number=1))["address"]
     end_task(log, vm)
     log.expect_refusal("mac-invalid", ChangeInterface(vm=vm, mac="01:00:5e:00:00:01"))
-    change = ChangeInterface(vm=vm, number=1, address="auto", mac="0050.5600.0102", reset_network=True)
+    change = ChangeInterface(vm=vm, number=1, address="auto", mac="0050.5600.0102", connected=False, reset_network=True)
     for command in (change, RemoveVmAddress(vm=vm, address=address)):
         log.run(command)
         (task,) = log.engine.rows("SELECT created_index FROM vm_task WHERE vm = ?", vm)

@@ -123,6 +123,8 @@ LABELS: Final = {
     "network_mbit_s": "Network rate limit",
     "nic": "Interface",
     "nic_model": "Interface model",
+    "smbios_uuid": "SMBIOS UUID",
+    "vlans": "VLANs",
     "nics": "Network interfaces",
     "operation_days": "Operations are kept for",
     "order": "Preference as leader",

@@ -1,6 +1,6 @@
 """Sorts the settings of a source into those that its copy keeps, and those that a remark has to name.
 
-Each reader lists what it takes or knows to be harmless. So a setting that nobody has thought of is named, too.
+Each reader lists what it takes or knows to be harmless. So an unknown setting is named, too.
 """
 
 from __future__ import annotations
@@ -8,11 +8,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
+from uuid import UUID
 
 import msgspec
 
 from girginosvm.core.converter.source import SourceVm
-from girginosvm.core.host.host_types import Limits
+from girginosvm.core.errors import Invalid
+from girginosvm.core.host.host_types import Limits, Link
+from girginosvm.core.parsing.guest_identity import is_usable_serial, parse_uuid
+from girginosvm.core.parsing.vlans import normalize_vlans
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
@@ -33,6 +37,14 @@ class KeptSettings(msgspec.Struct, frozen=True, kw_only=True):
     notes: str = ""
     delete_protection: bool = False
     limits: Limits = Limits()
+    boot_disks: tuple[int, ...] = ()
+    disk_serials: tuple[tuple[int, str], ...] = ()
+    smbios_uuid: str = ""
+    links: tuple[Link, ...] = ()  # in the order of the source's interfaces
+
+    def link(self, nic: int) -> Link:
+        """Return the link of an interface of the source."""
+        return self.links[nic] if nic < len(self.links) else Link()
 
 
 class DescribedVm(SourceVm, frozen=True, kw_only=True):
@@ -108,28 +120,35 @@ class Settings:
         for name in (name for name, limit in limits.items() if limit not in ("", "0")):
             self.lose(name)
 
-    def note_interface(self, number: int, *, is_connected: bool, is_trunk: bool = False) -> None:
-        """Warn of an interface whose copy would reach more, or less, than it does."""
-        if not is_connected:
-            self._remarks.append(
-                phrase("interface {number} is disconnected on the source, and will be connected here", number=number)
-            )
-        if is_trunk:
-            self._remarks.append(
-                phrase("interface {number} is a VLAN trunk; here its tagged frames are dropped", number=number)
-            )
+    def keep_link(self, *, is_connected: bool, vlans: str = "", name: str = "") -> None:
+        """Keep the link of the next interface. ``name`` is that of the setting with its VLANs."""
+        try:
+            link = Link(is_connected, normalize_vlans(vlans))
+        except Invalid:
+            link = Link(is_connected)
+            self.lose(name)
+        self.kept = msgspec.structs.replace(self.kept, links=(*self.kept.links, link))
 
-    def note_boot_order(self, devices: Sequence[str], first_disk: str) -> None:
-        """Warn of a source that may boot from something else than the first disk of its copy."""
-        if others := [device for device in dict.fromkeys(devices) if device != first_disk]:
-            self._remarks.append(
-                phrase(
-                    "the VM boots from its first disk {name} only, and the source tries {others}; "
-                    "change the order of the disks if the system is on another one",
-                    name=first_disk,
-                    others=_join(others),
-                )
-            )
+    def keep_boot_order(self, tried: Sequence[str], disks: Sequence[str]) -> None:
+        """Keep the order in which the source tries these disks. The first one stays first, since users choose it."""
+        if positions := [disks.index(name) for name in tried if name in disks]:
+            self.kept = msgspec.structs.replace(self.kept, boot_disks=tuple(dict.fromkeys((0, *positions))))
+
+    def keep_serials(self, serials: Mapping[str, str]) -> None:
+        """``serials`` has the setting of each disk by its name, and is empty for one without a serial number."""
+        kept: dict[int, str] = {}
+        for number, (name, serial) in enumerate(serials.items()):
+            if is_usable_serial(serial) and serial not in kept.values():
+                kept[number] = serial
+            elif serial:
+                self.lose(name)
+        self.kept = msgspec.structs.replace(self.kept, disk_serials=tuple(kept.items()))
+
+    def keep_uuid(self, text: str, *, is_in_table_order: bool = False) -> None:
+        """Keep the SMBIOS UUID. In the table, the bytes of its first three fields are in reverse order."""
+        if uuid := parse_uuid(text):
+            shown = UUID(bytes_le=uuid.bytes) if is_in_table_order else uuid
+            self.kept = msgspec.structs.replace(self.kept, smbios_uuid=str(shown))
 
     def remarks(self) -> list[Message]:
         """Return all that has to be said."""

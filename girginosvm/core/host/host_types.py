@@ -77,6 +77,14 @@ class NicSpec(msgspec.Struct, frozen=True):
     tap: str
     addresses: tuple[str, ...] = ()  # the source addresses that it may use
     mtu: int = 1500
+    is_connected: bool = True
+
+
+class Link(msgspec.Struct, frozen=True):
+    """Whether an interface passes frames, and the VLANs that it carries with their tags, such as ``10,20-29``."""
+
+    is_connected: bool = True
+    vlans: str = ""
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
@@ -85,6 +93,11 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     disk_iops: int = 0
     disk_mib_s: int = 0
     network_mbit_s: int = 0
+
+
+def disk_target(number: int) -> str:
+    """Return the device name of a disk. It skips ``vdb``, which belongs to the cloud-init seed."""
+    return f"vd{chr(ord('b') + number)}" if number else "vda"
 
 
 def drive_serial(*, boots_iso: bool) -> str:
@@ -123,6 +136,14 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     os: GuestOs = "linux"
     nic_model: NicModel = "virtio"
     second_iso: str = ""  # as ``iso``, for a drive that does not boot
+    boot_targets: tuple[str, ...] = ()  # the disks that the firmware tries, in order; empty: only the first
+    smbios_uuid: str = ""  # empty: the guest sees ``id``
+
+    def with_serials_of(self, used: tuple[DiskSpec, ...]) -> DomainSpec:
+        """Let the disks that a guest uses keep their serial numbers, so that none is taken for a removed disk."""
+        serials = {disk.path: disk.serial for disk in used if disk.serial and not disk.read_only}
+        disks = (msgspec.structs.replace(disk, serial=serials.get(disk.path, disk.serial)) for disk in self.disks)
+        return msgspec.structs.replace(self, disks=tuple(disks))
 
     @property
     def drives(self) -> tuple[DiskSpec, ...]:
@@ -178,6 +199,9 @@ class ObservedDomain(msgspec.Struct, frozen=True, kw_only=True, rename={"managed
     processor: GuestProcessor | None = None  # of the guest; of the definition while it is off
     os: GuestOs = "linux"  # windows if it has Hyper-V enlightenments
     emulated_nics: tuple[str, ...] = ()  # the MAC addresses of the interfaces that are not virtio
+    disconnected_nics: tuple[str, ...] = ()  # by MAC address
+    boot_targets: tuple[str, ...] = ()
+    smbios_uuid: str = ""
 
 
 class MigrationSpec(msgspec.Struct, frozen=True, kw_only=True):

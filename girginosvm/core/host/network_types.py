@@ -6,6 +6,8 @@ from typing import Final, Literal
 
 import msgspec
 
+from girginosvm.core.host.host_types import Link
+
 # The gateway of routed networks and VPCs is the same on every node, so that a guest notices nothing of a migration.
 GATEWAY_MAC: Final = "02:67:76:00:00:01"
 LINK_GATEWAY: Final = "169.254.0.1"  # for addresses without a network
@@ -279,6 +281,7 @@ class InterfaceFilter(msgspec.Struct, frozen=True):
     firewall: FirewallSpec | None = None
     revision: int = 0
     services: tuple[DhcpService, ...] = ()
+    link: Link = Link()
 
 
 class ManagementEndpoints(msgspec.Struct, frozen=True):

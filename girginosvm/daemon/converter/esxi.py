@@ -46,8 +46,7 @@ async def describe(host: SourceHost, path: str, choice: DiskChoice) -> Described
     disks = [await _disk(host, name, _beside(path, config[f"{name}.filename"])) for name in names]
     is_hibernated = bool(config.get("checkpoint.vmstate"))
     is_uefi = config.get("firmware", "").lower() == "efi"
-    # UEFI has its order in its variables, which are not read.
-    settings.note_boot_order([name for name in all_names if is_uefi or name in tried], names[0])
+    settings.keep_boot_order([*tried, *names], names)  # its firmware also tries the disks that it does not name
     left_behind = [*others, *filter(_OTHER_DEVICES.fullmatch, devices)]
     return DescribedVm(
         platform="esxi",

@@ -12,10 +12,10 @@ _DEVICE: Final = re.compile(r"(?:sched\.)?((?:scsi|sata|nvme|ide)\d+:\d+|etherne
 _KNOWN: Final = one_of(
     # These are taken.
     r"\.encoding displayname annotation numvcpus memsize firmware guestos\S* uefi\.secureboot\.enabled bios\.hddorder",
-    r"(scsi|sata|nvme|ide)[\d:]+\.(present|filename|devicetype|virtualdev) sched\.[\w:]+\.throughputcap",
+    r"(scsi|sata|nvme|ide)[\d:]+\.(present|filename|devicetype|virtualdev) sched\.[\w:]+\.throughputcap uuid\.bios",
     r"ethernet\d+\.(present|virtualdev|networkname|\w*address\w*|startconnected|dvs\.\S+|opaquenetwork\.\S+)",
     # These have remarks of their own.
-    r"(pcipassthru|serial|parallel|nvdimm)[\d:]+\.\S+ vtpm\.\S+ nvram uuid\.bios checkpoint\.\S+",
+    r"(pcipassthru|serial|parallel|nvdimm)[\d:]+\.\S+ vtpm\.\S+ nvram checkpoint\.\S+",
     # These have their defaults.
     r"\S+\.present=false \S+\.shares=normal sched\.\w+\.(min|minsize)=0 sched\.\w+\.max=unlimited",
     r"sched\.cpu\.affinity=all sched\.cpu\.latencysensitivity=normal cpuid\.corespersocket=1",
@@ -39,6 +39,7 @@ def read_settings(config: Mapping[str, str], disks: Sequence[str], interfaces: S
     settings.keep_labels(notes=config.get("annotation", ""))
     caps = {key: config.get(key, "") for key in (f"sched.{name}.throughputcap" for name in disks)}
     settings.keep_limit("disk_iops", {key: re.sub("(?i)^off$|iops$", "", cap) for key, cap in caps.items()})
-    for number, name in enumerate(interfaces):
-        settings.note_interface(number, is_connected=config.get(f"{name}.startconnected", "").lower() != "false")
+    settings.keep_uuid(config.get("uuid.bios", ""), is_in_table_order=True)
+    for name in interfaces:
+        settings.keep_link(is_connected=config.get(f"{name}.startconnected", "").lower() != "false")
     return settings

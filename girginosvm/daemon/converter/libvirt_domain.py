@@ -13,7 +13,7 @@ from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import values
 from girginosvm.daemon.converter.disks import describe_disk
-from girginosvm.daemon.converter.libvirt_settings import read_settings
+from girginosvm.daemon.converter.libvirt_settings import read_settings, vlans_of
 from girginosvm.daemon.converter.source_host import SourceHost
 
 _VIRSH: Final = ("virsh", "--readonly", "--connect", "qemu:///system")
@@ -38,7 +38,7 @@ async def describe(host: SourceHost, name: str, choice: DiskChoice) -> Described
     all_names, tried = list(map(_name, disks)), [_name(disk) for disk in disks if _has(disk, "boot")]
     disks = [disks[position] for position in choice.positions(all_names)]
     settings = read_settings(domain, {_name(disk): disk for disk in disks}, interfaces)
-    settings.note_boot_order(tried, _name(disks[0]))
+    settings.keep_boot_order(tried, list(map(_name, disks)))
     is_windows = "microsoft.com" in _attribute(domain, "metadata//{*}os", "id") or _has(domain, "features/hyperv")
     bus = _attribute(disks[0], "target", "bus")
     controller = _attribute(domain, "devices/controller[@type='scsi']", "model")
@@ -145,6 +145,6 @@ async def _disk(host: SourceHost, disk: Element) -> SourceDisk:
 
 def _nic(interface: Element) -> SourceNic:
     network = _attribute(interface, "source", "network", "bridge", "dev") or interface.get("type", "")
-    if tag := _attribute(interface, "vlan/tag", "id"):
+    if tag := vlans_of(interface)[0]:
         network += f".{tag}"
     return SourceNic(network=values.printable(network), mac=values.mac_address(_attribute(interface, "mac", "address")))

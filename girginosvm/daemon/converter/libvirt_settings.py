@@ -15,17 +15,19 @@ _GROUPS: Final = ("os", "features", "devices", "iotune", "bandwidth")
 _VALUES: Final = ("type", "offset", "dev", "model", "size")
 _KNOWN: Final = one_of(
     # These are taken.
-    "name title description memory currentMemory vcpu os/(type|loader|firmware) os/boot=(hd|cdrom|fd)",
+    "name uuid hwuuid title description memory currentMemory vcpu os/(type|loader|firmware) os/boot=(hd|cdrom|fd)",
     "devices/(disk|interface) features/(hyperv|smm)",
     # These have remarks of their own.
-    "uuid os/(nvram|kernel|initrd|cmdline) devices/(hostdev|filesystem|tpm)",
+    "os/(nvram|kernel|initrd|cmdline) devices/(hostdev|filesystem|tpm)",
     # Our VMs have the same, or the element is only about the work of the host.
     "metadata resource seclabel iothreads pm genid clock=utc on_poweroff=destroy on_reboot=restart on_crash",
     "os/bootmenu features/(acpi|apic|pae|vmport) devices/(serial|console)=pty devices/channel=(unix|spicevmc)",
     "devices/(emulator|controller|graphics|video|memballoon|rng|panic) devices/input=(mouse|keyboard|tablet)",
     "devices/watchdog=itco devices/audio=none",
 )
-_KNOWN_OF_DISK: Final = one_of("driver source backingStore target boot address alias iotune/total_(iops|bytes)_sec")
+_KNOWN_OF_DISK: Final = one_of(
+    "driver source backingStore target boot serial address alias iotune/total_(iops|bytes)_sec"
+)
 _KNOWN_OF_INTERFACE: Final = one_of(
     "mac source model vlan link bandwidth/(in|out)bound target driver address alias rom mtu=1500"
 )
@@ -43,15 +45,26 @@ def read_settings(domain: Element, disks: Mapping[str, Element], interfaces: Seq
     for field, path, factor in (("disk_iops", "total_iops_sec", 1), ("disk_mib_s", "total_bytes_sec", 1 / MIB)):
         limits = {f"{name}/iotune/{path}": disk.findtext(f"iotune/{path}", "") for name, disk in disks.items()}
         settings.keep_limit(field, limits, factor)
+    settings.keep_serials({f"{name}/serial": disk.findtext("serial", "") for name, disk in disks.items()})
+    settings.keep_uuid(domain.findtext("hwuuid", domain.findtext("uuid", "")))
     rates = {}
     for number, interface in enumerate(interfaces):
-        is_trunk = interface.find("vlan[@trunk='yes']") is not None or len(interface.findall("vlan/tag")) > 1
-        settings.note_interface(number, is_connected=interface.find("link[@state='down']") is None, is_trunk=is_trunk)
+        is_connected = interface.find("link[@state='down']") is None
+        settings.keep_link(is_connected=is_connected, vlans=vlans_of(interface)[1], name=f"interface{number}/vlan")
         for path in ("bandwidth/inbound", "bandwidth/outbound"):
             rate = interface.find(path)
             rates[f"interface{number}/{path}"] = "" if rate is None else rate.get("average", "")
     settings.keep_limit("network_mbit_s", rates, 8 / 1000)
     return settings
+
+
+def vlans_of(interface: Element) -> tuple[str, str]:
+    """Return the VLAN whose frames the guest sees without a tag, if any, and the list of those with a tag."""
+    tags = interface.findall("vlan/tag")
+    is_trunk = interface.find("vlan[@trunk='yes']") is not None or len(tags) > 1
+    native = next((tag for tag in tags if not is_trunk or tag.get("nativeMode") == "untagged"), None)
+    tagged = ",".join(tag.get("id", "") for tag in tags if tag is not native)
+    return "" if native is None else native.get("id", ""), tagged
 
 
 def _children(element: Element) -> list[tuple[str, str]]:

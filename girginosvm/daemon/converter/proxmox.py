@@ -55,7 +55,8 @@ async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> Described
     settings = read_settings(
         config, {name: drives[name] for name in names}, {key: _options(config[key], "model") for key in interfaces}
     )
-    settings.note_boot_order([name for name in tried if name in present], names[0])
+    settings.keep_boot_order(tried, names)
+    settings.keep_uuid(uuid := _options(config.get("smbios1", "")).get("uuid", ""))
     if tried and tried[0] in interfaces:
         settings.lose(f"boot.{tried[0]}")
     is_uefi = config.get("bios") == "ovmf"
@@ -66,7 +67,7 @@ async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> Described
     return DescribedVm(
         platform="proxmox",
         name=values.printable(config.get("name", f"vm-{vmid}")),
-        identity=values.printable(_options(config.get("smbios1", "")).get("uuid", "")),
+        identity=values.printable(uuid),
         vcpu=_count(config, "vcpus") if "vcpus" in config else _count(config, "sockets") * _count(config, "cores"),
         memory_bytes=_count(_options(config.get("memory", "512"), "current"), "current") * MIB,
         firmware="uefi" if is_uefi else "bios",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from typing import Final
+from urllib.parse import unquote
 
 from girginosvm.core.converter.settings import Settings, one_of
 from girginosvm.core.parsing.units import MIB
@@ -23,7 +24,7 @@ _KNOWN: Final = one_of(
     r"meta digest lock hotplug keyboard vmgenid vmstatestorage migrate_speed migrate_downtime autostart",
 )
 _KNOWN_OF_DISK: Final = one_of(
-    "file volume format size media iops mbps",
+    "file volume format size media iops mbps serial",
     "aio cache discard detect_zeroes iothread queues ssd replicate backup=1 ro=0 shared=0 snapshot=0",
 )
 _KNOWN_OF_INTERFACE: Final = one_of(
@@ -47,9 +48,11 @@ def read_settings(config: Mapping[str, str], disks: Devices, interfaces: Devices
     )
     for name, options in disks.items():
         settings.lose_unknown(options, _KNOWN_OF_DISK, f"{name}.")
-    for number, (name, options) in enumerate(interfaces.items()):
+    for name, options in interfaces.items():
         settings.lose_unknown(options, _KNOWN_OF_INTERFACE, f"{name}.")
-        settings.note_interface(number, is_connected=not is_on(options.get("link_down")), is_trunk="trunks" in options)
+        is_connected = not is_on(options.get("link_down"))
+        settings.keep_link(is_connected=is_connected, vlans=options.get("trunks", ""), name=f"{name}.trunks")
+    settings.keep_serials({name: unquote(serial) for name, serial in _of_each(disks, "serial").items()})
     settings.keep_limit("disk_iops", _of_each(disks, "iops"))
     settings.keep_limit("disk_mib_s", _of_each(disks, "mbps"))
     settings.keep_limit("network_mbit_s", _of_each(interfaces, "rate"), 8 * MIB / 10**6)

@@ -66,6 +66,9 @@ def _defined_domain(spec: DomainSpec, name: str, reboots: int = 0) -> ObservedDo
         watchdog=spec.watchdog,
         os=spec.os,
         emulated_nics=tuple(nic.mac for nic in spec.nics if spec.nic_model != "virtio"),
+        disconnected_nics=tuple(nic.mac for nic in spec.nics if not nic.is_connected),
+        boot_targets=spec.boot_targets,
+        smbios_uuid=spec.smbios_uuid,
         disks=(*spec.disks, *spec.drives),
         nics=tuple(ObservedNic(nic.mac, nic.bridge, nic.tap, nic.addresses) for nic in spec.nics),
     )
@@ -392,6 +395,7 @@ class FakeDomains:
             record = _lookup(domains, spec.id)
             if record is None or record.live is None:
                 return
+            spec = spec.with_serials_of(record.live.disks)
             wanted = _defined_domain(spec, record.live.name)
             kept = (disk for disk in record.live.disks if disk.read_only)
             require_sata_disks_stay(record.live.disks, spec.disks)
@@ -407,7 +411,15 @@ class FakeDomains:
             emulated = tuple(
                 nic.mac for nic in nics if nic.mac in (record.live if nic.mac in bridges else wanted).emulated_nics
             )
-            record.live = msgspec.structs.replace(record.live, disks=disks, nics=nics, emulated_nics=emulated)
+            tried = tuple(target for target in record.live.boot_targets if target in {disk.target for disk in disks})
+            record.live = msgspec.structs.replace(
+                record.live,
+                disks=disks,
+                nics=nics,
+                emulated_nics=emulated,
+                disconnected_nics=wanted.disconnected_nics,
+                boot_targets=() if tried == ("vda",) else tried,
+            )
             domains[spec.id] = msgspec.to_builtins(record)
         self.backup_jobs.keep_bitmaps(spec.id, {disk.path for disk in disks})
         self.guests.set_limits(spec.id, spec.limits)

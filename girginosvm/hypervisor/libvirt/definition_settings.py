@@ -37,5 +37,7 @@ def read_definition(text: str) -> Definition:
         os=domain.os,
         disk_bus="virtio" if all(disk.read_only or disk.bus == "virtio" for disk in domain.disks) else "sata",
         nic_model="e1000e" if domain.emulated_nics else "virtio",
-        has_extras=has_other_devices or any(root.find(tag) is not None for tag in _TUNING),
+        has_extras=has_other_devices
+        or bool(domain.boot_targets or domain.disconnected_nics)
+        or any(root.find(tag) is not None for tag in _TUNING),
     )

@@ -148,12 +148,15 @@ def _update(connection: Any, spec: DomainSpec, gate: WriteGate) -> None:
         return
     require_managed(domain, spec.generation)
     live = domain.XMLDesc(0)
-    require_sata_disks_stay(parse_domain(live).disks, spec.disks)
+    used = parse_domain(live).disks
+    spec = replace(spec.with_serials_of(used), boot_targets=())  # libvirt refuses a place that does not fit the guest's
+    require_sata_disks_stay(used, spec.disks)
     _change_media(domain, live, spec)
     present, wanted = _devices(live), _devices(domain_xml(spec))
     for key in sorted(present.keys() - wanted.keys()):
         _detach(domain, key, present[key])
     for key in sorted(wanted.keys() & present.keys()):
+        _set_link(domain, present[key], wanted[key])  # first, since it passes the former limits again
         _set_limits(domain, key, present[key], spec.limits)
     for key in sorted(wanted.keys() - present.keys()):
         if wanted[key].find("target[@bus='sata']") is not None:  # QEMU adds it only at a start
@@ -209,6 +212,14 @@ def _detach(domain: Any, key: str, device: ET.Element) -> None:
             detail = f"the guest has not released the {device.tag} within {_RELEASE_TIMEOUT_S:.0f} s"
             raise HostError("device-in-use", f"{detail}; repeat the command, or stop the VM first")
         time.sleep(_POLL_S)
+
+
+def _set_link(domain: Any, present: ET.Element, wanted: ET.Element) -> None:
+    was, state = ("up" if nic.find("link[@state='down']") is None else "down" for nic in (present, wanted))
+    if was != state:
+        for link in present.findall("link") or [ET.SubElement(present, "link")]:
+            link.set("state", state)
+        domain.updateDeviceFlags(_text(present), _LIVE)
 
 
 def _set_limits(domain: Any, key: str, device: ET.Element, limits: Limits) -> None:

@@ -27,6 +27,7 @@ from girginosvm.core.host.host_types import (
     PowerState,
 )
 from girginosvm.core.storage.sources import libvirt_source, source_of
+from girginosvm.hypervisor.firmware import boot_xml
 from girginosvm.hypervisor.growth.size_xml import add_headroom, parse_memory, parse_vcpu
 from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, add_io_threads, add_nic_queues, set_host_tuning
@@ -153,6 +154,10 @@ def domain_xml(
         add_headroom(root, spec.headroom)
     if spec.os == "windows":
         add_windows_platform(root)
+    if spec.boot_targets:
+        boot_xml.set_boot_order(root, spec)
+    if spec.smbios_uuid:
+        boot_xml.add_smbios_uuid(root, spec.smbios_uuid)
     ET.indent(root)
     return ET.tostring(root, encoding="unicode") + "\n"
 
@@ -275,6 +280,8 @@ def _add_nic(devices: ET.Element, spec: NicSpec, limits: Limits, model: str) -> 
     _add(nic, "source", bridge=spec.bridge)
     _add(nic, "target", dev=spec.tap)
     _add(nic, "model", type=model)
+    if not spec.is_connected:
+        _add(nic, "link", state="down")
     if spec.mtu != 1500:
         _add(nic, "mtu", size=spec.mtu)
     if limits.network_mbit_s:
@@ -318,6 +325,11 @@ def parse_domain(
             for nic in root.iterfind("devices/interface")
             if not _attribute(nic, "model", "type").startswith("virtio")
         ),
+        disconnected_nics=tuple(
+            _attribute(nic, "mac", "address") for nic in root.iterfind("devices/interface/link[@state='down']/..")
+        ),
+        boot_targets=boot_xml.parse_boot_targets(root),
+        smbios_uuid=boot_xml.parse_smbios_uuid(root),
         processor=parse_processor(root, has_guest=power in (PowerState.RUNNING, PowerState.PAUSED)),
     )
 

@@ -1,7 +1,7 @@
 """The nftables rules that keep a guest from using another's addresses, and from acting as router or DHCP server. Pure.
 
-``ether type`` is that of the frame, so a frame with a VLAN tag matches no rule that accepts. ``@th,OFFSET,LENGTH`` are
-bits of the transport header.
+``ether type`` is that of the frame, so a frame with a VLAN tag is accepted only by ``link_rules``.
+``@th,OFFSET,LENGTH`` are bits of the transport header.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.host.networks import eui64_address, parse_prefix
 from girginosvm.hypervisor.dhcp.rules import request_rules
+from girginosvm.hypervisor.net import link_rules
 
 _TAP: Final = re.compile(r"gvm[A-Za-z0-9_]{1,12}")
 _MAC: Final = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}")
@@ -51,6 +52,7 @@ def rules_of(spec: InterfaceFilter) -> list[str]:
     mac, arp = f"0x{spec.mac.replace(':', '')}", f"ether type arp arp saddr ether {spec.mac}"
     rules = [
         f"ether saddr != {spec.mac} drop",
+        *link_rules.from_guest(spec.link),
         f"ether type ip udp dport 67 @th,288,48 != {mac} drop",  # a DHCP request for another client (RFC 2131, 2)
         *request_rules(spec),
     ]

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
-from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, marks, shared_rules, tracking_rules
+from girginosvm.hypervisor.net import anti_spoofing, firewall_rules, link_rules, marks, shared_rules, tracking_rules
 from girginosvm.hypervisor.net.management_ports import BLOCKED_TCP_PORTS, BLOCKED_UDP_PORTS, HAS_API_ACCESS
 from girginosvm.hypervisor.net.nftables import chain, hook, replace_rules
 from girginosvm.hypervisor.net.tracking_rules import Tracking
@@ -32,7 +32,7 @@ _CHAINS: Final = anti_spoofing.SHARED_CHAINS | {
     ],
     # After connection tracking, and before it confirms a new connection.
     "from_vms": [hook("prerouting", 100), "iifname vmap @firewalls_out"],
-    "to_vms": [hook("postrouting", -200), "oifname vmap @firewalls_in"],
+    "to_vms": [hook("postrouting", -200), "oifname vmap @firewalls_in", f'{link_rules.IS_TAGGED} oifname "gvm*" drop'],
 }
 # A tap that was taken out of its bridge is an interface of the host, and the filters of bridges do not see its frames.
 _OUTSIDE_BRIDGE: Final = (hook("prerouting", -450), 'iifname "gvm*" meta iifkind != "bridge" drop')
@@ -63,15 +63,19 @@ def build(
     firewalls = list(firewalls)
     common, inet = tracking_rules.zone_chains(firewalls, tracking)
     common["always"] = firewall_rules.always_accepted(tracking) if firewalls else []
+    common["always_trunk"] = firewall_rules.always_accepted(tracking, is_trunk=True) if firewalls else []
     table = FilterTable(
         _CHAINS | shared_rules.VERDICT_CHAINS | common,
         inet=chain("loose_taps", _OUTSIDE_BRIDGE) + chain("input", _HOST_INPUT) + inet,
     )
     for spec in filters:
         chains = {("taps", f"tap_{spec.tap}"): anti_spoofing.rules_of(spec)}
+        incoming = link_rules.to_guest(spec.link)
         if spec.firewall is not None:
-            chains["firewalls_in", f"in_{spec.tap}"] = firewall_rules.rules_of(spec, spec.firewall, "in", shared)
+            incoming += firewall_rules.rules_of(spec, spec.firewall, "in", shared)
             chains["firewalls_out", f"out_{spec.tap}"] = firewall_rules.rules_of(spec, spec.firewall, "out", shared)
+        if incoming:
+            chains["firewalls_in", f"in_{spec.tap}"] = [*incoming, "accept"] if spec.link.vlans else incoming
         for (map_name, name), lines in chains.items():
             table.chains[name], table.jumps[map_name, spec.tap] = lines, name
     return table

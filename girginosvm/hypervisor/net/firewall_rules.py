@@ -17,7 +17,7 @@ _DHCP: Final = {"in": ((67, 68), (547, 546)), "out": ((68, 67), (546, 547))}
 
 def rules_of(spec: InterfaceFilter, firewall: FirewallSpec, direction: Direction, shared: SharedRules) -> list[str]:
     """Return the rules of one direction. The comment of a rule with a counter is its position in the firewall."""
-    lines = ["jump always"]
+    lines = ["jump always_trunk" if spec.link.vlans else "jump always"]
     if not spec.addresses:
         lines += [f"udp sport {source} udp dport {target} accept" for source, target in _DHCP[direction]]
     if firewall.adopts_connections:
@@ -36,11 +36,12 @@ def _own_rules(section: Section, start: int, direction: Direction) -> list[str]:
     ]
 
 
-def always_accepted(tracking: Tracking) -> list[str]:
-    """Return the rules that come first in every firewall."""
+def always_accepted(tracking: Tracking, *, is_trunk: bool = False) -> list[str]:
+    """Return the rules that come first in every firewall. That of a trunk looks at the protocol behind the tag."""
+    protocol = "meta protocol" if is_trunk else "ether type"
     return [
-        "ether type { arp, 0x8035 } accept",
-        "ether type != { ip, ip6 } drop",
+        f"{protocol} {{ arp, 0x8035 }} accept",
+        f"{protocol} != {{ ip, ip6 }} drop",
         f"{established_match(tracking)} accept",
         "icmpv6 type 133-136 ip6 hoplimit 255 accept",  # neighbour discovery
         "icmpv6 type { 130-132, 143 } ip6 hoplimit 1 accept",  # multicast listeners, which it needs

@@ -7,7 +7,8 @@ from typing import Literal
 
 from girginosvm.core.host.network_types import FirewallSpec
 from girginosvm.hypervisor.net import marks
-from girginosvm.hypervisor.net.nftables import chain, hook
+from girginosvm.hypervisor.net.link_rules import IS_TAGGED
+from girginosvm.hypervisor.net.nftables import chain, hook, one_of
 
 # Which module tracks the connections on bridges. With br_netfilter their state is known in IP's hooks only, and a mark
 # carries it to the bridge.
@@ -29,6 +30,10 @@ def zone_chains(firewalls: Iterable[FirewallSpec], tracking: Tracking) -> tuple[
     if not bridges:
         return chains, ""
     if tracking == "nf_conntrack_bridge":
+        # A trunk can send from any address, and must not open a connection in the name of an untagged neighbour.
+        used, names = {zone for _, zone, _ in bridges}, one_of(sorted({_quoted(name) for name, _, _ in bridges}))
+        spare = next(zone for zone in range(0xFFFF, 0, -1) if zone not in used)
+        chains["zones"].append(f"{IS_TAGGED} meta pkttype != host meta ibrname {names} ct zone set {spare} accept")
         chains["zones"].append(f"meta pkttype != host ct zone set meta ibrname {zones}")
         chains["zones"] += [f'meta ibrname "{name}" ct original zone set {zone}' for name, zone, vpc in bridges if vpc]
         return chains, ""

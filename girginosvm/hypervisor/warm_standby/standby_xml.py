@@ -64,7 +64,7 @@ def split_disks(definition: str) -> tuple[str, tuple[str, ...]]:
     in_order = [
         disk for boot in platform.iterfind("boot") for disk in (writable if boot.get("dev") == "hd" else drives)[:1]
     ]
-    for order, disk in enumerate((*in_order, *seeds), 1):
+    for order, disk in enumerate((*in_order, *seeds), len(devices.findall("disk/boot")) + 1):
         ET.SubElement(disk, "boot", order=str(order))
     for boot in platform.findall("boot"):
         platform.remove(boot)

@@ -66,6 +66,7 @@ def _change_vm(c):
         lambda: {"iso": "" if vm.iso else c.image(iso=True)},
         lambda: {"firmware": "uefi", "tpm": c.chance()},
         lambda: {"os": c.one("linux", "windows"), "disk_bus": c.one("virtio", "sata"), "nic_model": "e1000e"},
+        lambda: {"boot_disks": f"{vm.disks[-1].number},0", "disk_serials": [f"{vm.disks[-1].number}=S{c.number()}"]},
         lambda: {"second_iso": "" if vm.second_iso else c.image(iso=True)},
         lambda: {"anti_affinity": c.one("", "web"), "anti_affinity_soft": c.chance()},
         lambda: {"delete_protection": not vm.delete_protection and c.chance()},

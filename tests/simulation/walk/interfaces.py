@@ -14,7 +14,7 @@ def _of_interface(c):
 
 def _change_interface(c):
     network, mac = {"network": c.network()}, {"mac": c.one("auto", f"0200.0000.{c.number():04x}")}
-    return _of_interface(c) | c.one({"address": "auto"}, network, mac, network | mac)
+    return _of_interface(c) | c.one({"address": "auto"}, network, mac, network | mac) | {"connected": c.chance(0.6)}
 
 
 def _remove_address(c):

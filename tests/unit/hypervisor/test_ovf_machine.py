@@ -79,10 +79,9 @@ def test_settings_are_kept_or_named() -> None:
     system += '<Config key="nestedHVEnabled" value="true"/><Config key="flags.vbsEnabled" value="false"/>'
     system += "<AnnotationSection><Annotation>Shop</Annotation></AnnotationSection><BootOrderSection/>"
     vm, _ = parse_machine(envelope((), system + '<ProductSection><Property key="pin" value="1"/></ProductSection>'))
-    assert vm.kept.notes == "Shop"
+    assert (vm.kept.notes, [link.is_connected for link in vm.kept.links]) == ("Shop", [True, False])
     assert [remark.text for remark in vm.remarks] == [
         "the device COM1 is not imported",
-        "interface 1 is disconnected on the source, and will be connected here",
         "these settings are not taken over: bootordersection, nestedHVEnabled, Property pin",
     ]
 

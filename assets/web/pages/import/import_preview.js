@@ -14,11 +14,14 @@ function interfaceFact(nic, isRefused) {
   return fact(t("import.interface", { n: nic.number }), dotted(way, nic.mac, ...nic.addresses));
 }
 
-function keptFact({ tags, notes, delete_protection: isLocked, limits }) {
+function keptFact({ tags, notes, delete_protection: isLocked, limits, ...boot }) {
   const parts = [
     tags.length > 0 && `${t("field.tags")}: ${tags.join(", ")}`,
     notes && t("field.notes"),
     isLocked && t("field.delete_protection"),
+    boot.boot_disks.length > 0 && `${t("field.boot_disks")}: ${boot.boot_disks.join(", ")}`,
+    boot.disk_serials.length > 0 && t("field.disk_serials"),
+    boot.smbios_uuid && t("field.smbios_uuid"),
     ...Object.entries(limits).map(([name, value]) => value > 0 && `${t(`field.${name}`)}: ${number(value)}`),
   ];
   return parts.some(Boolean) ? fact(t("import.kept"), dotted(...parts)) : null;

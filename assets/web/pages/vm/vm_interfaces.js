@@ -12,11 +12,19 @@ export function changeInterfaceButton(vm, nic) {
     address: described("nic-set-address"),
     address6: described("nic-set-address"),
     mac: described("nic-set-mac"),
+    connected: { default: nic.connected, isCurrent: true },
+    vlans: { default: nic.vlans, isCurrent: true },
   };
-  const isReady = (values) => Object.keys(overrides).some((name) => values[name]);
+  const isReady = (values) => Object.keys(overrides).some((name) => name in values);
   const options = { words: { n: nic.number }, fixed: { number: nic.number }, formOptions: { overrides }, isReady };
   return changeButton(t("nic-set"), "vm.change", () => vmDialog(vm, "ChangeInterface", "nic-set", options), labelOf(nic));
 }
+
+/** Only an interface that is disconnected, or a trunk, gets a line. */
+export const linkFacts = (nic) => [
+  fact(t("nic.link"), nic.connected === false ? t("nic.disconnected") : ""),
+  fact(t("field.vlans"), nic.vlans, t("nic.unguarded-vlans")),
+];
 
 /** Only a network that assigns addresses has further ones, and only one with both IP versions offers a choice. */
 export function addAddressButton(vm, nic) {

@@ -12,8 +12,8 @@ import { described, showFailure, vmDialog } from "./vm_dialog.js";
 
 const GROUPS = {
   what: ["name", "plan", "vcpu", "memory_mb", "delete_protection"],
-  boot: ["firmware", "secure_boot", "tpm", "iso", "boot"],
-  devices: ["os", "disk_bus", "nic_model", "second_iso"],
+  boot: ["firmware", "secure_boot", "tpm", "iso", "boot", "boot_disks"],
+  devices: ["os", "disk_bus", "nic_model", "second_iso", "disk_serials", "smbios_uuid"],
   processor: ["cpu_model", "machine_type"],
   limits: LIMITS,
   place: ["anti_affinity", "anti_affinity_soft"],

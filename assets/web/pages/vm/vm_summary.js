@@ -170,6 +170,9 @@ function hardwareFacts(vm, details) {
       ],
     fact(t("field.iso"), details?.iso, isoNotes.filter(Boolean).join(" · ")),
     fact(t("field.second_iso"), details?.second_iso, laterNote(vm, "second_iso")),
+    fact(t("field.boot_disks"), details?.boot_disks, laterNote(vm, "boot_disks")),
+    fact(t("field.disk_serials"), details?.disk_serials?.join(", "), laterNote(vm, "disks")),
+    fact(t("field.smbios_uuid"), details?.smbios_uuid, laterNote(vm, "smbios_uuid")),
     fact(t("group.limits"), limitsText(details?.limits)),
     acceleration(vm),
   ];

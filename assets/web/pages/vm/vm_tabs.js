@@ -22,7 +22,7 @@ import {
   resetNetworkButton,
 } from "./vm_devices.js";
 import { attachDiskButton, convertButton } from "./vm_existing_disks.js";
-import { addAddressButton, changeInterfaceButton, secondaryAddressFacts } from "./vm_interfaces.js";
+import { addAddressButton, changeInterfaceButton, linkFacts, secondaryAddressFacts } from "./vm_interfaces.js";
 import { tabAddress } from "./vm_navigation.js";
 
 /** Instead of the buttons that change disks, interfaces and snapshots. */
@@ -101,6 +101,7 @@ export function networkTab(vm, details) {
           h(
             "dl",
             { class: "facts pad" },
+            ...linkFacts(nic),
             guestSettingsFacts(nic),
             fact(t("nic.since"), since(nic.address) && time(since(nic.address))),
             ...secondaryAddressFacts(vm, nic),

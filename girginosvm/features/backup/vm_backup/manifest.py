@@ -18,7 +18,7 @@ from girginosvm.features.network.firewall.rules import FirewallPolicy
 from girginosvm.features.network.network.records import MAX_SECONDARY_ADDRESSES
 from girginosvm.features.vm.schedule.service import ImportedSchedule
 from girginosvm.features.vm.vm.new_hardware import SshKey, Tag
-from girginosvm.features.vm.vm.options import VmOptions
+from girginosvm.features.vm.vm.options import VmOptions, options_after
 from girginosvm.state.saved_settings import Settings
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -116,6 +116,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _as_level_3(tx: Tx, spec: VmSpec) -> VmSpec:
+    spec = msgspec.structs.replace(spec, options=spec.options.without(options_after(3)))
     return msgspec.structs.replace(spec, settings=None, was_on=None, line_s=None, excluded_disks=(), policy="")
 
 

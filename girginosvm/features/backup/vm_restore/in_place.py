@@ -39,7 +39,13 @@ from girginosvm.features.vm.snapshot import service as snapshots
 from girginosvm.features.vm.snapshot.former_disks import replace_some_disks
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_pools_for_standby, require_space
-from girginosvm.features.vm.vm.options import VmOptions, get_options, options_of, store_options
+from girginosvm.features.vm.vm.options import (
+    VmOptions,
+    forget_removed_disks,
+    get_options,
+    options_of,
+    store_options,
+)
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, excluded_disks, find_vm
 from girginosvm.features.vm.vm.requirements import missing_firmware, require_uefi
 from girginosvm.state.reader import Reader
@@ -78,7 +84,12 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
 
     def with_firmware(self, options: VmOptions) -> VmOptions:
         """Return the options with Secure Boot, TPM and devices as the restored system needs them."""
-        return options.taking(options_of("firmware", "platform"), self.options)
+        kept = self.kept or ()
+        disks = {serial: number for number, serial in self.options.disk_serials if number not in kept}
+        disks |= {serial: number for number, serial in options.disk_serials if number in kept}
+        serials = tuple(sorted((number, serial) for serial, number in disks.items()))
+        restored = options.taking(options_of("firmware", "platform"), self.options)
+        return msgspec.structs.replace(restored, disk_serials=serials)
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         disks = self._take_new_disks(tx, vm)
@@ -111,6 +122,7 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
         image = vm.image if vm.image_name == self.image_name else ""
         rows.update_vm(tx, vm.id, firmware=self.firmware, image=image, image_name=self.image_name)
         store_options(tx, vm.id, self._new_options(tx, vm))
+        forget_removed_disks(tx, vm.id)
         self._restore_login(tx, vm)
         forget_variables(tx, vm.id)
         forget_tpm(tx, vm.id)

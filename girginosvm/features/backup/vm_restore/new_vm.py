@@ -46,7 +46,11 @@ from girginosvm.features.vm.order.addresses import assign_missing
 from girginosvm.features.vm.schedule.service import insert_schedule
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.desired_state import tap_name
-from girginosvm.features.vm.vm.options import options_of, store_options
+from girginosvm.features.vm.vm.options import (
+    forget_removed_disks,
+    options_of,
+    store_options,
+)
 from girginosvm.features.vm.vm.records import Disk, Nic, Vm, disks_of
 from girginosvm.features.vm.vm.service import get_vm, save_placement
 from girginosvm.state import removals
@@ -135,7 +139,7 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     if not plan.returns:  # a VM that returns is not refused for want of free addresses
         assign_missing(tx, vm, spec.options.plan)
     task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
-    remarks = list(plan.remarks)
+    remarks = [*plan.remarks, *_lost_trunks(tx, plan)]
     if plan.returns:
         remarks += _lost_addresses(tx, spec)
         remarks += lost_settings.give_to_restored(tx, vm, spec.settings, backup.taken_at_ms)
@@ -192,14 +196,31 @@ def _lost_addresses(tx: Tx, spec: VmSpec) -> list[Message]:
     ]
 
 
+def _returning_trunks(tx: Tx, plan: NewVmPlan) -> tuple[tuple[int, str], ...]:
+    """A tenant gets no VLANs back, since the provider may have withdrawn them after the backup."""
+    if not plan.returns or tx.actor.kind == TENANT_KIND:
+        return ()
+    same = {nic.number for nic, new in plan.networks.items() if new.name == nic.network and new.carries_vlans}
+    return tuple((number, vlans) for number, vlans in plan.spec.options.trunks if number in same)
+
+
+def _lost_trunks(tx: Tx, plan: NewVmPlan) -> list[Message]:
+    return [
+        phrase("interface {number} does not get its VLANs {vlans}", number=number, vlans=vlans)
+        for number, vlans in plan.spec.options.trunks
+        if (number, vlans) not in _returning_trunks(tx, plan)
+    ]
+
+
 def _store_settings(tx: Tx, vm: str, plan: NewVmPlan) -> None:
     spec = plan.spec
     options = spec.options.without_isos()
     if not plan.returns:  # cloud-init runs for the new ID, as in a clone
-        options = replace(options.without(options_of("setup")), is_clone=True)
+        options = replace(options.without(options_of("setup", "identity")), is_clone=True)
     elif not has_same_interfaces(spec.nics, saved_nics(tx, vm)):
         options = with_network_reset(options, options.instance + 1)
-    store_options(tx, vm, options)
+    store_options(tx, vm, replace(options, trunks=_returning_trunks(tx, plan)))
+    forget_removed_disks(tx, vm)
     processors.store_settings(tx, vm, plan.processor)
     if spec.firewall is not None:
         firewalls.store(tx, vm, spec.firewall)

@@ -33,6 +33,7 @@ class _Guest:
     watch: decision.Watch = dataclasses.field(default_factory=decision.Watch)
     next_report_ms: int = 0
     shared_pools: frozenset[str] = frozenset()
+    disconnected: tuple[str, ...] = ()
 
 
 class GuestProbeReconciler:
@@ -73,6 +74,8 @@ class GuestProbeReconciler:
             is_resting = row.vm not in running or not row.undisturbed
             guest = self._guests[row.vm]
             if row.vm in running:
+                if row.port and guest.disconnected != (pulled := running[row.vm].disconnected_nics):
+                    guest.disconnected, guest.watch = pulled, decision.after_boot()  # its port may be out of reach now
                 disks = (disk.path for disk in running[row.vm].disks if kind_of(disk.path).reach == "cluster")
                 guest.shared_pools = frozenset(map(os.path.dirname, disks))
             queue.submit(row.vm, partial(self._examine, row, guest, is_resting, has_answer=row.vm in answered))

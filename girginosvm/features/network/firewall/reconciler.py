@@ -15,6 +15,7 @@ from girginosvm.core.host.network_types import FirewallSpec, InterfaceFilter
 from girginosvm.core.host.selftest_names import SELFTEST_VM
 from girginosvm.features.network.firewall.commands import MAX_REPORTED, FirewallReport, ReportFirewalls
 from girginosvm.features.network.firewall.effective_rules import EffectiveRules, Expansions
+from girginosvm.features.network.firewall.links import links_of
 from girginosvm.features.network.firewall.records import NO_FIREWALL, StoredFirewall
 from girginosvm.features.network.firewall.rules import OPEN
 from girginosvm.features.network.firewall.tracking import load_tracking
@@ -86,7 +87,7 @@ class FirewallReconciler:
         *own_vms(
             "firewall", "security_group_use", "connection_reset", "vm_nic", "lease", "lease6", "vm_migration", "replica"
         ),
-        *own_vms("vm_task"),
+        *own_vms("vm_task", "vm_option"),
     )
     resync_s = 15.0
 
@@ -210,7 +211,7 @@ class FirewallReconciler:
         arriving = activity.arriving_at(reader, node, activity.CHANGE_OF_NODE)
         self._adopts_until_ms = {vm: until_ms for vm, until_ms in self._adopts_until_ms.items() if until_ms > now_ms}
         self._adopts_until_ms |= dict.fromkeys(arriving, now_ms + ADOPTION_MS)
-        filters = dict.fromkeys(selftest_filters(self._context), SELFTEST_VM)
+        filters, links = dict.fromkeys(selftest_filters(self._context), SELFTEST_VM), links_of(reader, nics)
         for nic in nics:
             firewall, network, spec = firewalls.get(nic.vm, NO_FIREWALL), nic.network, None
             policy, enforced = firewall.policy_at(now_ms), effective.enforced_groups(nic.vm)
@@ -225,7 +226,8 @@ class FirewallReconciler:
                     sections,
                     network.kind == "routed",
                 )
-            filters[InterfaceFilter(nic.tap, nic.mac, nic.assigned, spec, firewall.revision, services_of(nic))] = nic.vm
+            services, link = services_of(nic), links[nic.mac]
+            filters[InterfaceFilter(nic.tap, nic.mac, nic.assigned, spec, firewall.revision, services, link)] = nic.vm
         self._expansions.forget_unused()
         with_firewall = {spec.tap for spec in filters if spec.firewall}
         tracking = load_tracking(reader, self._context, nics, with_firewall, self._released_from_ms)

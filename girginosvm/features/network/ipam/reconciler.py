@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import Announcement, RouterAdvertisement
+from girginosvm.features.network.firewall.links import connected
 from girginosvm.features.network.ipam.announcements import ReportAnnouncement
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.records import Interface, interfaces
@@ -114,9 +115,10 @@ class AnnouncementReconciler:
             own = interfaces(reader, "vm.id = ? AND kind <> 'vpc'", request.vm)
             requests[request] = tuple(address for nic in own for address in networks.guest_addresses(nic))
         if only is None:
-            return interfaces(reader, _RUNNING, self._context.node), requests, None
+            return connected(reader, interfaces(reader, _RUNNING, self._context.node)), requests, None
         only = only.union(request.vm for request in requests)
-        return interfaces(reader, _SOME_RUNNING, msgspec.json.encode(only).decode(), self._context.node), requests, only
+        nics = interfaces(reader, _SOME_RUNNING, msgspec.json.encode(only).decode(), self._context.node)
+        return connected(reader, nics), requests, only
 
     async def _announce(self, nics: list[Interface]) -> None:
         """Announce these interfaces, except those of VMs that the standby node may have taken over."""
@@ -131,7 +133,7 @@ class AnnouncementReconciler:
         await self._context.host.neighbours.announce(specs, self._context.settings.uplink)
 
     async def _carry_out(self, request: _Request, nics: list[Interface]) -> None:
-        problem = "" if nics else "the VM is not running"
+        problem = "" if nics else "the VM is not running, or has no connected interface"
         try:
             await self._announce(nics)
             self._repeats |= {(nic.vm, nic.mac): _REPEATS - 1 for nic in nics}

@@ -55,6 +55,11 @@ class Network(NetworkDefinition, frozen=True, kw_only=True):
     id: str
     dhcp: bool = False
 
+    @property
+    def carries_vlans(self) -> bool:
+        """Whether a tagged frame of a guest can reach the switch as it is."""
+        return self.kind == "bridge" and not self.vlan
+
 
 class Interface(Record, frozen=True, kw_only=True):
     """An interface of a VM in a network of the cluster. ``address6`` is an address, or a whole /64."""

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from girginosvm.core.access import Actor
 from girginosvm.core.errors import Conflict, HostError, Problem, disk_error
-from girginosvm.core.host.host_types import DiskSpec
+from girginosvm.core.host.host_types import DiskSpec, disk_target
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import Definition
 from girginosvm.core.system.durable_files import fsync_path, write_file
@@ -37,7 +37,7 @@ from girginosvm.features.vm.hardware.disks import MAX_DISKS
 from girginosvm.features.vm.hardware.interfaces import MAX_INTERFACES
 from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host import plan as plans
-from girginosvm.features.vm.vm.on_host.step_executor import disk_spec, disk_target
+from girginosvm.features.vm.vm.on_host.step_executor import disk_spec
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler
 from girginosvm.features.vm.vm.options import platform_of
 from girginosvm.features.vm.vm.service import get_vm

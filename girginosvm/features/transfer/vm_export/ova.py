@@ -93,8 +93,8 @@ def _add_hardware(section: ET.Element, vm: VmSpec, disk_count: int) -> None:
         for number, unit in zip(range(first, disk_count), _SCSI_UNITS, strict=False):
             item(_DISK, f"Disk {number}", AddressOnParent=unit, HostResource=f"ovf:/disk/disk{number}", Parent=parent)
     for nic in vm.nics:
-        name = f"Ethernet {nic.number}"
-        item(_ETHERNET, name, AutomaticAllocation="true", Connection=nic.network, ResourceSubType="E1000")
+        name, is_connected = f"Ethernet {nic.number}", str(vm.options.link(nic.number).is_connected).lower()
+        item(_ETHERNET, name, AutomaticAllocation=is_connected, Connection=nic.network, ResourceSubType="E1000")
     if vm.options.tpm:
         item(_OTHER, "Virtual TPM", ResourceSubType="vmware.vtpm")
         section[-1].set("ovf:required", "false")

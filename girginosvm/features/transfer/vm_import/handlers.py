@@ -14,7 +14,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.converter.addresses import parse_source
 from girginosvm.core.converter.file_jobs import DescribeFiles
 from girginosvm.core.converter.remote_jobs import DescribeRemote, RemoteSource
-from girginosvm.core.converter.settings import DescribedVm, KeptSettings
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.downloads import Attachment
 from girginosvm.core.errors import Forbidden, Invalid, Unavailable, field_error
 from girginosvm.core.feature_levels import newest_version
@@ -23,6 +23,7 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.transfer.vm_import import commands, local_files, requests
 from girginosvm.features.transfer.vm_import.fields import ImportFields, SignInFields
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
+from girginosvm.features.transfer.vm_import.kept_settings import choose_kept
 from girginosvm.features.transfer.vm_import.preview import preview_import
 from girginosvm.features.transfer.vm_import.reports import ContinueImport, CreateImport
 from girginosvm.features.transfer.vm_import.responses import ImportPreview
@@ -57,19 +58,12 @@ async def _describe(
 ) -> tuple[DescribedVm, ImportOrigin, RemoteSource | None]:
     """Read the source, and add the remarks that hold for each kind of source."""
     source, origin, remote = await _read_source(context, request, actor)
-    choice, kept = request.disk_choice(), source.kept
+    choice = request.disk_choice()
     choice.check(source.disk_names)
-    remarks = [*source.remarks, *choice.remarks(source.disk_names)]
-    remarks.append(
-        phrase("the VM gets a new SMBIOS UUID, and its disks new serial numbers; licences may depend on them")
-    )
     version = await context.read(lambda reader: newest_version(CreateImport.action.levels, reader.level))
-    if kept != KeptSettings() and version == 1:
-        kept = KeptSettings()
-        remarks.append(
-            phrase("tags, notes, limits and the deletion lock are not taken over until all nodes are updated")
-        )
-    return replace(source.with_mapped_nics(request.networks), remarks=tuple(remarks), kept=kept), origin, remote
+    kept, losses = choose_kept(source, can_keep=version > 1)
+    remarks = (*source.remarks, *choice.remarks(source.disk_names), *losses)
+    return replace(source.with_mapped_nics(request.networks), remarks=remarks, kept=kept), origin, remote
 
 
 async def _read_source(

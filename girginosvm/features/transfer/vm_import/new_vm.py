@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import msgspec
 from msgspec.structs import replace
 
 from girginosvm.core.converter.settings import KeptSettings
@@ -25,19 +24,19 @@ from girginosvm.features.storage.image.windows_drivers import find_driver_iso
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface, plan_interfaces
+from girginosvm.features.transfer.vm_import.kept_settings import link_remarks, store_kept
 from girginosvm.features.transfer.vm_import.plan import Hardware, choose_node, default_processor
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.desired_state import tap_name
-from girginosvm.features.vm.vm.options import get_options, store_options
+from girginosvm.features.vm.vm.options import store_options
 from girginosvm.features.vm.vm.records import Disk, Nic, Vm
 from girginosvm.features.vm.vm.service import get_vm, save_placement
 from girginosvm.state.tx import Tx
-from girginosvm.state.versions import since
 
 
 def create_vm(
-    tx: Tx, source: SourceVm, choices: ImportChoices, hardware: Hardware, origin: ImportOrigin
+    tx: Tx, source: SourceVm, choices: ImportChoices, hardware: Hardware, origin: ImportOrigin, kept: KeptSettings
 ) -> tuple[Vm, list[Message]]:
     """Return the new VM, and the remarks about its interfaces."""
     check_project(tx, choices.project)
@@ -74,17 +73,11 @@ def create_vm(
     if drivers := (find_driver_iso(tx, choices.project) if hardware.options.os == "windows" else ""):
         images.request_copy(tx, drivers, placement.node)
     store_options(tx, vm, replace(hardware.options, second_iso=drivers))
+    store_kept(tx, vm, kept, nics)
     processors.store_settings(tx, vm, default_processor(tx))
     if guarded := [nic.network for nic in nics if nic.network.firewall != "open"]:
         firewalls.apply_preset_to_new_vm(tx, vm, "auto", guarded[0].id)
-    return get_vm(tx, vm), [remark for nic in nics for remark in nic.remarks()]
-
-
-@since(version=2)
-def keep_settings(tx: Tx, vm: str, kept: KeptSettings) -> None:
-    """Give a new VM the tags, notes and limits of its source."""
-    rows.update_vm(tx, vm, tags=msgspec.json.encode(kept.tags).decode(), notes=kept.notes)
-    store_options(tx, vm, replace(get_options(tx, vm), limits=kept.limits))
+    return get_vm(tx, vm), [remark for nic in nics for remark in (*nic.remarks(), *link_remarks(kept, nic))]
 
 
 def _insert_disk(tx: Tx, vm: str, number: int, pool: str, size_bytes: int) -> None:

@@ -13,6 +13,7 @@ from girginosvm.features.network.network.reservations import reserved_in
 from girginosvm.features.network.network.service import check_requested_address
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface, plan_interfaces, source_nics
+from girginosvm.features.transfer.vm_import.kept_settings import link_remarks
 from girginosvm.features.transfer.vm_import.plan import choose_node, plan_hardware
 from girginosvm.features.transfer.vm_import.responses import ImportPreview, PlannedDisk, PlannedInterface
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
@@ -24,7 +25,7 @@ def preview_import(
     reader: Reader, source: SourceVm, choices: ImportChoices, origin: ImportOrigin, kept: KeptSettings | None = None
 ) -> ImportPreview:
     """A preview that is refused still describes the source, so that the user can choose better."""
-    hardware = plan_hardware(source, choices)
+    hardware, kept = plan_hardware(source, choices), kept or KeptSettings()
     nics: list[NewInterface] = []
     node, refused = "", None
     try:
@@ -44,6 +45,7 @@ def preview_import(
     except Problem as problem:
         refused = ErrorInfo(problem.code, problem.detail, problem.detail_message)
     options = hardware.options
+    of_nics = (remark for nic in nics for remark in (*nic.remarks(), *link_remarks(kept, nic)))
     return ImportPreview(
         name=choices.name,
         source_name=source.name,
@@ -61,8 +63,8 @@ def preview_import(
         installs_drivers=hardware.installs_drivers,
         disks=[PlannedDisk(n, disk.name, disk.format, hardware.disk_sizes[n]) for n, disk in enumerate(source.disks)],
         interfaces=_interfaces(source, nics),
-        remarks=as_remarks((*hardware.remarks, *(remark for nic in nics for remark in nic.remarks()))),
-        kept=kept or KeptSettings(),
+        remarks=as_remarks((*hardware.remarks, *of_nics)),
+        kept=kept,
         refused=refused,
     )
 

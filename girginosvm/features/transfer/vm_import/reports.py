@@ -20,7 +20,7 @@ from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.operation.requesters import attribute_events
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.transfer.vm_import.fields import Bandwidth, ImportChoices
-from girginosvm.features.transfer.vm_import.new_vm import create_vm, keep_settings
+from girginosvm.features.transfer.vm_import.new_vm import create_vm
 from girginosvm.features.transfer.vm_import.plan import plan_hardware
 from girginosvm.features.transfer.vm_import.task import ImportOrigin, ImportTask, get_task
 from girginosvm.features.vm.vm import tasks
@@ -55,8 +55,7 @@ class CreateImport(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         hardware = plan_hardware(self.source, self.choices)
-        vm, remarks = create_vm(tx, self.source, self.choices, hardware, self.origin)
-        keep_settings(tx, vm.id, self.kept)
+        vm, remarks = create_vm(tx, self.source, self.choices, hardware, self.origin, self.kept)
         task = ImportTask(
             origin=self.origin,
             source=self.source,

@@ -14,6 +14,7 @@ from girginosvm.features.replication.replica import disks as replica_disks
 from girginosvm.features.vm.disk_change import service
 from girginosvm.features.vm.snapshot import changed_disks
 from girginosvm.features.vm.vm import rows, tasks
+from girginosvm.features.vm.vm.options import forget_removed_disks
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -92,6 +93,7 @@ class RemoveReplicatedDisk(TwoNodeTask, frozen=True, kw_only=True):
 
     def commit(self, tx: Tx, vm: Vm, change: int, *, is_current: bool) -> None:
         service.take_from_vm(tx, vm, self.number, purge=self.purge, is_current=is_current)
+        forget_removed_disks(tx, vm.id)
         changed_disks.record_removed_disk(tx, vm.id, self.number)
         tx.event("vm.disk-removed", "vm", vm.id, event_text("vm.disk-removed", name=vm.name, number=self.number))
 

@@ -1,5 +1,7 @@
 """The command that changes the settings of a VM."""
 
+from collections.abc import Callable
+from functools import partial
 from typing import Annotated, Any, Final, Literal
 
 import msgspec
@@ -24,7 +26,7 @@ from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.image.ownership import require_usable_in
 from girginosvm.features.storage.image.windows_drivers import find_driver_iso
 from girginosvm.features.vm.disk_change.service import require_reachable_standby
-from girginosvm.features.vm.hardware import legacy
+from girginosvm.features.vm.hardware import boot_settings, legacy
 from girginosvm.features.vm.hardware.group_change import change_group
 from girginosvm.features.vm.hardware.growth import predict_growth
 from girginosvm.features.vm.hardware.plan_change import limits_of_provider, rebook, without_deleted_plan
@@ -79,7 +81,8 @@ class ApplyOptions(tasks.Task, frozen=True, kw_only=True):
     options: VmOptions
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        store_options(tx, vm.id, self.options)
+        # A change of customer may have ended the trunks meanwhile.
+        store_options(tx, vm.id, self.options.taking(["trunks"], get_options(tx, vm.id)))
         return True
 
 
@@ -110,8 +113,8 @@ class GrowGuest(ApplyOptions, frozen=True, kw_only=True):
 class ChangeVm(Command, frozen=True, kw_only=True):
     """What you leave out stays. A running guest grows at once, to at most four times the vCPUs and the memory that
     it was started with. It gets any other size, firmware, a CPU model, a machine type, a boot order, a new drive,
-    another system, disk bus or interface model with `vm reboot`, or at its next start; everything else at once. For
-    dedicated cores, Secure Boot and the TPM the VM has to be off."""
+    another system, disk bus, interface model, UUID or serial number with `vm reboot`, or at its next start; everything
+    else at once. For dedicated cores, Secure Boot and the TPM the VM has to be off."""
 
     vm: VmRef
     name: Annotated[Name | None, field("New name.")] = None
@@ -188,6 +191,23 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             since=3,
         ),
     ] = None
+    boot_disks: Annotated[
+        Annotated[str, msgspec.Meta(max_length=100)] | None,
+        field('Numbers of the disks that the firmware tries, in order, such as 1,0; "": only disk 0.', since=3),
+    ] = None
+    disk_serials: Annotated[
+        Annotated[tuple[Annotated[str, msgspec.Meta(max_length=100)], ...], msgspec.Meta(max_length=16)] | None,
+        field(
+            'NUMBER=SERIAL: serial numbers of disks, instead of the present ones; "": generated ones.',
+            flag="disk-serial",
+            separated=True,
+            since=3,
+        ),
+    ] = None
+    smbios_uuid: Annotated[
+        Annotated[str, msgspec.Meta(max_length=60)] | None,
+        field('UUID that the guest sees; "": the ID of the VM.', since=3),
+    ] = None
 
     def changes(self) -> list[str]:
         """Return the names of the settings that the request gives."""
@@ -216,13 +236,15 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         if is_label:
             return VmChanged(self.vm, needed_restart)
         before, plan = get_options(tx, self.vm), get_plan(tx, self.plan) if self.plan else None
-        options = self._options(tx, row, plan)
+        boot = self._boot_settings(tx, row)
+        options = msgspec.structs.replace(self._options(tx, row, plan), **boot)
         # A VM whose creation has failed can be made smaller.
         if row.adopted or _live_part(options) != _live_part(before):
             tasks.get_own_vm(tx, self.vm)
         size = self._size(tx, row, plan, options)
         is_resized = any(getattr(row, name) != value for name, value in size.items())
         has_new_hardware = self._set_processor(tx, row) or platform_of(options) != platform_of(before)
+        has_new_hardware |= options != options.taking(boot, before)
         is_redefined = self._change_while_off(tx, row, plan, before, options, size["memory_bytes"])
         if plan:
             assign_missing(tx, self.vm, plan.name)
@@ -245,6 +267,15 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         if options != stored:
             operation = tasks.start_task(tx, get_vm(tx, self.vm), ApplyOptions(options=options)).operation
         return VmChanged(self.vm, needs_restart or needed_restart, operation)
+
+    def _boot_settings(self, tx: Tx, row: Vm) -> dict[str, Any]:
+        """Return boot order, serial numbers and UUID as options, as far as the request names them."""
+        checks: dict[str, Callable[[Any], Any]] = {
+            "boot_disks": partial(boot_settings.check_boot_disks, tx, row),
+            "disk_serials": partial(boot_settings.check_disk_serials, tx, row),
+            "smbios_uuid": boot_settings.check_smbios_uuid,
+        }
+        return {name: check(getattr(self, name)) for name, check in checks.items() if name in self.changes()}
 
     def _size(self, tx: Tx, row: Vm, plan: Plan | None, options: VmOptions) -> dict[str, Any]:
         """Check the requested size and firmware, and return them as columns of the VM."""

@@ -23,6 +23,7 @@ from girginosvm.features.vm.snapshot import changed_disks
 from girginosvm.features.vm.snapshot.service import require_keepable_snapshots
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_pools_for_standby, require_space
+from girginosvm.features.vm.vm.options import forget_removed_disks
 from girginosvm.features.vm.vm.records import Disk, Vm, disks_of, excluded_disks, has_only_shared_disks
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
@@ -252,6 +253,7 @@ class DetachDiskTask(tasks.Task, frozen=True, kw_only=True):
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         rows.release_disk(tx, vm, get_disk(tx, vm, self.number), purge=self.purge)
+        forget_removed_disks(tx, vm.id)
         changed_disks.record_removed_disk(tx, vm.id, self.number)
         tx.event("vm.disk-removed", "vm", vm.id, event_text("vm.disk-removed", name=vm.name, number=self.number))
         return True

@@ -5,6 +5,7 @@ from typing import Annotated, Final
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.fields import NameOrId, VmRef, field
+from girginosvm.core.host.host_types import Link
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -16,6 +17,7 @@ from girginosvm.features.network.network.records import get_network
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.desired_state import tap_name
+from girginosvm.features.vm.vm.options import change_options
 from girginosvm.features.vm.vm.records import Nic, Vm, nics_of
 from girginosvm.state.tx import Tx
 
@@ -41,6 +43,9 @@ def missing_interface(vm: Vm, number: int) -> NotFound:
 
 
 def _delete_interface(tx: Tx, vm: str, mac: str) -> None:
+    number = tx.value("SELECT n FROM vm_nic WHERE mac = ?", (mac,))
+    if number is not None:
+        change_options(tx, vm, lambda options: options.with_link(number, Link()))
     networks.release(tx, vm, mac=mac)
     rows.delete_nic(tx, mac)
 

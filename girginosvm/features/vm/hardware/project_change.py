@@ -12,7 +12,10 @@ from girginosvm.features.access.customer.service import (
     get_project,
 )
 from girginosvm.features.storage.image.ownership import require_usable_in
-from girginosvm.features.vm.vm.options import get_options
+from girginosvm.features.vm.vm.options import (
+    end_trunks,
+    get_options,
+)
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.rows import check_name_free
 from girginosvm.features.vm.vm.service import get_vm
@@ -58,6 +61,8 @@ def leave_former_customer(tx: Tx, vm: Vm, project: str) -> None:
     former = customer_of_project(tx, vm.project)
     if former is not None and former != customer_of_project(tx, project):
         removals.leave_customer(tx, vm.id)
+    elif former is None and customer_of_project(tx, project) is not None:
+        end_trunks(tx, vm.id)  # an import may have brought them along
 
 
 def _no_warnings(tx: Tx, before: Vm, *, names_external_id: bool) -> tuple[str, ...]:

@@ -7,8 +7,10 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
+from girginosvm.core.host.host_types import Link
 from girginosvm.core.host.networks import eui64_address
+from girginosvm.core.parsing.vlans import normalize_vlans
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.network import service as networks
@@ -18,7 +20,10 @@ from girginosvm.features.network.network.records import MAX_SECONDARY_ADDRESSES,
 from girginosvm.features.vm.hardware.interfaces import missing_interface, require_usable_network
 from girginosvm.features.vm.order.service import extras_of, store_extras
 from girginosvm.features.vm.vm import rows
-from girginosvm.features.vm.vm.options import get_options, store_options
+from girginosvm.features.vm.vm.options import (
+    get_options,
+    store_options,
+)
 from girginosvm.features.vm.vm.records import Nic, Vm
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -33,6 +38,9 @@ class NewSettings(msgspec.Struct, frozen=True, kw_only=True, tag="settings"):
     mac: str = ""
     address: str = ""
     address6: str = ""
+    # These are not stored while they are unset, so that log entries of feature level 3 give the same rows.
+    is_connected: bool | msgspec.UnsetType = msgspec.UNSET
+    vlans: str | msgspec.UnsetType = msgspec.UNSET
 
     def write(self, tx: Tx, vm: Vm, nic: Interface) -> None:
         """Give the interface these settings, or raise the reason against them."""
@@ -43,9 +51,31 @@ class NewSettings(msgspec.Struct, frozen=True, kw_only=True, tag="settings"):
         network = self.network or nic.network.id
         address = self._renumber(tx, nic, mac) if network == nic.network.id else self._move(tx, vm, nic, mac)
         rows.update_nic(tx, Nic(vm=vm.id, n=nic.n, network=network, mac=mac, address=address, tap=nic.tap))
-        if what := _describe_change(nic, get_interface(tx, vm, nic.n)):
+        changed = get_interface(tx, vm, nic.n)
+        self._write_link(tx, vm, changed, has_moved=network != nic.network.id)
+        if what := _describe_change(nic, changed):
             options = get_options(tx, vm.id)
             store_options(tx, vm.id, replace(options, interface_changes=options.interface_changes + 1))
+            text = event_text("vm.interface-changed", name=vm.name, number=nic.n, what=what)
+            tx.event("vm.interface-changed", "vm", vm.id, text)
+
+    def _write_link(self, tx: Tx, vm: Vm, nic: Interface, *, has_moved: bool) -> None:
+        """VLANs do not follow to another network, where the same numbers may belong to others."""
+        options = get_options(tx, vm.id)
+        old = options.link(nic.n)
+        new = Link(
+            old.is_connected if self.is_connected is msgspec.UNSET else self.is_connected,
+            normalize_vlans(self.vlans) if self.vlans is not msgspec.UNSET else "" if has_moved else old.vlans,
+        )
+        if new.vlans and not nic.network.carries_vlans:
+            detail = phrase(
+                "network {name} cannot carry VLANs; choose one of the kind bridge that is not a VLAN itself",
+                name=nic.network.name,
+            )
+            raise Invalid("network-invalid", detail, errors=(field_error("/vlans", detail),))
+        if new != old:
+            store_options(tx, vm.id, options.with_link(nic.n, new))
+            what = f"{_describe_link(old)} -> {_describe_link(new)}"
             text = event_text("vm.interface-changed", name=vm.name, number=nic.n, what=what)
             tx.event("vm.interface-changed", "vm", vm.id, text)
 
@@ -138,6 +168,10 @@ def missing_address(vm: Vm, address: str) -> NotFound:
 
 def _chosen(value: str) -> str:
     return "" if value == _AUTO else value
+
+
+def _describe_link(link: Link) -> str:
+    return ("link up" if link.is_connected else "link down") + (f" VLAN {link.vlans}" if link.vlans else "")
 
 
 def _describe_change(old: Interface, new: Interface) -> str:

@@ -8,6 +8,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
+from girginosvm.core.parsing.vlans import MAX_VLANS_CHARS
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.requesters import attribute_events
 from girginosvm.features.network.network.leases.changes import find_lease
@@ -37,14 +38,16 @@ class InterfaceChangeStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     "POST /v1/vms/{vm}/nics/change",
     cli="vm nic set",
     permission="vm.change",
-    summary="Give an interface another address, network or MAC address",
+    summary="Give an interface another address, network, MAC address, link state or VLANs",
     audit="change interface {number} of VM {vm}",
     response=InterfaceChangeStarted,
     status=202,
-    levels=(3,),
+    levels=(3, 4),
     examples=(
         "girginosvm vm nic set web01 --address 203.0.113.11 --reset-network",
         "girginosvm vm nic set web01 --number 1 --network acme-net",
+        "girginosvm vm nic set web01 --no-connected",
+        "girginosvm vm nic set router --vlans 10,20,30-39",
     ),
 )
 class ChangeInterface(Command, frozen=True, kw_only=True):
@@ -58,16 +61,24 @@ class ChangeInterface(Command, frozen=True, kw_only=True):
     address: Annotated[str, field("New primary IPv4 address; auto: the next free one.", max_length=15)] = ""
     address6: Annotated[str, field("New primary IPv6 address or /64; auto: the next free one.", max_length=49)] = ""
     mac: Annotated[str, field("New MAC address; auto: a generated one.", max_length=32)] = ""
+    connected: Annotated[bool | None, field("Whether its virtual cable is plugged in.", since=2)] = None
+    vlans: Annotated[
+        Annotated[str, msgspec.Meta(max_length=MAX_VLANS_CHARS)] | None,
+        field('Tagged VLANs that it carries; "": none. In these, the guest can use any IP address.', since=2),
+    ] = None
     reset_network: _ResetNetwork = False
 
     def apply(self, tx: Tx) -> InterfaceChangeStarted:
         change = changes.NewSettings(network=self.network, mac=self.mac, address=self.address, address6=self.address6)
+        is_only_link = change == changes.NewSettings() and not self.reset_network
+        link = {"is_connected": self.connected, "vlans": self.vlans}
+        change = msgspec.structs.replace(change, **{name: value for name, value in link.items() if value is not None})
         if change == changes.NewSettings():
             raise Invalid("body-invalid", phrase("name a new network, address or MAC address"))
         vm = tasks.get_own_vm(tx, self.vm)
-        return request_change(
-            tx, vm, changes.get_interface(tx, vm, self.number), change, resets_network=self.reset_network
-        )
+        nic = changes.get_interface(tx, vm, self.number)
+        started = request_change(tx, vm, nic, change, resets_network=self.reset_network)
+        return msgspec.structs.replace(started, guest="keeps its settings.") if is_only_link else started
 
 
 @action(

@@ -13,6 +13,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.vm.interface.commands import CommitInterfaceChange
 from girginosvm.features.vm.interface.task import ChangeAndResetTask, ChangeInterfaceTask
+from girginosvm.features.vm.vm.desired_state import DesiredNic
 from girginosvm.features.vm.vm.on_host.address_waits import wait_until_unanswered, wait_until_withdrawn
 from girginosvm.features.vm.vm.on_host.host_state import current_taps
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler, wait_until
@@ -84,8 +85,14 @@ async def _connect(work: TaskContext, task: ChangeInterfaceTask) -> None:
             "bridge {bridge} or the filter of the interface is not ready; girginosvm doctor says why", bridge=nic.bridge
         )
         raise HostError("bridge-failed", detail) from error
-    if task.replugs:
+    if task.replugs or await _has_other_link(work, nic):
         await host.devices.update(work.steps.domain_spec(work.vm))
+
+
+async def _has_other_link(work: TaskContext, nic: DesiredNic) -> bool:
+    is_down = nic.number in work.vm.options.disconnected
+    domains = await work.node.host.domains.observe([work.vm.id])
+    return any((nic.mac in domain.disconnected_nics) != is_down for domain in domains)
 
 
 HANDLERS: Final[dict[type, object]] = dict.fromkeys(

@@ -151,8 +151,9 @@ class CloneVm(Command, frozen=True, kw_only=True):
             require_uefi(source.firmware, get_options(tx, self.vm))
         clone = tx.new_id()
         later = later_disks(tx, self.vm, snapshot)
-        self._insert_clone(tx, source, clone, [disk for disk in disks_of(tx, self.vm) if disk.n not in later])
-        systems.copy_platform(tx, self.vm, snapshot, clone)
+        disks = [disk for disk in disks_of(tx, self.vm) if disk.n not in later]
+        self._insert_clone(tx, source, clone, disks)
+        systems.copy_platform(tx, self.vm, snapshot, clone, {disk.n: number for number, disk in enumerate(disks)})
         task = CopyDisksTask(clone=clone, snapshot=clone if is_temporary else snapshot, is_temporary=is_temporary)
         tasks.start_task(tx, source, task)
         started = tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source.name))
@@ -227,7 +228,8 @@ class CloneVm(Command, frozen=True, kw_only=True):
                 tx, Nic(vm=clone, n=number, network=nic.network, mac=lease.mac, address=lease.address, tap=tap)
             )
         kept = VmOptions().taking(options_of("vm", "firmware"), options)  # the platform comes with the disks
-        store_options(tx, clone, msgspec.structs.replace(kept, is_clone=bool(source.user_data)))
+        down = tuple(number for number, nic in enumerate(nics_of(tx, self.vm)) if nic.n in kept.disconnected)
+        store_options(tx, clone, msgspec.structs.replace(kept, disconnected=down, is_clone=bool(source.user_data)))
         pinnings.book(tx, clone, source.node, demand)
         row_copies.clone_rows(tx, self.vm, clone)
         assign_missing(tx, clone, options.plan)

@@ -5,6 +5,8 @@ The old disk would not boot with another firmware, and cloud-init would run the 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import msgspec
 
 from girginosvm.features.vm.snapshot.service import snapshots_of
@@ -13,7 +15,6 @@ from girginosvm.features.vm.vm.options import (
     get_options,
     options_after,
     options_of,
-    platform_of,
     store_options,
 )
 from girginosvm.features.vm.vm.records import Vm
@@ -22,12 +23,12 @@ from girginosvm.state.versions import since
 
 # What a rebuild changes, besides the encrypted user-data.
 _COLUMNS = ("image", "image_name", "firmware", "ssh_keys")
-_OPTIONS = options_of("setup", "user-data", "platform")
+_OPTIONS = (*options_of("setup", "user-data", "platform"), "boot_disks")
 
 
 class _System(msgspec.Struct, frozen=True):
     columns: dict[str, str]
-    options: dict[str, int | bool | str]
+    options: dict[str, int | bool | str | tuple[int, ...]]
 
 
 def _find(tx: Tx, vm: str, snapshot: str) -> tuple[_System, str] | None:
@@ -55,11 +56,15 @@ def as_in_snapshot(tx: Tx, vm: Vm, snapshot: str) -> Vm:
     return vm if found is None else msgspec.structs.replace(vm, user_data=found[1], **found[0].columns)
 
 
-def copy_platform(tx: Tx, vm: str, snapshot: str, clone: str) -> None:
-    """Give a clone the system and the devices that belong to a snapshot of its source, or to the source itself."""
+def copy_platform(tx: Tx, vm: str, snapshot: str, clone: str, numbers: Mapping[int, int]) -> None:
+    """Give a clone the system and the devices that belong to a snapshot of its source, or to the source itself.
+
+    ``numbers`` has the number of each copied disk in the clone, by that in the source.
+    """
     found = _find(tx, vm, snapshot)
     source = msgspec.structs.replace(get_options(tx, vm), **(found[0].options if found else {}))
-    store_options(tx, clone, msgspec.structs.replace(get_options(tx, clone), **platform_of(source)))
+    names = (*options_of("platform"), "boot_disks", "disk_serials")
+    store_options(tx, clone, get_options(tx, clone).taking(names, source.with_disk_numbers(numbers)))
 
 
 def restore_system(tx: Tx, vm: Vm, snapshot: str) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from girginosvm.core.host.host_types import SEED_SERIAL
+from girginosvm.core.host.host_types import SEED_SERIAL, disk_target
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.tuning_types import Tuning
 from girginosvm.core.storage.disks import DiskAbilities
@@ -146,7 +146,13 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
 
     def disk_serial(self, disk: DesiredDisk) -> str:
         """Return the serial number of a disk, which the guest sees in /dev/disk/by-id."""
-        return f"{self.id[:8]}-{disk.number}"
+        return dict(self.options.disk_serials).get(disk.number) or f"{self.id[:8]}-{disk.number}"
+
+    @property
+    def boot_targets(self) -> tuple[str, ...]:
+        """The device names of the disks that the firmware tries; empty if that is only the first."""
+        present = self.options.with_disk_numbers({disk.number: disk.number for disk in self.disks})
+        return tuple(map(disk_target, present.boot_disks))
 
     @property
     def seed_serial(self) -> str:

@@ -10,6 +10,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.lost_images import give_up_creations
+from girginosvm.features.vm.vm.options import end_trunks
 from girginosvm.features.vm.vm.records import StoredTask, disks_of
 from girginosvm.features.vm.vm.rows import retain_disk, set_delete_protection, update_vm
 from girginosvm.features.vm.vm.service import get_vm
@@ -171,7 +172,7 @@ HOLDINGS: Final = (
         clone=BY_COMMAND,
         join=BY_COMMAND,
         backup=BY_COMMAND,
-        customer_change=Keep(),
+        customer_change=Call(end_trunks),
     ),
     Holding(
         "vm_task",

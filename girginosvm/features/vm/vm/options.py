@@ -5,16 +5,16 @@ Each of them has a line in ``OPTIONS``, from which clones, snapshots, restores a
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, Literal
 
 import msgspec
 
-from girginosvm.core.host.host_types import DiskBus, GuestOs, Limits, NicModel
+from girginosvm.core.host.host_types import DiskBus, GuestOs, Limits, Link, NicModel
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-Subject = Literal["vm", "state", "drive", "firmware", "platform", "setup", "user-data"]
+Subject = Literal["vm", "state", "drive", "firmware", "platform", "setup", "user-data", "identity"]
 
 
 class Option(msgspec.Struct, frozen=True):
@@ -28,6 +28,7 @@ class Option(msgspec.Struct, frozen=True):
       clones, reverts and restores, and from the image with a rebuild.
     * ``setup``: what cloud-init has done on the disk. Reverts and restores bring it back, except under a new ID.
     * ``user-data``: describes the user-data, and comes back with that.
+    * ``identity``: belongs to this VM alone. Neither a clone nor a restored copy gets it.
 
     Old log entries must give the same rows, so the declaration of a released option never changes.
     """
@@ -66,6 +67,11 @@ OPTIONS: Final = (
     Option("os", "platform", since=3, in_memory="{}", guest_lacks="devices"),
     Option("disk_bus", "platform", since=3, in_memory="{}", guest_lacks="devices"),
     Option("nic_model", "platform", since=3, in_memory="{}", guest_lacks="devices"),
+    Option("boot_disks", "firmware", since=4, guest_lacks="size", is_reset_by_rebuild=True),
+    Option("disk_serials", "firmware", since=4, in_memory="serials-{}", guest_lacks="devices"),
+    Option("smbios_uuid", "identity", since=4, in_memory="{}", guest_lacks="devices"),
+    Option("disconnected", "vm", since=4, in_memory="disconnected-{}", guest_lacks="devices"),
+    Option("trunks", "identity", since=4),
 )
 
 
@@ -112,6 +118,27 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     disk_bus: DiskBus = "virtio"
     nic_model: NicModel = "virtio"
     second_iso: str = ""
+    boot_disks: tuple[int, ...] = ()  # in the order in which the firmware tries them; empty: only the first
+    disk_serials: tuple[tuple[int, str], ...] = ()
+    smbios_uuid: str = ""
+    disconnected: tuple[int, ...] = ()  # numbers of interfaces
+    trunks: tuple[tuple[int, str], ...] = ()  # the number of an interface, and its VLANs
+
+    def link(self, nic: int) -> Link:
+        """Return the link of the interface with this number."""
+        return Link(nic not in self.disconnected, dict(self.trunks).get(nic, ""))
+
+    def with_link(self, nic: int, link: Link) -> VmOptions:
+        """Return these options with another link for one interface."""
+        disconnected = set(self.disconnected) - {nic} if link.is_connected else {*self.disconnected, nic}
+        trunks = (pair for pair in sorted((dict(self.trunks) | {nic: link.vlans}).items()) if pair[1])
+        return msgspec.structs.replace(self, disconnected=tuple(sorted(disconnected)), trunks=tuple(trunks))
+
+    def with_disk_numbers(self, numbers: Mapping[int, int]) -> VmOptions:
+        """Return these options for disks that get new numbers. A disk without one loses its settings."""
+        tried = tuple(numbers[disk] for disk in self.boot_disks if disk in numbers)
+        serials = tuple((numbers[disk], serial) for disk, serial in self.disk_serials if disk in numbers)
+        return msgspec.structs.replace(self, boot_disks=() if tried == (0,) else tried, disk_serials=serials)
 
     @property
     def isos(self) -> tuple[str, ...]:
@@ -165,3 +192,21 @@ def store_options(tx: Tx, vm: str, options: VmOptions) -> None:
     """Replace the options of a VM. Those of later feature levels are left out, which a joining node may bring."""
     options = options.without(options_after(tx.level))
     tx.execute("INSERT OR REPLACE INTO vm_option VALUES (?, ?)", (vm, msgspec.json.encode(options).decode()))
+
+
+def change_options(tx: Tx, vm: str, change: Callable[[VmOptions], VmOptions]) -> None:
+    """Store the result of ``change``, unless it is the same: a VM with the defaults then gets no row."""
+    options = get_options(tx, vm)
+    if (changed := change(options)) != options:
+        store_options(tx, vm, changed)
+
+
+def forget_removed_disks(tx: Tx, vm: str) -> None:
+    """Keep a later disk from getting the serial number and the boot order of one that had its number."""
+    numbers = tx.column("SELECT n FROM vm_disk WHERE vm = ? ORDER BY n", (vm,))
+    change_options(tx, vm, lambda options: options.with_disk_numbers({number: number for number in numbers}))
+
+
+def end_trunks(tx: Tx, vm: str) -> None:
+    """Take all VLANs from the interfaces of a VM."""
+    change_options(tx, vm, lambda options: options.without(["trunks"]))

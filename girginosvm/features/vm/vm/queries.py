@@ -25,7 +25,7 @@ from girginosvm.features.storage.shared_pool.service import waiting_among
 from girginosvm.features.vm.start_order.records import StartWait, links_of, shown_waits
 from girginosvm.features.vm.vm import records
 from girginosvm.features.vm.vm.desired_state import REQUEST_TIMEOUT_MS, decode_running_guest
-from girginosvm.features.vm.vm.options import get_options, platform_of
+from girginosvm.features.vm.vm.options import VmOptions, get_options, platform_of
 from girginosvm.features.vm.vm.records import has_delete_protection
 from girginosvm.features.vm.vm.responses import Disk, Nic, Pending, Placement, PlacementReason, Vm, VmDetail, Vms
 from girginosvm.features.vm.vm.service import get_vm
@@ -363,10 +363,13 @@ class ShowVm(Query, frozen=True, kw_only=True):
         return VmDetail(
             **_vm_fields(reader, row, overlay),
             disks=_disks(reader, self.vm),
-            nics=_nics(reader, self.vm),
+            nics=_nics(reader, self.vm, options),
             limits=options.limits,
             iso=options.iso and images.get_image(reader, options.iso).name,
             boot="iso" if options.boots_iso else "disk",
+            boot_disks=",".join(map(str, options.boot_disks)),
+            disk_serials=tuple(f"{disk}={serial}" for disk, serial in options.disk_serials),
+            smbios_uuid=options.smbios_uuid,
             secure_boot=options.secure_boot,
             tpm=options.tpm,
             second_iso=options.second_iso and images.get_image(reader, options.second_iso).name,
@@ -412,7 +415,7 @@ def _disks(reader: Reader, vm: str) -> list[Disk]:
     ]
 
 
-def _nics(reader: Reader, vm: str) -> list[Nic]:
+def _nics(reader: Reader, vm: str, options: VmOptions) -> list[Nic]:
     rows = reader.load(
         _NamedNic,
         "SELECT vm_nic.*, network.name AS network_name, ifnull(network.bridge, vm_nic.bridge) AS on_bridge "
@@ -429,6 +432,8 @@ def _nics(reader: Reader, vm: str) -> list[Nic]:
             row.address,
             row.tap,
             *known.get(row.mac, ("", ())),
+            connected=options.link(row.n).is_connected,
+            vlans=options.link(row.n).vlans,
         )
         for row in rows
     ]

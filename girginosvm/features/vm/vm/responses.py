@@ -25,7 +25,7 @@ class Disk(msgspec.Struct, frozen=True):
 
 
 class Nic(msgspec.Struct, frozen=True):
-    """A network interface of a VM."""
+    """A network interface of a VM. ``vlans``: those that it carries with their tags."""
 
     number: int
     mac: str
@@ -35,6 +35,8 @@ class Nic(msgspec.Struct, frozen=True):
     tap: str
     address6: str = ""
     secondary_addresses: tuple[str, ...] = ()
+    connected: bool = True
+    vlans: str = ""
 
 
 class Pending(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,7 +61,7 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
 
     ``restart_needed``: the guest gets a change only with a reboot by girginosvm, or at its next start.
     ``restart_changes`` names these changes: vcpu, memory, firmware, processor, disks, iso (also the boot order), nics,
-    second_iso, os, disk_bus, nic_model.
+    second_iso, os, disk_bus, nic_model, boot_disks, smbios_uuid.
     ``running_vcpu`` and ``running_memory_mb``: what the guest has until then; null if that is ``vcpu`` or
     ``memory_mb``. ``networks``: those of all its interfaces; only in lists, since a single VM has ``nics``."""
 
@@ -133,7 +135,8 @@ class SuspensionInfo(msgspec.Struct, frozen=True, kw_only=True):
 class VmDetail(Vm, frozen=True, kw_only=True):
     """A VM with its disks, network interfaces, placement and latest operations. ``pinning``: its dedicated cores.
     ``cpu_model`` and ``machine_type``: what it gets at its next start; empty until its node has reported them.
-    ``snapshots``: how many it has. ``start_after``: the names of the VMs that it starts after."""
+    ``snapshots``: how many it has. ``start_after``: the names of the VMs that it starts after.
+    ``boot_disks``, ``disk_serials`` and ``smbios_uuid``: as `vm set` takes them; empty for the defaults."""
 
     disks: list[Disk]
     nics: list[Nic]
@@ -146,6 +149,9 @@ class VmDetail(Vm, frozen=True, kw_only=True):
     disk_bus: DiskBus = "virtio"
     nic_model: NicModel = "virtio"
     second_iso: str = ""
+    boot_disks: str = ""
+    disk_serials: tuple[str, ...] = ()
+    smbios_uuid: str = ""
     cpu_model: str = ""
     machine_type: str = ""
     pinning: Pinning | None

@@ -43,6 +43,6 @@ def read_settings(system: Element, connected: Sequence[bool]) -> Settings:
             settings.lose_unknown({each.get("key", ""): each.get("value", "")}, _KNOWN_KEYS)
         elif each.tag == "property" and "key" in each.attrib:  # an appliance asks its hypervisor for these
             settings.lose(f"Property {each.attrib['key']}")
-    for position, is_connected in enumerate(connected):
-        settings.note_interface(position, is_connected=is_connected)
+    for is_connected in connected:
+        settings.keep_link(is_connected=is_connected)
     return settings

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.converter.settings import Settings, one_of
+from girginosvm.core.host.host_types import Link
 from girginosvm.features.vm.hardware.commands import ChangeVm
 
 
@@ -39,3 +40,11 @@ def test_many_and_long_names_give_a_short_remark_that_counts_the_rest():
     settings = Settings()
     settings.lose_unknown({f"{number}{'a' * 10**4}": "secret" for number in range(100)}, one_of("name"))
     assert (said(settings).endswith(", +40"), len(said(settings)) < 4000) == (True, True)
+
+
+def test_chosen_first_disk_stays_first_in_the_boot_order_and_wrong_vlans_are_named():
+    settings = Settings()
+    settings.keep_boot_order(["net0", "c", "skipped", "a"], ["b", "a", "c", "d"])
+    settings.keep_link(is_connected=False, vlans="1-4095", name="net0.trunks")
+    assert (settings.kept.boot_disks, settings.kept.links) == ((0, 2, 1), (Link(is_connected=False),))
+    assert said(settings).endswith(": net0.trunks")

@@ -109,6 +109,6 @@ def _is_current(spec: InterfaceFilter | None, vm: DesiredVm, nic: DesiredNic) ->
     return (
         spec is not None
         and spec.revision >= vm.firewall_revision
-        and (spec.mac, spec.addresses) == (nic.mac, nic.assigned)
+        and (spec.mac, spec.addresses, spec.link) == (nic.mac, nic.assigned, vm.options.link(nic.number))
         and (spec.firewall is None or spec.firewall.bridge == nic.bridge)
     )

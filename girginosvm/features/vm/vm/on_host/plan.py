@@ -360,17 +360,22 @@ def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tup
     if desired.adopted or domain is None or not has_guest(domain):
         return ()
     serials, options = {disk.serial for disk in domain.disks}, desired.options
+    wanted = {disk.path: desired.disk_serial(disk) for disk in desired.disks}
+    is_swapped = any(wanted.get(disk.path, disk.serial) != disk.serial for disk in domain.disks)
     differs = {
         "vcpu": desired.vcpu != domain.vcpu,
         "memory": desired.memory_bytes != domain.memory_bytes,
         "firmware": desired.firmware != domain.firmware,
         "processor": domain.processor and desired.processor.differ_from(domain.processor),
-        "disks": {desired.seed_serial, *map(desired.disk_serial, desired.disks)} - serials,
+        "disks": {desired.seed_serial, *wanted.values()} - serials or is_swapped,
         "iso": options.iso and drive_serial(boots_iso=options.boots_iso) not in serials,
-        "nics": {nic.mac for nic in desired.nics} - {nic.mac for nic in domain.nics},
+        "nics": {(nic.mac, nic.number in options.disconnected) for nic in desired.nics}
+        - {(nic.mac, nic.mac in domain.disconnected_nics) for nic in domain.nics},
         "watchdog": options.watchdog != domain.watchdog,
         "second_iso": options.second_iso and SECOND_ISO_SERIAL not in serials,
         "os": options.os != domain.os,
+        "boot_disks": desired.boot_targets != domain.boot_targets,
+        "smbios_uuid": options.smbios_uuid != domain.smbios_uuid,
         "disk_bus": any(disk.bus != options.disk_bus for disk in domain.disks if not disk.read_only),
         "nic_model": any((nic.mac in domain.emulated_nics) != (options.nic_model == "e1000e") for nic in domain.nics),
     }

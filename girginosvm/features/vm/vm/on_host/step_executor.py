@@ -11,7 +11,16 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.headroom import headroom_for
-from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, SeedSpec, VolumeSpec
+from girginosvm.core.host.host_types import (
+    Acceleration,
+    DiskSpec,
+    DomainSpec,
+    Firmware,
+    NicSpec,
+    SeedSpec,
+    VolumeSpec,
+    disk_target,
+)
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
@@ -35,11 +44,6 @@ from girginosvm.features.vm.vm.tasks import decode_task
 # So many full copies of images run at once. They share the host's disk, so more of them would not be done sooner.
 _MAX_FULL_COPIES: Final = 2
 _EXAMINE_TIMEOUT_S: Final = 5.0
-
-
-def disk_target(number: int) -> str:
-    """Return the device name of a disk. It skips ``vdb``, which belongs to the cloud-init seed."""
-    return f"vd{chr(ord('b') + number)}" if number else "vda"
 
 
 def disk_spec(vm: DesiredVm, disk: DesiredDisk) -> DiskSpec:
@@ -291,7 +295,10 @@ class StepExecutor:
             firmware=Firmware(vm.firmware),
             acceleration=self.acceleration,
             disks=(*(disk_spec(vm, disk) for disk in vm.disks), seed),
-            nics=tuple(NicSpec(nic.mac, nic.bridge, nic.tap, nic.assigned, nic.mtu) for nic in vm.nics),
+            nics=tuple(
+                NicSpec(nic.mac, nic.bridge, nic.tap, nic.assigned, nic.mtu, vm.options.link(nic.number).is_connected)
+                for nic in vm.nics
+            ),
             serial_log=str(self._context.serial_log_path(vm.id)),
             serial_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.serial")),
             vnc_socket=str(self._context.settings.runtime_path("vm", f"{vm.id}.vnc")),
@@ -302,6 +309,8 @@ class StepExecutor:
             os=vm.options.os,
             nic_model=vm.options.nic_model,
             boots_iso=vm.options.boots_iso,
+            boot_targets=vm.boot_targets,
+            smbios_uuid=vm.options.smbios_uuid,
             secure_boot=vm.options.secure_boot,
             tpm=vm.options.tpm,
             watchdog=vm.options.watchdog,

@@ -241,3 +241,10 @@ async def test_running_guest_gets_the_watchdog_at_its_next_start(node: Node) -> 
     assert await lacks() == ()
     shown = await node.rounds(0)
     assert (shown.probe, shown.state, shown.watchdog) == ("off", "off", True)
+
+
+async def test_pulled_cable_causes_no_reset_until_the_port_has_answered_again(node: Node) -> None:
+    spec = StepExecutor(node.context).domain_spec(desired_vm(node.engine.reader, node.context, node.vm))
+    node.domains.update_devices(replace(spec, nics=(replace(spec.nics[0], is_connected=False),)))
+    assert ((await node.rounds(LONG, "hung")).state, node.resets()) == ("waiting", 0)
+    assert (await node.hang_once()).resets == 1

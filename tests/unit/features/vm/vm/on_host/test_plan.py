@@ -260,6 +260,8 @@ def test_disk_that_cannot_be_seen_is_neither_deleted_nor_never_created(deletion:
 
 @pytest.mark.parametrize("option", OPTIONS, ids=lambda option: option.name)
 def test_guest_lacks_a_changed_option_as_declared(option) -> None:
-    changed = desired(options=VmOptions().taking([option.name], CHANGED_OPTIONS))
-    assert guest_lacks(desired(), domain()) == ""
-    assert guest_lacks(changed, domain()) == option.guest_lacks
+    disks = (DISK, DesiredDisk("/pool/b.qcow2", "qcow2", 1, number=1))
+    guest = msgspec.structs.replace(domain(), disks=(*domain().disks, DiskSpec("/b", "qcow2", "vdc", serial="a-1")))
+    changed = desired(disks=disks, options=VmOptions().taking([option.name], CHANGED_OPTIONS))
+    assert guest_lacks(desired(disks=disks), guest) == ""
+    assert guest_lacks(changed, guest) == option.guest_lacks

@@ -1,4 +1,4 @@
-# A guest in the first sector of its disk. Every 10 ms it adds one to a counter in the second sector, and then shows the
+# A guest in the first sector of its disk. Every 100 ms it adds one to a counter in the second sector, and then shows the
 # new value on its serial port as eight hexadecimal digits. So a value that it has shown was written before.
 # First it fills 64 MiB of its memory, so that a migration has something to copy, unless it is built with QUICK.
 .code16
@@ -44,11 +44,12 @@ small:
     loop digit
     mov $10, %al
     call show
-    mov $11932, %ax                 # let the PIT tick every 10 ms, and wait for it. A wait of the BIOS would use
+    mov $59659, %ax                 # let the PIT tick every 50 ms, and wait twice. A wait of the BIOS would use
     out %al, $0x40                  # QEMU's RTC, which stops when the clock of the host is set back.
     mov %ah, %al
     out %al, $0x40
     sti
+    hlt
     hlt
     jmp count
 failed:

@@ -1176,7 +1176,7 @@ export default {
   "hint.mac": "Empty: a generated one.",
   "hint.ipv6": "Takes the next free IPv6 address instead of an IPv4 address.",
   "hint.reset_network": "cloud-init writes them, and a running guest reboots. Otherwise change them in the guest yourself.",
-  "hint.nic-set-network": "Another network replaces all addresses, and frees the secondary ones.",
+  "hint.nic-set-network": "Another network replaces all addresses, and frees the secondary ones. The present VLANs are removed.",
   "hint.nic-set-address": "Type auto for the next free one.",
   "hint.nic-set-mac": "Type auto for a generated one.",
   "hint.snapshot-first": "Lets you undo the reset.",

@@ -1176,7 +1176,7 @@ export default {
   "hint.mac": "Boş bırakılırsa otomatik üretilir.",
   "hint.ipv6": "IPv4 yerine sıradaki boş IPv6 adresi atanır.",
   "hint.reset_network": "Ayarları cloud-init yazar; çalışan konuk yeniden başlar. Seçmezseniz ayarları konukta kendiniz değiştirin.",
-  "hint.nic-set-network": "Ağ değişirse yeni adresler atanır, ek adresler serbest kalır.",
+  "hint.nic-set-network": "Ağ değişirse yeni adresler atanır, ek adresler serbest kalır. Mevcut VLAN’lar kaldırılır.",
   "hint.nic-set-address": "Sıradaki boş adres için auto yazın.",
   "hint.nic-set-mac": "Otomatik üretilmesi için auto yazın.",
   "hint.snapshot-first": "Sıfırlamayı geri alabilmenizi sağlar.",

@@ -22,6 +22,7 @@ from girginosvm.raft.log.journal_records import EntryId
 MAX_RANK_DELAY_MS: Final = 300  # added to the timeout at the lowest rank
 LOWEST_RANK: Final = 2
 _MAX_DOUBLINGS: Final = 4  # of the range from which an election timeout is drawn
+_QUICK_ROUNDS: Final = 8  # of pre-votes; each later round has a single request
 _LONG_AGO_MS: Final = -(10**12)
 
 
@@ -47,6 +48,7 @@ class ElectionTimer:
         self._pre_votes: set[str] = set()
         self._is_asking = False
         self._asked_ms = _LONG_AGO_MS  # start of this round of pre-votes
+        self._round_count = 0  # rounds since this node began to ask
         self._election_count = 0  # elections since this node last knew a leader
         self._election_until_ms = _LONG_AGO_MS
         self._yields_until_ms: int | None = None
@@ -102,12 +104,15 @@ class ElectionTimer:
             return Decision("campaign", "the only voter")
         # Pre-votes disturb no member, so they are soon requested again. The answers to all these requests count for
         # one minimum election timeout, because they may take longer than the interval between two requests.
-        heartbeat_ms = self._timeouts.heartbeat_interval_ms
-        self.deadline_ms = now_ms + heartbeat_ms // 4 + self._random_ms(heartbeat_ms // 2)
         if not self._is_asking or now_ms - self._asked_ms >= self._timeouts.min_election_ms:
             self._nonce += 1
             self._pre_votes = set()
+            self._round_count = self._round_count + 1 if self._is_asking else 1
             self._is_asking, self._asked_ms = True, now_ms
+        # An overloaded member may read requests more slowly than they come. All its answers would then be too late.
+        heartbeat_ms = self._timeouts.heartbeat_interval_ms
+        pause_ms = heartbeat_ms // 4 if self._round_count <= _QUICK_ROUNDS else self._timeouts.min_election_ms
+        self.deadline_ms = now_ms + pause_ms + self._random_ms(heartbeat_ms // 2)
         return Decision("pre-vote", "no contact with a leader", self._nonce)
 
     def yield_to_candidate(self, now_ms: int) -> None:

@@ -59,3 +59,15 @@ def test_connection_reset_starts_pre_votes_earlier(timer: ElectionTimer) -> None
     timer.on_leader_connection_reset(1100)
     assert not timer.leader_alive(1100)
     assert timer.tick(1150, only_voter=False).kind == "pre-vote"
+
+
+def test_member_that_has_stalled_and_reads_slowly_catches_up_with_the_requests(timer: ElectionTimer) -> None:
+    """It needs 90 ms for a message, which is enough for the heartbeats of a leader."""
+    answers, busy_until_ms, decisions = {}, 2000, set()
+    for now_ms in range(30_000):
+        if (request := timer.tick(now_ms, only_voter=False)).kind == "pre-vote":
+            busy_until_ms = max(busy_until_ms, now_ms) + 90
+            answers[busy_until_ms] = request.nonce
+        if now_ms in answers:
+            decisions.add(timer.on_pre_vote(now_ms, "n2", answers[now_ms], voters=3).kind)
+    assert "campaign" in decisions

@@ -88,7 +88,7 @@ class DrbdNode:
 class EmulatedNode(DrbdNode):
     start_script = START
 
-    def __init__(self, state: Path, switch: ReplicationSwitch, number: int, *, memory_mib: int = 768) -> None:
+    def __init__(self, state: Path, switch: ReplicationSwitch, number: int, *, memory_mib: int = 1024) -> None:
         self.host = self.kernel = KernelHost(state / f"h{number}", switch, f"h{number}", memory_mib=memory_mib)
         self.root = Path("/")
 

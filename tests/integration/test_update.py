@@ -151,8 +151,8 @@ def test_three_nodes_are_updated_from_a_mirror_during_writes_and_with_a_protecte
     assert (status["state"], status["level"], status["level_held"]) == ("installed", HIGHEST_SUPPORTED, True)
     assert "an update holds" in membership(first)["level_reason"]
     run(first, "confirm")
-    assert status["backup"] in run(first, "rollback", code=5)
     first.wait_for("/v1/update", lambda reply: reply["level"] == LEVEL)
+    assert status["backup"] in run(first, "rollback", code=5)
     assert [path for node in nodes.values() for path in (node.root / "var/lib/girginosvm/updates").iterdir()] == []
     link = resource_of(vm)
     for node in nodes.values():

@@ -29,7 +29,7 @@ from tests.drivers.export_hosts import QemuExportHost
 async def main():
     root = pathlib.Path("/srv/node")
     root.mkdir()
-    node = QemuExportHost(types.SimpleNamespace(root=root, uri="qemu:///system"))
+    node = QemuExportHost(types.SimpleNamespace(root=root, state=pathlib.Path("/srv"), uri="qemu:///system"))
     vm = await node.create_vm("qcow2", "raw")
     await node.back_up(vm, "one")
     await node.write(vm, 1, "a")

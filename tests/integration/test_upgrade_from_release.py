@@ -85,7 +85,7 @@ def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
     assert third.call("GET", "/v1/ha/summary")["failovers"] == 0
     assert _rules(third) == rules
 
-    failover = _fail_first_node(nodes, vm)
+    failover = _fail_first_node(request, nodes, vm)
     assert failover["facts"]["rule"] == rule
     assert FakeReplicas(host_of(nodes["n2"])).read(vm) == f"after {name}"
 
@@ -141,15 +141,13 @@ def _domain_events(node: Node) -> Any:
     return node.host_state()["happened"]
 
 
-def _fail_first_node(nodes: dict[str, Node], vm: str) -> Any:
+def _fail_first_node(request: pytest.FixtureRequest, nodes: dict[str, Node], vm: str) -> Any:
     """Cut the power of n1, and return the entry of the history when the VM runs on n2."""
     silence = silence_path(next(each["id"] for each in membership(nodes["n2"])["members"] if each["name"] == "n1"))
-    try:
-        silence.touch()
-        lose_power(nodes["n1"], vm)
-        history = nodes["n3"].wait_for("/v1/ha/history", lambda reply: any(row["running_at"] for row in reply["items"]))
-    finally:
-        silence.unlink()
+    silence.touch()
+    request.addfinalizer(silence.unlink)  # an earlier answer would teach the cluster that its network has gaps
+    lose_power(nodes["n1"], vm)
+    history = nodes["n3"].wait_for("/v1/ha/history", lambda reply: any(row["running_at"] for row in reply["items"]))
     assert power_of(nodes["n2"], vm) == "running"
     (failover,) = (row for row in history["items"] if row["action"] == "failover")
     return failover

@@ -143,6 +143,7 @@ def test_invalid_image_upload_leaves_no_file(server: WrongInputNode, transport: 
 def test_missing_objects_are_not_found(server: WrongInputNode) -> None:
     actions = [kind.action for kind in REGISTRY.actions if kind.action.path_fields and kind.action.method != "POST"]
     bodies = {"SetCustomerQuota": {"vms": 1}, "ChangeImage": {"name": "new"}, "ChangeForward": {"vm_port": 22}}
+    bodies["RenameSavedKey"] = {"name": "new"}
     for action in actions:
         if action.permission.startswith("self."):  # neither root nor a token has sessions
             continue

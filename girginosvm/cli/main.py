@@ -32,8 +32,15 @@ from girginosvm.core.system.root import resolve_root
 # When the agent is unreachable or has no state yet, `doctor` reads this node's files instead.
 _MAX_RESTORED_VMS: Final = 10_000
 _OFFLINE_CODES: Final = ("agent-unreachable", "state-awaited")
-# The agent answers these commands after it has read a whole archive or database.
-_TRANSFERS: Final = ("restore", "backup download", "vm import", "cluster replace-database")
+# The agent answers these commands after it has read a whole archive, host or database.
+_TRANSFERS: Final = (
+    "restore",
+    "backup download",
+    "vm import",
+    "vm import-host scan",
+    "vm import-host start",
+    "cluster replace-database",
+)
 _TRANSFER_TIMEOUT_S: Final = 3600.0
 
 
@@ -198,16 +205,20 @@ class CommandLine:
             from girginosvm.cli import backup_files  # rarely needed
 
             return backup_files.run(invocation, client, self._console)
-        if command["name"] in ("vm import", "vm import finish", "vm import resume"):
-            from girginosvm.cli import imports  # rarely needed
+        if command["name"] in ("vm import", "vm import finish", "vm import resume", "vm import try"):
+            from girginosvm.cli.transfer import imports  # rarely needed
 
             return imports.run(invocation, client, self._console)
+        if command["name"].startswith("vm import-host ") and not command["name"].endswith(" cancel"):
+            from girginosvm.cli.transfer import host_imports  # rarely needed
+
+            return host_imports.run(invocation, client, self._console)
         if command["name"] == "export download" or (command["name"] == "vm export" and invocation.options._output):
-            from girginosvm.cli import exports  # rarely needed
+            from girginosvm.cli.transfer import exports  # rarely needed
 
             save = exports.export_to_file if command["name"] == "vm export" else exports.download
             return save(invocation, client, self._console)
-        if command["name"] in ("ha screenshot", "vm backup screenshot") and invocation.is_table:
+        if command["name"].endswith(" screenshot") and invocation.is_table:
             from girginosvm.cli.display.screenshot import write_screenshot  # rarely needed
 
             write_screenshot(remote.fetch(invocation, client, self._console)["png"], self._console, command["name"])

@@ -116,6 +116,7 @@ FEATURES: Final = (
     "administration.host_run.feature",
     "administration.network_change.feature",
     "network.encryption.feature",
+    "transfer.host_import.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

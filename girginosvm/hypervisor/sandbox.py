@@ -58,6 +58,11 @@ def confine_own_process(memory_bytes: int) -> None:
     resource.setrlimit(resource.RLIMIT_NPROC, (0, 0))
 
 
+def is_public(file: os.stat_result) -> bool:
+    """Return whether all users may read a file, and only its owner may write it. ``lend`` leaves such a file alone."""
+    return file.st_mode & 0o026 == 0o004
+
+
 @contextlib.contextmanager
 def lend(path: Path, *, create: bool = False) -> Iterator[int]:
     """Open a file that no VM uses, so that a child without rights can open it again as ``descriptor_path``.
@@ -67,8 +72,8 @@ def lend(path: Path, *, create: bool = False) -> Iterator[int]:
     descriptor = os.open(path, flags | os.O_NOFOLLOW, 0o600)
     with contextlib.ExitStack() as undo:
         undo.callback(os.close, descriptor)
-        if _is_root_with_other_users():
-            before = os.fstat(descriptor)
+        before = os.fstat(descriptor)
+        if _is_root_with_other_users() and not is_public(before):
             undo.callback(os.fchown, descriptor, -1, before.st_gid)
             undo.callback(os.fchmod, descriptor, before.st_mode & 0o777)
             os.fchown(descriptor, -1, SANDBOX_ID)

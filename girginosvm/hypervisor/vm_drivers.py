@@ -138,6 +138,10 @@ class FirmwareStates(Protocol):
         """Give a stopped VM with UEFI these variables, unless it has its own."""
         ...
 
+    async def set_boot_entry(self, vm: str, loader: str) -> None:
+        """Give a stopped VM with UEFI new variables, with which it boots a file such as ``EFI/debian/shimx64.efi``."""
+        ...
+
     async def set_variables_aside(self, vm: str, directory: Path, *, generation: int) -> None:
         """Move the file of the variables into ``directory``, if the VM is stopped and has at most this generation."""
         ...

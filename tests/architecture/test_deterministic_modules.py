@@ -37,6 +37,7 @@ SINGLE_NODE_FILES = (
     "this_host.py",
     "connection.py",
     "copying.py",
+    "waves.py",
     "daily.py",
     "disk_copies.py",
     "downloads.py",

@@ -112,3 +112,25 @@ def test_address_outside_of_the_network_is_refused_with_its_range(nodes: Pair, t
     cidr = nodes[0].call("GET", "/v1/networks/default")["cidr"]
     output = vm_import(nodes[0], disk(tmp_path / "a.qcow2", "a"), "--name", "far", "--address", "203.0.113.9", code=2)
     assert f"203.0.113.9 is outside of default ({cidr})" in output
+
+
+@pytest.mark.parametrize(("mode", "is_sent"), [(0o644, False), (0o600, True), (0o666, True)])
+def test_file_of_the_node_is_read_in_place_and_stays_as_it_is(nodes: Pair, tmp_path: Path, mode, is_sent) -> None:
+    (file := disk(tmp_path / "a.vmdk", "in place", "vmdk-stream")).chmod(mode)
+    before = file.stat()
+    assert ("uploading" in vm_import(nodes[1], file, "--name", f"m{mode}")) == is_sent
+    assert markers(nodes[1], f"m{mode}") == ["in place"]
+    nodes[1].wait_until(lambda: not uploads(nodes[1]), "the link to be deleted")
+    assert (file.stat()[:7], file.stat().st_mtime_ns) == (before[:7], before.st_mtime_ns)
+
+
+@pytest.mark.parametrize("target", [0, 1])
+def test_linked_file_that_is_written_during_its_import_gives_no_vm(nodes: Pair, tmp_path: Path, target) -> None:
+    node, name, file = nodes[1], f"changed{target}", disk(tmp_path / "a.qcow2", "first")
+    link = {"name": file.name, "path": str(file), "inode": f"{file.stat().st_dev}:{file.stat().st_ino}"}
+    assert node.call("POST", "/v1/import-links", link | {"inode": "1:1"}) == {"upload": ""}
+    upload = node.call("POST", "/v1/import-links", link)
+    node.call("POST", "/v1/imports", upload | {"name": name, "node": f"n{target + 1}"})
+    os.utime(file)
+    ended = node.wait_for(f"/v1/imports/{name}", lambda found: found["state"] in ("done", "failed"))
+    assert ended["problem"]["code"] == "import-source-changed"

@@ -58,7 +58,7 @@ def test_operator_imports_an_ovf(chromium: Browser, node: Node) -> None:
     with panel_sessions(chromium, node) as open_panel:
         page = open_panel("#/machines", "operator")
         page.get_by_role("link", name="Imports").click()
-        page.get_by_role("link", name="Import a VM").click()
+        page.get_by_role("link", name="Import VMs").click()
         expect(page.locator("#f-import-kind option")).to_have_text(["Files"])
         add_file(page, "web.ovf", vmware_ovf("a.raw").replace(b">web<", ">Işık &lt;img src=x><".encode()))
         press(page, "Upload and preview")
@@ -108,7 +108,7 @@ def test_operator_imports_an_ovf(chromium: Browser, node: Node) -> None:
 
 
 def begin_import(page: Page, source: SourceHost) -> None:
-    page.get_by_role("link", name="Import a VM").click()
+    page.get_by_role("link", name="Import VMs").click()
     page.select_option("#f-import-kind", "proxmox")
     fields = {"address": source.address, "port": source.port, "path": 100, "private_key": source.key_file.read_text()}
     for name, value in fields.items():
@@ -165,3 +165,71 @@ def test_import_from_a_host_is_cancelled_resumed_and_finished(
         submit(page, private_key=source.key_file.read_text())
         expect_text(page, "Imported")
         assert "latest" in node.host_state()["contents"].values()
+
+
+def scan_host(page: Page, source: SourceHost) -> None:
+    page.select_option("#f-import-kind", "proxmox")
+    for name, value in {"address": source.address, "port": source.port, "password": source.password}.items():
+        page.fill(f"#f-{name}", str(value))
+    for text in (source.fingerprint, "102 vm102"):
+        page.locator(".imports [type=submit]").click()
+        expect_text(page, text)
+
+
+@pytest.mark.soak
+def test_whole_host_is_ticked_tried_and_finished(
+    chromium: Browser, source: SourceHost, node: Node, tmp_path: Path
+) -> None:
+    (disk := tmp_path / "web.raw").write_bytes(DISK)
+    source.write("vg/data", "data".ljust(DISK_BYTES, "\0"))
+    source.add_numbered_vm(100, disk, config=f"#Shop {MARKUP}\nstartup: order=1\nvirtio1: lvm:data")
+    source.add_numbered_vm(101, disk, bridge="vmbr0,tag=20")
+    source.add_numbered_vm(102, tmp_path / "lost.raw")
+    source.set_running(True)
+    node.call("POST", "/v1/pools", {"name": "big", "path": "/srv/big"})
+    with panel_sessions(chromium, node) as open_panel:
+        page, phone = open_panel("#/machines/imports/new"), open_panel("#/machines/imports/new", "admin", LOOKS[1])
+        scan_host(phone, source)
+        assert check(phone, "import-vms-phone") == []
+        scan_host(page, source)
+        expect_text(page, f"Shop {MARKUP}")
+        page.get_by_label("All VMs").check()
+        expect_text(page, "Chosen: 2, with 256 MiB of memory and 3 GiB of disks.")
+        page.get_by_label("vmbr0", exact=True).select_option("default")
+        press(page, "Update preview")
+        expect_text(page, "leave them out: vm101")
+        page.get_by_label("vmbr0.20", exact=True).select_option("none")
+        page.get_by_label("lvm", exact=True).select_option("big")
+        page.locator(".entry-line summary").first.click()
+        page.get_by_label("New name").first.fill("shop")
+        press(page, "Update preview")
+        expect_text(page, "lvm → big")
+        assert check(page, "import-vms") == []
+        assert source.password not in page.content()
+        press(page, "Start import")
+        expect_text(page, "Waiting for you: 2Expected pause: up to")
+        press(page, "Trial boot… shop")
+        submit(page)
+        expect_text(page, "its guest agent has answered")
+        assert check(page, "import-run") == []
+        phone.evaluate("location.hash = '#/machines/imports'")
+        expect_text(phone, "Beklenen kesinti")
+        assert check(phone, "import-run-phone") == []
+        press(page, "Show screenshot")
+        expect(page.locator("dialog img")).to_have_js_property("naturalWidth", 720)
+        page.keyboard.press("Escape")
+
+        host = source.url("proxmox", "")[:-1]
+        press(page, f"Copy all changes… {host}")
+        submit(page)
+        expect_text(page, "Waiting for you: 2Expected pause: about")
+        source.set_running(False)
+        node.kill("agent")
+        node.ready()
+        press(page, f"Finish all… {host}")
+        submit(page)
+        expect_text(page, "Paused: 2")
+        press(page, f"Resume all… {host}")
+        submit(page, password=source.password)
+        node.wait_for("/v1/imports", lambda found: [each["state"] for each in found["items"]] == ["done"] * 2)
+        assert [each["pool"] for each in node.call("GET", "/v1/vms/shop")["disks"]] == ["default", "big"]

@@ -28,7 +28,7 @@ MAC = "bc:24:11:aa:bb:01"
 
 _STAND_INS = {
     "qm": """[ "$1" = status ] && [ -f "/etc/pve/qemu-server/$2.conf" ] || exit 2
-if [ -e "$state/running" ]; then echo 'status: running'; else echo 'status: stopped'; fi""",
+if [ -e "$state/running" ] && [ ! -e "$state/off/$2" ]; then echo 'status: running'; else echo 'status: stopped'; fi""",
     # As the real one, it does not look whether the volume exists. A linked clone is BASE/BASE-FILE/ID/FILE.
     "pvesm": """[ "$1" = path ] || exit 255
 case $2 in
@@ -140,6 +140,7 @@ class SourceHost:
         for name in ("pve/nodes/pve1/qemu-server", "vmfs/volumes/5f3a-01/web", "vg", "inactive", "busybox"):
             (self.state / name).mkdir(parents=True)
         (self.state / "pve/qemu-server").symlink_to("nodes/pve1/qemu-server")
+        (self.state / "pve/lxc").symlink_to("nodes/pve1/lxc")
         (self.state / "vmfs/volumes/data store").symlink_to("5f3a-01")
         self.write("registered", "")
         self.write("PVE/Storage.pm", _PVE_STORAGE)
@@ -181,9 +182,9 @@ class SourceHost:
     def source(self, url: str) -> RemoteSource:
         return RemoteSource(address=parse_source(url), host_key=self.fingerprint, private_key=self.key_file.read_text())
 
-    def add_proxmox_vm(self, vmid: int, *disks: Path, config: str = "") -> str:
+    def add_proxmox_vm(self, vmid: int, *disks: Path, config: str = "", name: str = "web") -> str:
         """The disks, which end in .raw or .qcow2, become virtio0 and so on. ``config`` overrides other lines."""
-        lines = ["name: web", "memory: 128", "ostype: l26", f"smbios1: uuid={UUID}"]
+        lines = [f"name: {name}", "memory: 128", "ostype: l26", f"smbios1: uuid={UUID}"]
         lines.append(f"net0: virtio={MAC.upper()},bridge=vmbr0,firewall=1")
         for index, disk in enumerate(disks):
             link = self.state / f"images/{vmid}/vm-{vmid}-disk-{index}{disk.suffix}"
@@ -193,6 +194,11 @@ class SourceHost:
             lines.append(f"virtio{index}: local:{vmid}/{link.name},iothread=1")
         self.write(f"pve/qemu-server/{vmid}.conf", "\n".join((*lines, config, "")))
         return self.url("proxmox", vmid)
+
+    def add_numbered_vm(self, vmid: int, *disks: Path, config: str = "", bridge: str = "vmbr0") -> None:
+        """A VM of Proxmox whose name and MAC address follow from its ID. The file off/ID shuts it down alone."""
+        nic = f"net0: virtio=BC:24:11:00:{vmid >> 8:02X}:{vmid % 256:02X},bridge={bridge}"
+        self.add_proxmox_vm(vmid, *disks, config=f"{nic}\n{config}", name=f"vm{vmid}")
 
     def add_esxi_vm(self, disk: Path, *, config: str = "", descriptor: str = "", encoding: str = "UTF-8") -> str:
         """The raw disk becomes the flat extent of scsi0:0."""

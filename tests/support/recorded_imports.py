@@ -6,9 +6,11 @@ from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.converter.source import SourceDisk, SourceNic, SourceVm
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.host.host_types import Limits
+from girginosvm.features.transfer.host_import import commands as of_host
 from girginosvm.features.transfer.vm_import import commands
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
 from girginosvm.features.transfer.vm_import.reports import ContinueImport, CreateImport, ReportImport
+from girginosvm.features.transfer.vm_import.responses import Trial
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.tasks import ReportTask
@@ -51,5 +53,22 @@ def record_imports(log: LogRecorder) -> None:
     log.run(ReportImport(**report, problem=ErrorInfo("ssh-denied", "refused")))
     log.run(ContinueImport(vm=vm))
     log.run(commands.CancelImport(name=vm))
+    log.run(ReportTask(**report, problem_code="cancelled", problem="cancelled"))
+    log.report_vm(vm, "gone", observed_generation=2)
+    if log.engine.reader.level >= 4:
+        _record_host_import(log, *start(wave_size=2, pools=(log.id("pool", "default"),)))
+
+
+def _record_host_import(log: LogRecorder, vm: str, report: dict) -> None:
+    host = "proxmox://pve1.invalid"
+    for kind in (of_host.FinishHostImport, of_host.ResumeHostImport):
+        log.expect_refusal("not-looked-up", kind(source=host))
+    log.run(ReportImport(**report, copied_bytes=100, took_ms=5000))
+    for request, result in enumerate(("failed", "unconfirmed", "passed"), 1):
+        problem = ErrorInfo("domain-off", "the guest has stopped") if result == "failed" else None
+        log.run(commands.TryImport(name=vm))
+        log.run(ReportImport(**report, request=request, trial=Trial(result=result, duration_s=120, problem=problem)))
+    log.run(of_host.ContinueHostImport(source=host, kind="finish", origin=ORIGIN))
+    log.run(of_host.CancelHostImport(source=host))
     log.run(ReportTask(**report, problem_code="cancelled", problem="cancelled"))
     log.report_vm(vm, "gone", observed_generation=2)

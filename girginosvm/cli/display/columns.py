@@ -9,6 +9,7 @@ _OF_SHARED_POOLS: Final = ("health", "reached_by", "failover_ms", "waiting_vms")
 TERMINAL_ONLY: Final = {
     "storage pool list": _OF_SHARED_POOLS,
     "vm top": _WAITS,
+    "vm import list": ("expected_pause_s",),
     "node list": ("cpu_percent", *_WAITS),
     "alert rule list": ("threshold_percent", "tag"),
 }
@@ -65,7 +66,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "image mirror list": ("name", "version", "size_bytes"),
     "image distribution list": ("name", "title", "login", "firmware", "cpu_level", "boots"),
     "ssh-key list": ("name", "fingerprint", "created_at", "id"),
-    "vm import list": ("name", "state", "node", "source", "size_bytes", "created_at"),
+    "vm import list": ("name", "state", "node", "source", "size_bytes", "expected_pause_s", "created_at"),
     "export list": ("file", "vm_name", "node", "size_bytes", "consistency", "expires_at", "id"),
     "node network": ("node", "name", "kind", "has_link", "speed_mbit_s", "ports", "addresses", "mtu"),
     "net test": ("network", "node", "target", "result", "largest_bytes", "needed_bytes"),

@@ -1,4 +1,4 @@
-"""Writes the image of `ha screenshot` and `vm backup screenshot`."""
+"""Writes the image of `ha screenshot` and similar commands."""
 
 import base64
 import os
@@ -10,7 +10,7 @@ from girginosvm.cli.errors import usage_error
 def write_screenshot(encoded: str, console: Console, command: str = "ha screenshot") -> None:
     """Write an image in Base64 to the standard output as a file. Raises CliError if that is a terminal."""
     if console.stdout_is_tty:
-        hint = f"girginosvm {command} {'VM' if command == 'ha screenshot' else 'BACKUP'} > screen.png"
+        hint = f"girginosvm {command} {'BACKUP' if 'backup' in command else 'VM'} > screen.png"
         raise usage_error("a PNG image cannot be shown in a terminal", hint)
     with os.fdopen(console.stdout.fileno(), "wb", closefd=False) as file:
         file.write(base64.b64decode(encoded))

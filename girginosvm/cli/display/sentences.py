@@ -45,6 +45,8 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "vm import": "The import of {name} is {state}[ on {node}][; {copied_bytes} were copied].",
     "vm import cancel": "The import of {name} is being cancelled, and its VM deleted.",
     "vm import finish": "The import of {name} is {state}[ on {node}][; {copied_bytes} were copied].",
+    "vm import try": "The trial boot of {name} has this result: {result}.",
+    "vm import-host cancel": "The unfinished imports from {host} are being cancelled, and their VMs deleted.",
     "vm import resume": "The import of {name} is {state}[ on {node}][; {copied_bytes} were copied].",
     "vm inject-ssh-key": "The SSH keys were added[ for {user}] in {vm}.",
     "vm migrate": {"status": "{vm} was migrated and {status}.", "": "{vm} was migrated[ to {node}]."},
@@ -367,5 +369,13 @@ _LOCAL_FILES: Final[dict[str, str | dict[str, str]]] = {
     "vm backup files": "The download was written to {file} ({size_bytes}).",
 }
 SENTENCES: Final = _VM | _NETWORK_AND_STORAGE | _CLUSTER | _BACKUP_AND_ALERTS | _ACCESS | _LOCAL_FILES
-# These commands are sent like changes, but only show something.
-ONLY_SHOWING: Final = frozenset({"backup key show", "ha drill", "node host-key", "vm console"})
+# These commands are sent like changes, but only show something, or answer with a table.
+ONLY_SHOWING: Final = frozenset(
+    {
+        *(f"vm import-host {verb}" for verb in ("scan", "start", "finish", "resume")),
+        "backup key show",
+        "ha drill",
+        "node host-key",
+        "vm console",
+    }
+)

@@ -20,6 +20,7 @@ _SCHEMES: Final[dict[str, tuple[Platform, str, str]]] = {
     "libvirt": ("libvirt", r"/([^/]+)/?", "libvirt://HOST/NAME"),
     "ssh": ("physical", r"(/dev/[^, ]+(?:, ?/dev/[^, ]+)*)", "ssh://HOST/dev/sda,/dev/sdb"),
 }
+_HOST_SCHEMES: Final = {name: (_SCHEMES[name][0], "/()", f"{name}://HOST") for name in ("proxmox", "esxi", "libvirt")}
 _AUTHORITY: Final = re.compile(
     r"(?:(?P<user>[\w.@\\$-]{1,64})@)?"
     r"(?:(?P<name>\w[\w.-]{0,252})|\[(?P<ipv6>[0-9a-fA-F:.]{2,45})\])"
@@ -47,11 +48,25 @@ class SourceAddress(msgspec.Struct, frozen=True, kw_only=True):
 
 def parse_source(url: str) -> SourceAddress:
     """Return the parts of an address. Raises Invalid ``import-source-invalid``, which never quotes a password."""
+    return _parse(url, _SCHEMES, phrase("the address of the source does not say what to import"))
+
+
+def parse_host(url: str) -> SourceAddress:
+    """Return the parts of an address that names a host with VMs. Raises the errors of ``parse_source``."""
+    return _parse(url, _HOST_SCHEMES, phrase("the address of a host must not name a VM"))
+
+
+def host_of(url: str) -> str:
+    """Return a stored address without its path."""
+    return "/".join(url.split("/")[:3])
+
+
+def _parse(url: str, schemes: dict[str, tuple[Platform, str, str]], wrong_path: Message) -> SourceAddress:
     scheme, _, rest = url.strip().partition("://")
-    if scheme.lower() not in _SCHEMES:
-        examples = ", ".join(example for _, _, example in _SCHEMES.values())
+    if scheme.lower() not in schemes:
+        examples = ", ".join(example for _, _, example in schemes.values())
         raise _refusal(phrase("this kind of source is unknown"), examples)
-    platform, pattern, example = _SCHEMES[scheme.lower()]
+    platform, pattern, example = schemes[scheme.lower()]
     authority, _, path = rest.partition("/")
     if ":" in authority.rpartition("@")[0]:
         raise _refusal(phrase("the address of a source must not contain a password, because it is stored"), example)
@@ -60,7 +75,7 @@ def parse_source(url: str) -> SourceAddress:
         raise _refusal(phrase("the user, host or port in the address of the source is not valid"), example)
     found = len(url) <= _MAX_LENGTH and re.fullmatch(pattern, "/" + unquote(path).lstrip("/"))
     if not found or re.search(r"[\x00-\x1f\x7f]", found[1]):
-        raise _refusal(phrase("the address of the source does not say what to import"), example)
+        raise _refusal(wrong_path, example)
     return SourceAddress(
         platform=platform,
         host=(parts["name"] or parts["ipv6"]).lower(),

@@ -1,6 +1,8 @@
-"""The jobs that read the uploaded files of an import, and the one that prepares a copied guest for KVM."""
+"""The jobs that read the uploaded files of an import, and those that prepare a copied guest for KVM."""
 
 from __future__ import annotations
+
+from typing import Final
 
 import msgspec
 
@@ -8,7 +10,11 @@ from girginosvm.core.backup.jobs import Job
 from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import CopyResult, SourceVm, TargetDisk
+from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+
+DEFAULT_LOADER: Final = "EFI/BOOT/BOOTX64.EFI"  # UEFI starts this file without a boot entry
 
 
 class DescribeFiles(Job[DescribedVm], frozen=True):
@@ -34,6 +40,11 @@ class CopyFiles(Job[CopyResult], frozen=True):
     disks: DiskChoice = DiskChoice()
 
 
+def files_changed() -> Conflict:
+    """Return the error for files that are no longer those which were described."""
+    return Conflict("import-source-changed", phrase("the uploaded files have changed; start the import again"))
+
+
 class DriverResult(msgspec.Struct, frozen=True, kw_only=True):
     """The devices for which a guest has got drivers. ``reason`` says why its disks were left as they are."""
 
@@ -53,3 +64,11 @@ class InstallDrivers(Job[DriverResult], frozen=True):
     targets: tuple[TargetDisk, ...]
     scratch: str
     uses_kvm: bool = False  # libguestfs would also try a /dev/kvm that the node has found to be broken, and hang
+
+
+class FindLoader(Job[str], frozen=True):
+    """Returns the path of the UEFI boot loader on the first of these disks that has one, or an empty text."""
+
+    function = "file_imports.find_loader"
+    has_low_priority = False
+    disks: tuple[TargetDisk, ...]

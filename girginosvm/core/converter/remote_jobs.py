@@ -9,6 +9,7 @@ from girginosvm.core.converter.addresses import SourceAddress
 from girginosvm.core.converter.disk_choice import DiskChoice
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import CopyResult, SourceVm, TargetDisk
+from girginosvm.core.errors import ErrorInfo
 
 
 class RemoteSource(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,10 +35,45 @@ class DescribeRemote(Job[DescribedVm], frozen=True):
     disks: DiskChoice = DiskChoice()
 
 
+class ListedVm(msgspec.Struct, frozen=True):
+    """A VM or container as its host lists it. ``path`` is that of its address."""
+
+    id: str
+    name: str
+    path: str
+
+
+class ListRemote(Job[tuple[ListedVm, ...]], frozen=True):
+    """List the VMs of a host. It opens no disk."""
+
+    function = "remote_imports.list_remote"
+    has_low_priority = False
+
+    source: RemoteSource
+
+
+class Description(msgspec.Struct, frozen=True):
+    """A VM, or why it cannot be read."""
+
+    vm: DescribedVm | None = None
+    problem: ErrorInfo | None = None
+
+
+class DescribeSeveral(Job[tuple[Description, ...]], frozen=True):
+    """Read the configurations of VMs of one host, over one connection."""
+
+    function = "remote_imports.describe_several"
+    has_low_priority = False
+
+    source: RemoteSource
+    paths: tuple[str, ...]
+
+
 class CopyRemote(Job[CopyResult], frozen=True):
     """Copy the chunks in which the targets differ from the disks of ``expected``.
 
     Only the last pass gives an exact copy, and the source must be off during it. A bandwidth of 0 is no limit.
+    With ``clears_rest``, the part of a target beyond the size of its source is set to zeros.
     """
 
     function = "remote_imports.copy_remote"
@@ -48,3 +84,4 @@ class CopyRemote(Job[CopyResult], frozen=True):
     is_last: bool
     bandwidth_mib_s: int = 0
     disks: DiskChoice = DiskChoice()
+    clears_rest: bool = False

@@ -30,6 +30,13 @@ _MAX_NAMED: Final = 60
 _MAX_NAME_CHARS: Final = 60
 
 
+class StartPlace(msgspec.Struct, frozen=True):
+    """VMs of a host with a higher ``rank`` start ``delay_s`` after this one. Without a rank it starts last."""
+
+    rank: int | None = None
+    delay_s: int = 0
+
+
 class KeptSettings(msgspec.Struct, frozen=True, kw_only=True):
     """What an imported VM takes from its source, beside the hardware."""
 
@@ -41,6 +48,7 @@ class KeptSettings(msgspec.Struct, frozen=True, kw_only=True):
     disk_serials: tuple[tuple[int, str], ...] = ()
     smbios_uuid: str = ""
     links: tuple[Link, ...] = ()  # in the order of the source's interfaces
+    start_order: StartPlace | None = None
 
     def link(self, nic: int) -> Link:
         """Return the link of an interface of the source."""
@@ -48,11 +56,14 @@ class KeptSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DescribedVm(SourceVm, frozen=True, kw_only=True):
-    """What a reader returns. ``disk_names`` also has the disks that the user has left out."""
+    """What a reader returns. ``disk_names`` also has the disks that the user has left out.
+
+    ``disk_storages`` has the storage or datastore of each chosen disk, if the platform has such."""
 
     kept: KeptSettings = KeptSettings()
     disk_names: tuple[str, ...] = ()
     nic_names: tuple[str, ...] = ()
+    disk_storages: tuple[str, ...] = ()
 
     def with_mapped_nics(self, pairs: Sequence[str]) -> DescribedVm:
         """Let ``--map`` name an interface in place of its network, as release 0.3.0 required for NSX."""

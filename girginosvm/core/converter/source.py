@@ -59,6 +59,7 @@ class TargetDisk(msgspec.Struct, frozen=True):
 
 
 class CopyResult(msgspec.Struct, frozen=True):
-    """How much a pass has copied. Its data is flushed."""
+    """How much a pass has copied. Its data is flushed. ``was_locked``: the disks could not be read yet."""
 
     copied_bytes: int
+    was_locked: bool = False

@@ -298,13 +298,13 @@ class ApiBackend:
         if (actor := caller.actor) is None:
             raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
 
-        async def propose(command: Command) -> Any:
+        async def propose(key: str, command: Command) -> Any:
             result = await self._executor.execute(
-                command, actor.through_node(), idempotency_key=idempotency_key, reason=reason, original=request
+                command, actor.through_node(), idempotency_key=key, reason=reason, original=request
             )
             return result.value
 
-        with handling_request(propose):
+        with handling_request(partial(propose, idempotency_key), partial(propose, "")):
             value = await handler(self._context, await self.authorize(request, actor), actor)
         return Result(value=value, index=self._applied_index.index)
 

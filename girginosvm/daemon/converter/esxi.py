@@ -8,6 +8,7 @@ import re
 from typing import Final
 
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.remote_jobs import ListedVm
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceDisk, SourceNic
 from girginosvm.core.errors import Conflict, Invalid
@@ -26,6 +27,18 @@ _MAX_DESCRIPTOR_BYTES: Final = 65536
 _SECTOR_BYTES: Final = 512
 # The name of a datastore is a link to the directory with its UUID.
 _LIST_VMS: Final = 'for store in /vmfs/volumes/*; do test -L "$store" && ls "$store"/*/*.vmx; done; true'
+_NAME_STORE: Final = """for store in /vmfs/volumes/*; do
+if test -L "$store" && test "$store" -ef "/vmfs/volumes/$1"; then printf %s "${store##*/}"; break; fi; done"""
+
+
+async def list_vms(host: SourceHost) -> list[ListedVm]:
+    """Ask ESXi, which lists a VM as ``7  web  [datastore] web/web.vmx``. An invalid one has no path."""
+    if host.listed_vms is not None:
+        return host.listed_vms
+    text = await host.shell("vim-cmd vmsvc/getallvms 2>&1")
+    rows = (re.match(r"([0-9]+) (.*?)  \[([^\[\]]+)\] (\S.*?\.vmx) ", line[:1000]) for line in text.split("\n"))
+    found = [ListedVm(row[1], values.printable(row[2]), f"/vmfs/volumes/{row[3]}/{row[4]}") for row in rows if row]
+    return [*found, *(ListedVm(vmid, f"vm-{vmid}", "") for vmid in re.findall(r"invalid VM '([0-9]{1,9})'", text))]
 
 
 async def describe(host: SourceHost, path: str, choice: DiskChoice) -> DescribedVm:
@@ -68,7 +81,14 @@ async def describe(host: SourceHost, path: str, choice: DiskChoice) -> Described
         kept=settings.kept,
         disk_names=tuple(all_names),
         nic_names=tuple(interfaces),
+        disk_storages=tuple([await _datastore(host, disk) for disk in disks]),
     )
+
+
+async def _datastore(host: SourceHost, disk: SourceDisk) -> str:
+    """A vmx file names other datastores by their UUIDs."""
+    store = values.first_match(r"/vmfs/volumes/([^/]+)/", disk.path)
+    return values.printable(await host.shell(_NAME_STORE, store)) or store
 
 
 def _encoding(data: bytes) -> str:
@@ -130,12 +150,10 @@ async def _disk(host: SourceHost, name: str, descriptor: str) -> SourceDisk:
 
 
 async def _is_powered_on(host: SourceHost, path: str) -> bool:
-    """Ask ESXi, which lists a VM as ``7  web  [datastore] web/web.vmx``. A datastore has a name and a UUID."""
-    lines = (await host.text("vim-cmd", "vmsvc/getallvms")).split("\n")
-    for line in [line for line in lines if posixpath.basename(path) in line][: values.MAX_DEVICES]:
-        found = re.match(r"([0-9]+) .*? \[([^\[\]]+)\] ([^\[]+?\.vmx) ", line[:1000])
-        if found and await host.test(path, "-ef", f"/vmfs/volumes/{found[2]}/{found[3]}"):
-            return not (await host.text("vim-cmd", "vmsvc/power.getstate", found[1])).endswith("Powered off")
+    """A datastore has a name and a UUID, so two paths can lead to the same file."""
+    for vm in [vm for vm in await list_vms(host) if vm.path.endswith(posixpath.basename(path))][: values.MAX_DEVICES]:
+        if await host.test(path, "-ef", vm.path):
+            return not (await host.text("vim-cmd", "vmsvc/power.getstate", vm.id)).endswith("Powered off")
     return False
 
 

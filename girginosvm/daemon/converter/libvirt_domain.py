@@ -7,6 +7,7 @@ from typing import Final
 from xml.etree.ElementTree import Element, ParseError, fromstring
 
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.remote_jobs import ListedVm
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceDisk, SourceNic
 from girginosvm.core.errors import Conflict, NotFound
@@ -23,6 +24,12 @@ _OTHER_DEVICES: Final = {
     "cdrom": "devices/disk[@device='cdrom']/source",
     "kernel": "os/kernel",
 }
+
+
+async def list_vms(host: SourceHost) -> list[ListedVm]:
+    """List the domains. Their names serve as IDs, since only a running one has a number."""
+    names = (await host.text(*_VIRSH, "list", "--all", "--name")).split("\n")
+    return [ListedVm(values.printable(name), values.printable(name), name) for name in names if name]
 
 
 async def describe(host: SourceHost, name: str, choice: DiskChoice) -> DescribedVm:
@@ -71,6 +78,7 @@ async def describe(host: SourceHost, name: str, choice: DiskChoice) -> Described
         remarks=(*remarks, *settings.remarks()),
         kept=settings.kept,
         disk_names=tuple(all_names),
+        disk_storages=tuple(map(_storage, disks)),
     )
 
 
@@ -125,6 +133,11 @@ def _has_secure_boot(domain: Element) -> bool:
 
 def _name(disk: Element) -> str:
     return values.printable(_attribute(disk, "target", "dev"))
+
+
+def _storage(disk: Element) -> str:
+    directory = _attribute(disk, "source", "file", "dev").rpartition("/")[0]
+    return values.printable(_attribute(disk, "source", "pool") or directory)
 
 
 async def _disk(host: SourceHost, disk: Element) -> SourceDisk:

@@ -52,6 +52,11 @@ class LocalCopy(NbdConnection):
             else:
                 self.write(offset, data)
 
+    def clear(self, offset: int, length: int) -> None:
+        """Write zeros unless a range has only those, so that a thin volume does not grow."""
+        if set(self.checksums(range(offset, offset + length, len(self._zeros)))) != {"0"}:
+            self.replace(offset, length, None)
+
     def finish(self) -> None:
         """Return when all writes are durable."""
         with self._reporting():

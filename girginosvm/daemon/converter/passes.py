@@ -17,9 +17,9 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.converter import esxi, libvirt_domain, physical, proxmox
 from girginosvm.daemon.converter.disks import write_stamp
 from girginosvm.daemon.converter.source_host import SourceHost, connect
-from girginosvm.daemon.converter.transfer import copy_disk, run_beside
+from girginosvm.daemon.converter.transfer import clear_rest, copy_disk, run_beside
 
-_DESCRIBE: Final = {
+DESCRIBE: Final = {
     "proxmox": proxmox.describe,
     "esxi": esxi.describe,
     "libvirt": libvirt_domain.describe,
@@ -31,7 +31,7 @@ _WATCH_INTERVAL_S: Final = 10.0
 async def describe(job: DescribeRemote) -> DescribedVm:
     """Return what the source says about itself."""
     async with connect(job.source) as host:
-        return await _DESCRIBE[job.source.address.platform](host, job.source.address.path, job.disks)
+        return await DESCRIBE[job.source.address.platform](host, job.source.address.path, job.disks)
 
 
 async def copy(job: CopyRemote, progress: ReportProgress) -> CopyResult:
@@ -40,7 +40,7 @@ async def copy(job: CopyRemote, progress: ReportProgress) -> CopyResult:
         vm = await _check(host, job)
         if not job.is_last:
             is_locked = vm.platform == "esxi" and vm.is_running
-            return CopyResult(0) if is_locked else await _copy_disks(host, job, vm, progress)
+            return CopyResult(0, was_locked=True) if is_locked else await _copy_disks(host, job, vm, progress)
         before = await _stamps(host, vm)
         result = await run_beside(_copy_disks(host, job, vm, progress), _watch(host, job))
         if await _stamps(host, await _check(host, job)) != before:
@@ -70,12 +70,14 @@ async def _copy_disks(host: SourceHost, job: CopyRemote, vm: SourceVm, progress:
         except Invalid:
             await _check(host, job)  # a source that was deleted, resized or started is the better explanation
             raise
+        if job.clears_rest:
+            await clear_rest(target, disk.size_bytes)
     return CopyResult(copied_bytes)
 
 
 async def _check(host: SourceHost, job: CopyRemote) -> SourceVm:
     """Describe the source, which must still be the expected one. Its disks may have moved to other storage."""
-    vm = await _DESCRIBE[job.source.address.platform](host, job.source.address.path, job.disks)
+    vm = await DESCRIBE[job.source.address.platform](host, job.source.address.path, job.disks)
     if vm.identity != job.expected.identity:
         raise _changed(phrase("another VM or disk has taken the place of the source"))
     if (now := _layout(vm)) != (before := _layout(job.expected)):

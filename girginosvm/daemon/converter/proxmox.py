@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.remote_jobs import ListedVm
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceDisk, SourceNic
 from girginosvm.core.errors import Conflict, NotFound, Problem
@@ -29,6 +30,15 @@ _STORAGE_CALL: Final = (
 )
 _ACTIVATE: Final = _STORAGE_CALL.format("activate_volumes")
 _DEACTIVATE: Final = 'qm status "$2" | grep -q stopped && ' + _STORAGE_CALL.format("deactivate_volumes")
+_LIST_VMS: Final = """cd /etc/pve/qemu-server || exit
+for file in *.conf /etc/pve/lxc/*.conf; do
+printf '%s %s\\n' "${file##*/}" "$(grep -aEsm1 '^(host)?name:' "$file")"; done"""
+
+
+async def list_vms(host: SourceHost) -> list[ListedVm]:
+    """List the VMs of a node of Proxmox, and its containers, so that users see what stays behind."""
+    found = re.findall(r"(?m)^([1-9][0-9]{2,8})\.conf(?: \w+:(.*))?", await host.shell(_LIST_VMS))
+    return [ListedVm(vmid, values.printable(name) or f"vm-{vmid}", vmid) for vmid, name in found]
 
 
 async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> DescribedVm:
@@ -86,6 +96,7 @@ async def describe(host: SourceHost, vmid: str, choice: DiskChoice) -> Described
         ),
         kept=settings.kept,
         disk_names=tuple(present),
+        disk_storages=tuple(values.first_match(r"([a-zA-Z][\w.-]*):", drives[name].get("file", "")) for name in names),
     )
 
 

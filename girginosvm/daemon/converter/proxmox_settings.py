@@ -7,14 +7,17 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import unquote
 
-from girginosvm.core.converter.settings import Settings, one_of
+from msgspec.structs import replace
+
+from girginosvm.core.converter.settings import Settings, StartPlace, one_of
 from girginosvm.core.parsing.units import MIB
 
 Devices = Mapping[str, Mapping[str, str]]  # the options of each device
 
+_MAX_DELAY_S: Final = 3000  # below the longest wait of our start order
 _KNOWN: Final = one_of(
     # These are taken.
-    r"name arch bios boot bootdisk cores sockets vcpus memory ostype scsihw description tags protection",
+    r"name arch bios boot bootdisk cores sockets vcpus memory ostype scsihw description tags protection startup",
     r"(ide|sata|scsi|virtio|net|ipconfig)\d+ efidisk0 smbios1=uuid=[^,]*",
     # These have remarks of their own. The second line is the content of the cloud-init drive.
     r"(hostpci|usb|unused|virtiofs|parallel)\d+ tpmstate0 onboot parent vmstate running\S*",
@@ -56,7 +59,23 @@ def read_settings(config: Mapping[str, str], disks: Devices, interfaces: Devices
     settings.keep_limit("disk_iops", _of_each(disks, "iops"))
     settings.keep_limit("disk_mib_s", _of_each(disks, "mbps"))
     settings.keep_limit("network_mbit_s", _of_each(interfaces, "rate"), 8 * MIB / 10**6)
+    _keep_start_order(settings, config)
     return settings
+
+
+def _keep_start_order(settings: Settings, config: Mapping[str, str]) -> None:
+    """Proxmox starts the VMs that have no order after all others."""
+    found: dict[str, int] = {}
+    for part in filter(None, config.get("startup", "").replace(" ", "").split(",")):
+        if option := re.fullmatch(r"(?:(order|up)=)?([0-9]{1,9})", part):
+            found[option[1] or "order"] = int(option[2])
+        else:
+            settings.lose(f"startup.{part.partition('=')[0]}")
+    if found.get("up", 0) > (_MAX_DELAY_S if "order" in found else 0):
+        del found["up"]
+        settings.lose("startup.up")
+    if "order" in found or is_on(config.get("onboot")):
+        settings.kept = replace(settings.kept, start_order=StartPlace(found.get("order"), found.get("up", 0)))
 
 
 def _of_each(devices: Devices, option: str) -> dict[str, str]:

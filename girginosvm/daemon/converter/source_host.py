@@ -8,7 +8,7 @@ import shlex
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from girginosvm.core.converter.remote_jobs import RemoteSource
+from girginosvm.core.converter.remote_jobs import ListedVm, RemoteSource
 from girginosvm.core.errors import Conflict, Invalid, Problem
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.system.package_data import ASSETS
@@ -94,6 +94,7 @@ class SourceHost:
         self._sudo: tuple[str, ...] = ()
         self._sudo_input = b""
         self._python: str | None = None
+        self.listed_vms: list[ListedVm] | None = None  # set while many VMs are described, since ESXi lists slowly
         self.clean_up: list[tuple[str, ...]] = []
 
     @contextlib.asynccontextmanager

@@ -28,6 +28,7 @@ T = TypeVar("T")
 
 BLOCK_BYTES: Final = 4 * MIB
 CHUNK_BYTES: Final = MIB // 8
+_CLEARED_BYTES: Final = 16 * MIB
 _HASHING_THREADS: Final = 4
 _BLOCK_TIMEOUT_S: Final = 300.0
 
@@ -71,6 +72,15 @@ async def copy_disk(
             )
         await asyncio.to_thread(copy.finish)
     return copied_bytes
+
+
+async def clear_rest(target: TargetDisk, start: int) -> None:
+    """Set a copy to zeros from this offset on. A trial boot may have moved the second partition table there."""
+    with LocalCopy(target, BLOCK_BYTES) as copy:
+        copy.open(start)
+        for offset in range(start, end := copy.size_bytes(), _CLEARED_BYTES):
+            await asyncio.to_thread(copy.clear, offset, min(_CLEARED_BYTES, end - offset))
+        await asyncio.to_thread(copy.finish)
 
 
 async def run_beside(main: Coroutine[Any, Any, T], companion: Coroutine[Any, Any, None]) -> T:

@@ -26,6 +26,11 @@ def number(name: str, text: str, maximum: int = 2**50) -> int:
     return int(text)
 
 
+def first_match(pattern: str, text: str) -> str:
+    """Return the first group of a pattern at the start of a text, or nothing."""
+    return printable(found[1]) if (found := re.match(pattern, text)) else ""
+
+
 def mac_address(text: str) -> str:
     """Return a MAC address in lower case, or nothing if it is none."""
     return text.lower() if re.fullmatch(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}", text) else ""

@@ -34,6 +34,11 @@ async def examine(directory: Path, choice: DiskChoice) -> Contents:
         return await chosen.with_firmware_of_first_disk(Path(scratch))
 
 
+def identity_of(directory: Path) -> str:
+    """Return a text that changes with each write to one of the files."""
+    return _identity(_list_uploads(directory))
+
+
 async def _examine_all(directory: Path) -> Contents:
     files = _list_uploads(directory)
     identity, scratch = _identity(files), directory / "unpacked"

@@ -32,6 +32,13 @@ class FakeFirmwareStates:
             with self._state.edit("uefi_variables") as files:
                 files.setdefault(vm, variables.decode())
 
+    async def set_boot_entry(self, vm: str, loader: str) -> None:
+        """See ``FirmwareStates``."""
+        await self._state.apply_faults("firmware.set_boot_entry")
+        if self._require_definition(vm).firmware is Firmware.UEFI:
+            with self._state.edit("uefi_variables") as files:
+                files[vm] = loader
+
     async def set_variables_aside(self, vm: str, directory: Path, *, generation: int) -> None:
         """See ``FirmwareStates``."""
         await self._state.apply_faults("firmware.set_variables_aside")

@@ -27,6 +27,11 @@ _BEING_REPLACED: Final = 0x3E
 _ERASED: Final = b"\xff"
 _UNWRITTEN_SIZE: Final = 0xFFFFFFFF
 _ALIGNMENT: Final = 4
+_GLOBAL: Final = UUID("8be4df61-93ca-11d2-aa0d-00e098032b8c").bytes_le
+_LASTING: Final = 7  # not volatile, and visible to both firmware and system
+_ACTIVE: Final = 1
+_FILE_NODE, _END_NODE = b"\x04\x04", b"\x7f\xff\x04\x00"
+_ENTRY_NUMBER: Final = 0x80  # above those of any template
 
 
 def read_variables(image: bytes) -> bytes:
@@ -51,6 +56,27 @@ def write_variables(template: bytes, variables: bytes) -> bytes:
         detail = f"the UEFI variables need {len(variables)} bytes, and this host's firmware has room for {end - start}"
         raise HostError("uefi-variables-unusable", detail)
     return template[:start] + variables.ljust(end - start, _ERASED) + template[end:]
+
+
+def with_boot_entry(template: bytes, loader: str) -> bytes:
+    """Return the variables of ``template``, with a boot entry for a file such as ``EFI/debian/shimx64.efi``.
+
+    The entry names no disk, so the firmware looks for the file on all of them (UEFI specification, section 3.1.2)."""
+    file = _text("\\" + loader.replace("/", "\\"))
+    path = _FILE_NODE + struct.pack("<H", 4 + len(file)) + file + _END_NODE
+    option = struct.pack("<IH", _ACTIVE, len(path)) + _text(loader.split("/")[1]) + path
+    added = _record(f"Boot{_ENTRY_NUMBER:04X}", option) + _record("BootOrder", struct.pack("<H", _ENTRY_NUMBER))
+    return read_variables(write_variables(template, read_variables(template) + added))
+
+
+def _text(text: str) -> bytes:
+    return f"{text}\0".encode("utf-16-le")
+
+
+def _record(name: str, data: bytes) -> bytes:
+    header = struct.pack("<HBxI28xII16s", _START_MARK, _ADDED, _LASTING, len(_text(name)), len(data), _GLOBAL)
+    record = header + _text(name) + data
+    return record.ljust(_aligned(len(record)), _ERASED)
 
 
 def _find_store(image: bytes) -> tuple[int, int]:

@@ -17,7 +17,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.hypervisor.firmware import state_files
 from girginosvm.hypervisor.firmware.firmware_xml import VariableFile, find_variable_file
-from girginosvm.hypervisor.firmware.variable_store import read_variables, write_variables
+from girginosvm.hypervisor.firmware.variable_store import read_variables, with_boot_entry, write_variables
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.managed_domains import (
     find_domain,
@@ -72,6 +72,12 @@ class LibvirtFirmwareStates:
         with _as_host_error("restore the UEFI variables"):
             if file is not None and await _read_own_image(file) is None:
                 await replace_variables(file, variables)
+
+    async def set_boot_entry(self, vm: str, loader: str) -> None:
+        """See ``FirmwareStates``."""
+        if file := await self._find_file(vm):
+            with _as_host_error("restore the UEFI variables"):
+                await replace_variables(file, with_boot_entry(await state_files.read_image(file.template), loader))
 
     async def set_variables_aside(self, vm: str, directory: Path, *, generation: int) -> None:
         """See ``FirmwareStates``."""

@@ -3,11 +3,22 @@
 import asyncio
 import contextlib
 
+from msgspec.structs import replace
+
 from girginosvm.core.converter.disk_choice import DiskChoice
-from girginosvm.core.converter.remote_jobs import CopyRemote, DescribeRemote
+from girginosvm.core.converter.remote_jobs import (
+    CopyRemote,
+    DescribeRemote,
+    DescribeSeveral,
+    Description,
+    ListedVm,
+    ListRemote,
+)
 from girginosvm.core.converter.settings import DescribedVm, KeptSettings
 from girginosvm.core.converter.source import CopyResult, SourceDisk, SourceNic
 from girginosvm.core.errors import Conflict, HostError, Unavailable
+from girginosvm.features.transfer.host_import.commands import FinishHostImport, ResumeHostImport
+from girginosvm.features.transfer.host_import.handlers import HANDLERS as OF_HOST
 from girginosvm.features.transfer.vm_import.commands import FinishImport, ResumeImport, StartImport
 from girginosvm.features.transfer.vm_import.handlers import HANDLERS
 from girginosvm.features.transfer.vm_import.requests import RelayImportCredentials
@@ -15,6 +26,7 @@ from tests.simulation.walk.choices import NoChoice
 
 PASSWORD = "planted password of the source"
 SOURCE = {"source": "proxmox://pve1.invalid/100", "password": PASSWORD, "host_key": "SHA256:" + "a" * 43}
+HOST = "proxmox://pve1.invalid"
 _MAX_VMS = 7
 _DISKS = ("scsi0", "scsi1")
 
@@ -25,6 +37,9 @@ class SourceHost:
     def __init__(self):
         self.markers, self.is_running, self.fault = ["source/0", "source/1"], False, ""
         self.kept = KeptSettings()
+        # What single VMs have in place of the above, by their IDs.
+        self.vms, self.faults = {}, {}
+        self.copying, self.most_at_once, self.pass_s = [], 0, 4
 
     def chosen_markers(self, fields):
         choice = DiskChoice(order=fields.get("disk_order", ()), skipped=fields.get("skipped_disks", ()))
@@ -32,7 +47,16 @@ class SourceHost:
 
     def serve(self, workers):
         workers.answers |= {DescribeRemote: self._describe, CopyRemote: self._copy}
+        workers.answers |= {ListRemote: self._list, DescribeSeveral: self._describe_several}
         return workers
+
+    async def _list(self, job, progress):
+        _sign_in(job)
+        return tuple(ListedVm(path, f"VM {path}", path) for path in self.vms)
+
+    async def _describe_several(self, job, progress):
+        usual = await self._describe(DescribeRemote(job.source), progress)
+        return tuple(Description(replace(usual, **self.vms[path])) for path in job.paths)
 
     async def _describe(self, job, progress):
         positions = job.disks.positions(_DISKS)
@@ -46,19 +70,33 @@ class SourceHost:
             nics=nics,
             kept=self.kept,
             disk_names=_DISKS,
+            disk_storages=tuple(("ssd", "hdd")[n] for n in positions),
         )
 
     async def _copy(self, job, progress):
-        if job.source.password != PASSWORD:
-            raise Conflict("ssh-denied", "the host refused the password")
-        if job.is_last and self.is_running:
+        _sign_in(job)
+        path = job.source.address.path
+        is_running = self.vms.get(path, {}).get("is_running", self.is_running)
+        if is_running and job.expected.platform == "esxi" and not job.is_last:
+            return CopyResult(0, was_locked=True)
+        if job.is_last and is_running:
             raise Conflict("import-source-running", "the source runs")
         for target, position in zip(job.targets, job.disks.positions(_DISKS), strict=True):
             _write(target.path, self.markers[position])
-        await asyncio.sleep(4)
-        if self.fault:
-            raise HostError(self.fault, "the source has a fault")
+        self.copying.append(path)
+        self.most_at_once = max(self.most_at_once, len(self.copying))
+        try:
+            await asyncio.sleep(self.pass_s)
+        finally:
+            self.copying.remove(path)
+        if fault := self.faults.get(path, self.fault):
+            raise HostError(fault, "the source has a fault")
         return CopyResult(1)
+
+
+def _sign_in(job):
+    if job.source.password != PASSWORD:
+        raise Conflict("ssh-denied", "the host refused the password")
 
 
 def _write(path, marker):
@@ -77,9 +115,9 @@ def preflight_checks(cluster):
     """The witness takes no imports, so the first node with an agent gets them."""
 
     def check(command, actor):
-        return HANDLERS[type(command)](_context_of(cluster.nodes), command, actor)
+        return (HANDLERS | OF_HOST)[type(command)](_context_of(cluster.nodes), command, actor)
 
-    return dict.fromkeys((StartImport, FinishImport, ResumeImport), check)
+    return dict.fromkeys((StartImport, FinishImport, ResumeImport, FinishHostImport, ResumeHostImport), check)
 
 
 @contextlib.asynccontextmanager
@@ -105,8 +143,15 @@ def _in_progress(c):
     return {"name": c.item("ListImports", lambda each: each.state == "copying").id}
 
 
+def _of_host(c):
+    _in_progress(c)
+    return {"source": HOST}
+
+
 IMPORT_COMMANDS = {
     "StartImport": (120, _start),
     **dict.fromkeys(("FinishImport", "ResumeImport", "CancelImport"), (150, _in_progress)),
+    "TryImport": (30, _in_progress),
+    **dict.fromkeys(("FinishHostImport", "ResumeHostImport", "CancelHostImport"), (30, _of_host)),
 }
-IMPORT_REPORTS = {"CreateImport", "ContinueImport", "ReportImport"}
+IMPORT_REPORTS = {"CreateImport", "ContinueImport", "ContinueHostImport", "ReportImport"}

@@ -138,7 +138,7 @@ async def test_import_that_ends_early_leaves_nothing(run, command, code):
 
 
 @pytest.mark.parametrize(("has_copy", "result"), [(False, "failed"), (True, "paused")])
-@pytest.mark.parametrize("code", ["import-source-invalid", "import-unsupported"])
+@pytest.mark.parametrize("code", ["import-source-invalid", "import-source-missing", "import-unsupported"])
 @with_destination
 async def test_read_error_does_not_cost_a_complete_pass(run, has_copy, result, code):
     """Fails if a read error does not pause an import that has a complete pass and keep its VM, or does not end one

@@ -30,6 +30,8 @@ NEVER_DONE = {
     "StartClusterSelftest",
     "StartImport",
     "FinishImport",
+    "FinishHostImport",
+    "ResumeHostImport",
     "ResumeImport",
     "SyncAddresses",
     "RepairAddresses",

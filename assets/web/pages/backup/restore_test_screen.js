@@ -1,4 +1,4 @@
-// Shows the screen that the guest had at the last restore test of a backup.
+// Shows the screen that the guest had at the last restore test of a backup, or at another trial.
 import { h } from "../../components/dom.js";
 import { dialog } from "../../components/forms/modal.js";
 import { get } from "../../http.js";
@@ -6,8 +6,13 @@ import { dateTime, loadTexts, t } from "../../i18n.js";
 
 export async function showTestScreen(backup) {
   await loadTexts("admin");
-  const title = t("test-screen.title", { name: backup.vm_name });
-  const content = await get(`/v1/vm-backups/${encodeURIComponent(backup.id)}/screenshot`).then(
+  const path = `/v1/vm-backups/${encodeURIComponent(backup.id)}/screenshot`;
+  await showScreen(t("test-screen.title", { name: backup.vm_name }), path);
+}
+
+/** Open a dialog with the screenshot at this path of the API. */
+export async function showScreen(title, path) {
+  const content = await get(path).then(
     ({ png, at }) => [
       h("img", { class: "screenshot", src: `data:image/png;base64,${png}`, alt: title }),
       h("p", { class: "muted" }, dateTime(at)),

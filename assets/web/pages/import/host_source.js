@@ -44,10 +44,11 @@ export function hostSource(platform, schema, onChange) {
     element: h("div", {}, fields.element, shownKey),
     button: () => t(key ? "import.connect" : "install.look"),
     note: () => t(key ? "install.confirm" : "install.first"),
+    isWholeHost: () => !read().path,
     showErrors: fields.showErrors,
     async prepare(status) {
       const place = read();
-      const missing = ["address", "path"].filter((name) => !place[name]);
+      const missing = ["address", ...(platform === "physical" ? ["path"] : [])].filter((name) => !place[name]);
       if (fields.showErrors(missing.map((name) => ({ pointer: name, detail: t("import.required") })))) return null;
       if (key) {
         const secrets = Object.entries(fields.values()).filter(([name]) => CREDENTIALS.includes(name));

@@ -14,15 +14,31 @@ const vmName = (text) =>
     .slice(0, 63)
     .replace(/^-|-$/g, "");
 
-const inGroup = (group, label, hint = label, others = {}) => ({ "x-form": { group, label, hint }, ...others });
+export const inGroup = (group, label, hint = label, others = {}) => ({ "x-form": { group, label, hint }, ...others });
 
 /** Interfaces in one network of the source stay together, so only the first of them has the choice. */
 const firstOfEachNetwork = (interfaces) =>
   [...Map.groupBy(interfaces, (nic) => nic.source_network.toLowerCase()).values()].map(([first]) => first);
 
-function interfaceFields(interfaces) {
+/** What a network of the source can become. `automatic` is the text for no choice. */
+export function networkChoices(automatic) {
   const networks = [...rowsOf("networks").values()].map(({ name, cidr }) => [name, cidr ? `${name} · ${cidr}` : name]);
-  const choices = [["", t("option.auto")], ...networks, ["none", t("import.left-out")]];
+  return [["", automatic], ...networks, ["none", t("import.left-out")]];
+}
+
+/** A field for the pool of each storage that has one of these disks, and `pairs(values)` for the request. */
+export function poolFields(disks, group) {
+  const storages = [...new Set(disks.map((disk) => disk.source_storage).filter(Boolean))].sort();
+  const choices = [["", t("import.same-pool")], ...[...rowsOf("pools").values()].map(({ name }) => [name, name])];
+  const field = (name) => inGroup(group, "pool", "import-storage", { choices, labelText: name });
+  return {
+    fields: storages.length > 1 ? storages.map((name, n) => [`storage${n}`, field(name)]) : [],
+    pairs: (values) => storages.flatMap((name, n) => (values[`storage${n}`] ? `${name}=${values[`storage${n}`]}` : [])),
+  };
+}
+
+function interfaceFields(interfaces) {
+  const choices = networkChoices(t("option.auto"));
   return interfaces.flatMap((nic) => {
     const group = t("import.interface", { n: nic.number });
     const fields = [
@@ -53,7 +69,8 @@ function diskLists(disks, placeOf) {
 /** The form for the first `preview` of a source. Returns {element, values(), showErrors(list)}. */
 export function importChoices(schema, preview, onChange) {
   const { disks, interfaces } = preview;
-  const ofDevices = Object.fromEntries([...diskFields(disks), ...interfaceFields(interfaces)]);
+  const storages = poolFields(disks, t("import.pools"));
+  const ofDevices = Object.fromEntries([...diskFields(disks), ...storages.fields, ...interfaceFields(interfaces)]);
   const isUpload = ["file", "ovf"].includes(preview.platform);
   const overrides = {
     name: inGroup("what"),
@@ -97,7 +114,7 @@ export function importChoices(schema, preview, onChange) {
         (all[`${field}${nic.number}`]?.match(/[^\s,]+/g) ?? []).map((value) => `${keyOf(nic)}=${value}`),
       );
     const networks = pairs("network", (nic) => nic.source_network);
-    const ofDisks = diskLists(disks, (disk) => all[`disk${disk.number}`]);
+    const ofDisks = { ...diskLists(disks, (disk) => all[`disk${disk.number}`]), pools: storages.pairs(all) };
     const lists = Object.entries({ networks, addresses: pairs("address"), macs: pairs("mac"), ...ofDisks });
     return Object.fromEntries([
       ...Object.entries(all).filter(([name]) => !(name in ofDevices)),

@@ -6,7 +6,10 @@ import { statusNote } from "../../components/status_note.js";
 import { bytes, errorText, number, t } from "../../i18n.js";
 import { remarkLines } from "./import_frame.js";
 
-const diskFact = (disk) => fact(t("import.disk", { n: disk.number }), bytes(disk.size_bytes), disk.name);
+function diskFact(disk) {
+  const way = disk.source_storage && `${disk.source_storage} → ${disk.pool}`;
+  return fact(t("import.disk", { n: disk.number }), dotted(bytes(disk.size_bytes), way), disk.name);
+}
 
 function interfaceFact(nic, isRefused) {
   const network = nic.network || t(isRefused ? "import.undecided" : "import.left-out");
@@ -22,6 +25,7 @@ function keptFact({ tags, notes, delete_protection: isLocked, limits, ...boot })
     boot.boot_disks.length > 0 && `${t("field.boot_disks")}: ${boot.boot_disks.join(", ")}`,
     boot.disk_serials.length > 0 && t("field.disk_serials"),
     boot.smbios_uuid && t("field.smbios_uuid"),
+    boot.start_order && t("import.start-order"),
     ...Object.entries(limits).map(([name, value]) => value > 0 && `${t(`field.${name}`)}: ${number(value)}`),
   ];
   return parts.some(Boolean) ? fact(t("import.kept"), dotted(...parts)) : null;

@@ -1,22 +1,23 @@
-// The wizard that imports a VM: first its source, then a preview with the choices. Only what was previewed can begin.
+// The wizard that imports VMs: first the source, then a preview with the choices. Only what was previewed can begin.
 //
-// A source is {element, button(), prepare(status), end(isUsed)}, and may have note() and showErrors(list). `prepare`
-// returns the fields of the request that name the source, or null if the user has to do something first.
+// A source is {element, button(), prepare(status), end(isUsed)}, and may have note(), showErrors(list) and
+// isWholeHost(). `prepare` returns the fields of the request that name the source, or null if the user has to do
+// something first.
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
 import { equivalents } from "../../components/forms/cli_and_rest.js";
-import { errorBox } from "../../components/forms/dialog.js";
 import { form } from "../../components/forms/form.js";
-import { writeButton } from "../../components/write_buttons.js";
 import { get, newKey, send } from "../../http.js";
 import { t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { go, to } from "../../router.js";
 import { fileSource } from "./file_source.js";
 import { hostSource } from "./host_source.js";
+import { hostStep, scanHost } from "./host_step.js";
 import { importChoices } from "./import_choices.js";
 import { importPage, mayUseHosts } from "./import_frame.js";
 import { previewParts } from "./import_preview.js";
+import { step } from "./wizard_step.js";
 
 const HOSTS = ["proxmox", "esxi", "libvirt", "physical"];
 const requestPreview = (body) => send("POST", "/v1/import-previews", body);
@@ -38,7 +39,12 @@ export function importWizardPage() {
       // While the request is under way the import may exist, so leaving must not delete its files.
       setUsed: (value) => (isUsed = value),
     };
-    first = sourceStep(schemas, (source, preview) => show(previewStep(schemas.StartImport, source, preview, ways)));
+    first = sourceStep(schemas, async (source, isWholeHost) => {
+      if (isWholeHost) return show(hostStep(schemas.StartHostImport, source, await scanHost(source), ways.back));
+      // The real name is proposed from the answer.
+      const preview = await requestPreview({ ...source, name: `vm-${newKey().slice(0, 8)}` });
+      show(previewStep(schemas.StartImport, source, preview, ways));
+    });
     show(first);
   }
 
@@ -52,46 +58,6 @@ export function importWizardPage() {
     parents: [[t("imports.title"), to("machines", "imports")]],
     end: () => first?.end(isUsed),
   });
-}
-
-/** A form whose fields are locked while `action(status)` runs. `texts()`: those of its button and its status. */
-function step({ title, content, leave, texts, action, showErrors }) {
-  const error = errorBox();
-  const status = h("p", { class: "description", role: "status" });
-  const button = writeButton(h("button", { type: "submit", class: "btn primary" }));
-  const fields = h("fieldset", {}, content);
-  const element = h(
-    "form",
-    { novalidate: true, onsubmit: submit },
-    h("div", { class: "section-head" }, h("h2", { tabindex: "-1" }, title)),
-    error.box,
-    fields,
-    h("div", { class: "form-foot" }, status, h("div", { class: "btns" }, leave, button)),
-  );
-
-  function update() {
-    [button.textContent, status.textContent = ""] = texts();
-  }
-
-  async function submit(event) {
-    event.preventDefault();
-    if (button.disabled) return;
-    error.clear();
-    showErrors([]);
-    button.disabled = fields.disabled = true;
-    try {
-      await action(status);
-    } catch (problem) {
-      if (!showErrors(problem.faults ?? [])) error.show(problem);
-      element.querySelector("[role=alert]:not([hidden])")?.scrollIntoView({ block: "center" });
-    }
-    button.disabled = fields.disabled = false;
-    button.focus({ preventScroll: true });
-    update();
-  }
-
-  update();
-  return { element, update };
 }
 
 function sourceStep({ InstallNode }, next) {
@@ -114,8 +80,7 @@ function sourceStep({ InstallNode }, next) {
       const fields = await source.prepare(status);
       if (!fields) return;
       status.textContent = t("import.reading");
-      // The real name is proposed from the answer.
-      next(fields, await requestPreview({ ...fields, name: `vm-${newKey().slice(0, 8)}` }));
+      await next(fields, source.isWholeHost?.());
     },
   });
   kinds.element.addEventListener("change", ({ target: { value } }) => {

@@ -1,7 +1,8 @@
-// The imports of VMs: how far they are, what they wait for, and the buttons to finish, resume and cancel them.
+// The imports of VMs: how far they are, what they wait for, and the buttons to try, finish, resume and cancel them.
 import { replaceKeepingFocus } from "../../components/detail_panel.js";
 import { h } from "../../components/dom.js";
 import { emptyState } from "../../components/empty_state.js";
+import { smallButton } from "../../components/forms/fields.js";
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { detail, line } from "../../components/lists/entry_lines.js";
 import { liveAnswer } from "../../components/live_answer.js";
@@ -11,10 +12,11 @@ import { stateMark } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
 import { toast } from "../../components/toast.js";
-import { bytes, errorText, t } from "../../i18n.js";
+import { bytes, duration, errorText, t } from "../../i18n.js";
 import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { rowsOf, watch } from "../../store.js";
+import { showScreen } from "../backup/restore_test_screen.js";
 import { changeButton, described } from "../vm/vm_dialog.js";
 import { CREDENTIALS, importPage, mayUseHosts, remarkLines } from "./import_frame.js";
 
@@ -28,6 +30,7 @@ function openDialog(action, key, entry, only, options = {}) {
     password: described("ssh-password"),
     host_key: named("import-key"),
     bandwidth_mib_s: described("import-new-bandwidth", "import-bandwidth"),
+    duration_s: named("import-duration"),
   };
   return keyedDialog(action, key, entry, {
     fixed: { name: entry.id },
@@ -51,7 +54,9 @@ function buttons(entry) {
     (mayUseHosts() || !isFromHost(entry)) &&
     changeButton(t(key), "import.create", () => openDialog(action, key, entry, fieldsOfPass(entry)), entry.name);
   const cancel = () => openDialog("CancelImport", "import-cancel", entry, [], { danger: true, name: entry.name });
+  const tryCopy = () => openDialog("TryImport", "import-try", entry, ["duration_s"]);
   return [
+    entry.state === "waiting" && changeButton(t("import-try"), "import.create", tryCopy, entry.name),
     pass("waiting", "FinishImport", "import-finish"),
     pass("waiting", "ResumeImport", "import-again"),
     pass("paused", "ResumeImport", "import-resume"),
@@ -59,8 +64,51 @@ function buttons(entry) {
   ];
 }
 
+/** How long the last passes of waiting imports should take, one after the other. */
+function pauseText(entries) {
+  if (!entries.every((entry) => entry.expected_pause_s)) return t("import.pause.unknown");
+  const time = duration(entries.reduce((sum, entry) => sum + entry.expected_pause_s, 0));
+  const text = t(entries.some((entry) => entry.pause_basis === "first-pass") ? "import.pause.first" : "import.pause", { time });
+  return entries.some((entry) => entry.installs_drivers) ? `${text} ${t("import.pause.drivers")}` : text;
+}
+
+function trialNote({ id, name, trial }) {
+  const shape = { running: "work", passed: "ok", unconfirmed: "attn", failed: "fault" }[trial?.result];
+  if (!shape) return null;
+  const show = () => showScreen(t("import.trial.screen", { name }), `/v1/imports/${id}/screenshot`);
+  const button = trial.has_screenshot && isAllowed("vm.console") && smallButton(t("hung.screen"), show);
+  return statusNote(shape, t(`import.trial.${trial.result}`), trial.problem ? errorText(trial.problem) : "", button);
+}
+
+/** The line for all imports in progress from one host. */
+function hostLine(source, entries) {
+  const states = Map.groupBy(entries, (entry) => entry.state);
+  const [waiting, paused] = [states.get("waiting"), states.get("paused")];
+  const fields = [...new Set(entries.flatMap(fieldsOfPass))];
+  const words = { name: source, pause: waiting ? pauseText(waiting) : "" };
+  const open = (action, key, only, { refresh, ...options } = {}) =>
+    openDialog(action, key, words, only, { fixed: { source, ...(refresh && { refresh }) }, shown: {}, ...options });
+  const pass = (action, key, options) =>
+    mayUseHosts() && changeButton(t(key), "import.create", () => open(action, key, fields, options), source);
+  const cancel = () => open("CancelHostImport", "host-cancel", [], { danger: true, name: source.split("//")[1] });
+  const counts = [...states].map(([state, { length }]) => `${t(`import.state.${state}`)}: ${length}`);
+  return line(t("import.host.title", words), "", [detail(...counts), waiting && h("p", {}, words.pause)], [
+    paused && pass("ResumeHostImport", "host-resume"),
+    waiting && pass("FinishHostImport", "host-finish"),
+    waiting && pass("ResumeHostImport", "host-again", { refresh: true }),
+    changeButton(t("host-cancel"), "import.cancel", cancel, source),
+  ]);
+}
+
+function hostLines(entries) {
+  const ofHosts = entries.filter((entry) => !hasEnded(entry) && entry.host && entry.platform !== "physical");
+  const groups = [...Map.groupBy(ofHosts, (entry) => entry.host)];
+  return groups.filter(([, { length }]) => length > 1).map(([source, group]) => hostLine(source, group));
+}
+
 function progress(entry) {
-  if (entry.state === "waiting") return h("p", {}, t("import.waiting.say", { size: bytes(entry.copied_bytes) }));
+  const text = t("import.waiting.say", { size: bytes(entry.copied_bytes) });
+  if (entry.state === "waiting") return [h("p", {}, text, " ", pauseText([entry])), trialNote(entry)];
   const operation = SHAPES[entry.state] === "working" && rowsOf("operations").get(entry.operation);
   return operation && [detail(stepText(operation)), operationProgress(operation), detail(operationTransfer(operation))];
 }
@@ -88,13 +136,13 @@ export function importsPage() {
   function draw() {
     if (!entries) return;
     const open = [...list.querySelectorAll("details[open]")].map(({ dataset }) => dataset.import);
-    const lines = entries.map((entry) => importLine(entry, open.includes(entry.id)));
+    const lines = [...hostLines(entries), ...entries.map((entry) => importLine(entry, open.includes(entry.id)))];
     const next = lines.length ? h("ul", { class: "lines" }, lines) : emptyState(t("imports.none"), t("import.say"));
     if (!next.isEqualNode(list.firstChild)) replaceKeepingFocus(list, [next]);
   }
 
   const answer = liveAnswer(
-    "/v1/imports?limit=1000",
+    "/v1/imports?limit=1000&sort=-created_at",
     ["vm_task", "ended_import"],
     ({ items }) => {
       entries = items.sort((a, b) => hasEnded(a) - hasEnded(b) || b.created_at.localeCompare(a.created_at));

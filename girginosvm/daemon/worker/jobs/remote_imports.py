@@ -9,10 +9,17 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from typing import Any, TypeVar
 
 from girginosvm.core.backup.jobs import ReportProgress
-from girginosvm.core.converter.remote_jobs import CopyRemote, DescribeRemote
+from girginosvm.core.converter.remote_jobs import (
+    CopyRemote,
+    DescribeRemote,
+    DescribeSeveral,
+    Description,
+    ListedVm,
+    ListRemote,
+)
 from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import CopyResult
-from girginosvm.daemon.converter import passes
+from girginosvm.daemon.converter import inventory, passes
 
 T = TypeVar("T")
 
@@ -20,6 +27,16 @@ T = TypeVar("T")
 def describe_remote(job: DescribeRemote, progress: ReportProgress) -> DescribedVm:
     """Read the configuration of a source."""
     return _run(passes.describe(job))
+
+
+def list_remote(job: ListRemote, progress: ReportProgress) -> tuple[ListedVm, ...]:
+    """List the VMs of a host."""
+    return _run(inventory.list_vms(job))
+
+
+def describe_several(job: DescribeSeveral, progress: ReportProgress) -> tuple[Description, ...]:
+    """Read the configurations of VMs of one host."""
+    return _run(inventory.describe_several(job, progress))
 
 
 def copy_remote(job: CopyRemote, progress: ReportProgress) -> CopyResult:

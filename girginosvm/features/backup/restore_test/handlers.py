@@ -33,7 +33,13 @@ async def _test(work: TaskContext, task: RestoreTestTask) -> TaskResult:
             await firmware.install_files(work, work.vm, files)
         await _start(work)
     await work.show(message("step.restore-test-booting"))
-    has_answered = await _wait_for_agent(work, task.timeout_s)
+    try:
+        has_answered = await wait_for_agent(work, task.timeout_s)
+    except HostError as error:
+        if error.code != "domain-off":
+            raise
+        await screenshots.save(work.node, work.vm.id)
+        raise HostError("restore-test-failed", error.cause) from error
     await screenshots.save(work.node, work.vm.id)
     if not has_answered and task.expects_agent:
         detail = phrase("the guest agent has not answered within {seconds} seconds", seconds=task.timeout_s)
@@ -48,13 +54,13 @@ async def _has_guest(work: TaskContext) -> bool:
 async def _start(work: TaskContext) -> None:
     """The guest gets no user-data: cloud-init would run it again for the new ID, and it may power the guest off."""
     await work.reload()
-    _require_host_stays(work)
+    require_host_stays(work)
     for step in (plans.EnsureSeed(), plans.Define("its backup is tested"), plans.Start("its backup is tested")):
         await work.steps.run(replace(work.vm, user_data=""), step)
 
 
-async def _wait_for_agent(work: TaskContext, timeout_s: int) -> bool:
-    """Return whether the guest agent answers in time. Raises HostError if the guest stops or is paused."""
+async def wait_for_agent(work: TaskContext, timeout_s: int) -> bool:
+    """Return whether the guest agent answers in time. Raises HostError ``domain-off`` if the guest stops."""
     clock = asyncio.get_running_loop().time
     deadline_s = clock() + timeout_s
     while True:
@@ -73,15 +79,15 @@ async def _require_running(work: TaskContext, *, is_last: bool) -> None:
     try:
         await work.node.host.guest_probes.activity(work.vm.id)
     except HostError as error:
-        _require_host_stays(work)
+        require_host_stays(work)
         if error.code == "domain-off":
-            await screenshots.save(work.node, work.vm.id)
-            raise HostError("restore-test-failed", phrase("the guest has stopped while it was booting")) from error
+            raise HostError("domain-off", phrase("the guest has stopped while it was booting")) from error
         if is_last:
             raise
 
 
-def _require_host_stays(work: TaskContext) -> None:
+def require_host_stays(work: TaskContext) -> None:
+    """Raise Conflict ``cancelled`` if the host is shutting down."""
     if work.node.host_shutdown.has_begun():
         raise Conflict("cancelled", phrase("cancelled because the host is shutting down"))
 

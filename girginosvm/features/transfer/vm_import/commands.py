@@ -1,20 +1,27 @@
 """The commands of users. The preflight check of those with credentials replaces them by one of ``reports``."""
 
-from typing import NoReturn
+from typing import Annotated, NoReturn
+
+from msgspec.structs import replace
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Invalid
+from girginosvm.core.errors import Conflict, Invalid
+from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.service import unreachable_name
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.transfer.vm_import.fields import Bandwidth, ImportFields, ImportRef, SignInFields
+from girginosvm.features.transfer.vm_import.responses import Trial
 from girginosvm.features.transfer.vm_import.task import get_task
-from girginosvm.features.vm.vm import tasks
+from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.service import get_vm
+from girginosvm.features.vm.vm.suspensions import require_not_suspended
 from girginosvm.state.tx import Tx
 
 
-def _refuse_unprepared() -> NoReturn:
+def refuse_unprepared() -> NoReturn:
+    """Refuse a command with credentials that has reached the log itself."""
     raise Invalid("not-looked-up", phrase("the source was not looked up before the command was proposed"))
 
 
@@ -40,7 +47,7 @@ class StartImport(ImportFields, Command, frozen=True, kw_only=True):
     name a host."""
 
     def apply(self, tx: Tx) -> NoReturn:
-        _refuse_unprepared()
+        refuse_unprepared()
 
 
 class NextPass(SignInFields, Command, frozen=True, kw_only=True):
@@ -50,7 +57,7 @@ class NextPass(SignInFields, Command, frozen=True, kw_only=True):
     bandwidth_mib_s: Bandwidth | None = None
 
     def apply(self, tx: Tx) -> NoReturn:
-        _refuse_unprepared()
+        refuse_unprepared()
 
 
 @action(
@@ -83,6 +90,45 @@ class FinishImport(NextPass, frozen=True, kw_only=True):
 class ResumeImport(NextPass, frozen=True, kw_only=True):
     """What has arrived is not copied again. Credentials are needed only if they have changed, or if the node has been
     restarted."""
+
+
+@action(
+    "POST /v1/imports/{name}/trial",
+    cli="vm import try",
+    permission="import.create",
+    summary="Boot the copy of a waiting import, without network",
+    audit="try import {name}",
+    response=dict[str, str],
+    status=202,
+    levels=(4,),
+    examples=("girginosvm vm import try web01 --duration 300",),
+)
+class TryImport(Command, frozen=True, kw_only=True):
+    """The source keeps running. The copy runs until its guest agent answers or the time is over, and its screen is
+    saved for `vm import screenshot`. The next pass undoes all that it has written."""
+
+    name: ImportRef
+    duration_s: Annotated[
+        int, field("How long the copy runs at most.", ge=1, le=3600, flag="duration", unit="seconds")
+    ] = 120
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        task, vm = get_task(tx, self.name), get_vm(tx, self.name, allow_deleting=False)
+        require_not_suspended(tx, vm)
+        if node := unreachable_name(tx, vm.node):
+            raise tasks.node_unreachable(vm, node)
+        if task.state != "waiting" or not task.has_pass:
+            detail = phrase("VM {name} can be tried when it has been copied once, and its import waits", name=vm.name)
+            raise Conflict("vm-busy", detail, hint="girginosvm vm import list")
+        if task.source.platform == "esxi" and not task.pass_times.first_ms:
+            detail = phrase("there is no copy yet: ESXi locks the disks of a running VM")
+            hint = phrase("shut the source down, resume the import, and start the source again when it is copied")
+            raise Conflict("import-source-running", detail, hint=hint)
+        rows.update_vm(tx, vm.id, stop_mode="", stop_by_ms=0)  # an earlier `vm stop` would end the guest
+        trial = Trial(result="running", duration_s=self.duration_s)
+        tasks.update_task(tx, vm.id, replace(task, request=task.request + 1, trial=trial, problem=None))
+        tx.event("vm.import-trial-asked", "vm", vm.id, event_text("vm.import-trial-asked", name=vm.name))
+        return {"vm": vm.id}
 
 
 @action(

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Sequence
-from typing import Any, Final
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from girginosvm.core.backoff import retry_delay_s
@@ -18,14 +21,21 @@ from girginosvm.core.host.host_types import DiskSpec
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
-from girginosvm.features.transfer.vm_import import downloads, local_files
+from girginosvm.features.backup.restore_test.handlers import wait_for_agent
+from girginosvm.features.transfer.vm_import import downloads, local_files, trial_boot
+from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.reports import ReportImport
+from girginosvm.features.transfer.vm_import.responses import Trial
 from girginosvm.features.transfer.vm_import.task import ImportTask, get_task
+from girginosvm.features.transfer.vm_import.waves import import_turns
 from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host.plan import EnsureVolume
-from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler, wait_until
+from girginosvm.features.vm.vm.on_host.task_executor import TaskContext, TaskHandler
+from girginosvm.features.vm.vm.tasks import TaskResult
 
-_FINAL: Final = ("import-source-missing", "import-source-changed", "volume-lost")
+T = TypeVar("T")
+
+_FINAL: Final = ("import-source-changed", "volume-lost")
 # These pass by themselves. The last two come from a node that has not applied the request yet.
 _TRANSIENT: Final = ("ssh-unreachable", "node-unreachable", "import-ended", "vm-busy")
 _MAX_ATTEMPTS: Final = 10
@@ -37,9 +47,17 @@ _POOL_RETRY_S: Final = 10.0
 
 def _is_final(problem: Problem, task: ImportTask) -> bool:
     """Whether no later pass could succeed, so that the VM is deleted."""
-    if problem.code in ("import-source-invalid", "import-unsupported"):
+    if problem.code in ("import-source-invalid", "import-source-missing", "import-unsupported"):
         return not (task.origin.url and task.has_pass)  # on a host that has been read completely, the fault may pass
     return problem.code in _FINAL or problem.code.startswith("image-")
+
+
+def _reported(problem: Problem) -> ErrorInfo:
+    return ErrorInfo(problem.code, problem.detail[:1000], problem.reported_message)
+
+
+class _Overtaken(Exception):
+    """A user has asked for something else."""
 
 
 class _Import:
@@ -50,23 +68,31 @@ class _Import:
         self._node = work.node
         self._failures = 0
         self._fetched: SourceVm | None = None
+        self._turns = import_turns(work.node)
 
-    async def run(self) -> None:
+    async def run(self) -> TaskResult:
         """Return when the VM can be started. Raises the problem that ends the import."""
         while not (task := await self._load()).is_copied or task.installs_drivers:
-            if task.state in ("waiting", "paused"):
-                await self._wait_for_user(task)
-            else:
-                await self._attempt(task)
-        await self._wait_for_volumes()
+            with contextlib.suppress(_Overtaken):
+                if trial := task.running_trial:
+                    await self._report(replace(self._new_report(task), trial=await self._try_copy(task, trial)))
+                elif task.state in ("waiting", "paused"):
+                    await self._wait_for_user(task)
+                else:
+                    await self._attempt(task)
+        await self._keep_trying(self._require_volumes)
+        try:
+            return await self._keep_trying(partial(trial_boot.add_boot_entry, self._work), _MAX_ATTEMPTS)
+        except Problem as problem:
+            return {"loader_problem": problem.detail[:300]}
 
-    async def _wait_for_volumes(self) -> None:
-        """A pool that does not answer must not cost the finished copy."""
+    async def _keep_trying(self, step: Callable[[], Awaitable[T]], attempts: float = math.inf) -> T:
+        """A pool or a libvirt that does not answer must not cost the copy."""
         while True:
             try:
-                return await self._require_volumes()
-            except HostError as error:
-                if error.code in _FINAL:
+                return await step()
+            except Problem as error:
+                if error.code in _FINAL or not (attempts := attempts - 1):
                     raise
                 await self._work.show(message("step.again", why=as_value(error.detail, error.detail_message)))
                 await asyncio.sleep(_POOL_RETRY_S)
@@ -82,22 +108,58 @@ class _Import:
         await self._wait_for_request(task)
 
     async def _wait_for_request(self, task: ImportTask) -> None:
-        async def has_request() -> bool:
-            return (await self._load()).request != task.request
-
-        await wait_until(has_request)
+        await self._turns.wait_for_request(self._work.vm.id, task.request + 1)
         self._failures = 0
+
+    @contextlib.asynccontextmanager
+    async def _until_request(self, task: ImportTask) -> AsyncIterator[None]:
+        """End the wait in the block with ``_Overtaken`` when a user asks for something else."""
+
+        async def interrupt() -> None:
+            await self._wait_for_request(task)
+            scope.reschedule(0)
+
+        scope, watcher = asyncio.timeout(None), asyncio.create_task(interrupt())
+        try:
+            async with scope:
+                yield
+        except TimeoutError:
+            raise _Overtaken from None
+        finally:
+            watcher.cancel()
+
+    def _new_report(self, task: ImportTask) -> ReportImport:
+        return ReportImport(vm=self._work.vm.id, node=self._node.node, task=self._work.index, request=task.request)
+
+    async def _try_copy(self, task: ImportTask, trial: Trial) -> Trial:
+        """A guest that is left by an interruption is ended before the next pass or trial."""
+        await self._work.show(message("step.import-trial"))
+        try:
+            await trial_boot.start_trial(self._work)
+            async with self._until_request(task):
+                has_answered = await wait_for_agent(self._work, trial.duration_s)
+            trial = replace(trial, result="passed" if has_answered else "unconfirmed")
+        except Problem as problem:
+            trial = replace(trial, result="failed", problem=_reported(problem))
+        trial = replace(trial, has_screenshot=await trial_boot.save_screenshot(self._work))
+        await self._keep_trying(partial(trial_boot.end_trial, self._work))
+        return trial
 
     async def _attempt(self, task: ImportTask) -> None:
         step = self._install_drivers if task.is_copied else self._copy_remote if task.origin.url else self._copy_file
-        report = ReportImport(vm=self._work.vm.id, node=self._node.node, task=self._work.index, request=task.request)
-        began_ms = self._node.clock.monotonic_ms()
+        report, began_ms = self._new_report(task), self._node.clock.monotonic_ms()
+        if task.last_trial:
+            await self._keep_trying(partial(trial_boot.end_trial, self._work))
         try:
+            if task.origin.url and not task.is_copied:  # the node that has them may restart while this one waits
+                await downloads.fetch_credentials(self._node, self._work.vm.id, task.origin)
             async with self._turn(task):
                 report = await step(task, report)
         except Problem as problem:
             if _is_final(problem, task):
                 raise
+            if (await self._load()).origin != task.origin:  # new credentials have come for all VMs of the host
+                return
             self._failures = 1 if self._node.clock.monotonic_ms() - began_ms > _PROGRESS_MS else self._failures + 1
             if problem.code in _TRANSIENT and self._failures < _MAX_ATTEMPTS:
                 await self._work.show(message("step.again", why=as_value(problem.detail, problem.detail_message)))
@@ -105,22 +167,35 @@ class _Import:
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self._wait_for_request(task), delay_s)
                 return
-            report = replace(report, problem=ErrorInfo(problem.code, problem.detail[:1000], problem.reported_message))
+            report = replace(report, problem=_reported(problem))
         await self._report(report)
 
     @contextlib.asynccontextmanager
     async def _turn(self, task: ImportTask) -> AsyncIterator[None]:
-        """A source that was shut down for its last pass waits for no other import."""
-        slots = self._node.workers.import_slots
-        is_urgent = task.is_last and task.source.is_running
-        if slots.locked() and not is_urgent:
-            await self._work.show(message("step.import-queued"))
-        async with contextlib.nullcontext() if is_urgent else slots:
+        """A source that was shut down for its last pass does not wait for the other imports of this node."""
+        slots, vm = self._node.workers.import_slots, self._work.vm.id
+        async with contextlib.AsyncExitStack() as stack:
+            async with self._until_request(task):
+                if task.wave is not UNSET:
+                    await self._turns.wait_for_request(vm, task.request)
+                if self._turns.is_held(vm):
+                    await self._work.show(message("step.import-wave"))
+                    await self._turns.wait_for_turn(vm)
+                if not task.is_urgent:
+                    if slots.locked():
+                        await self._work.show(message("step.import-queued"))
+                    await stack.enter_async_context(slots)
+                elif task.is_copied:
+                    await stack.enter_async_context(self._turns.driver_slots)
+            if (await self._load()).request != task.request:  # a request for the last pass also brings the turn
+                raise _Overtaken
             yield
 
     async def _copy_remote(self, task: ImportTask, report: ReportImport) -> ReportImport:
+        task = replace(task, origin=(now := await self._load()).origin, bandwidth_mib_s=now.bandwidth_mib_s)
         source = await downloads.fetch_credentials(self._node, self._work.vm.id, task.origin)
         await self._work.show(message("step.import-copying"))
+        began_ms = self._node.clock.monotonic_ms()
         async with self._open(self._work.vm.disks) as targets:
             job = CopyRemote(
                 source,
@@ -129,8 +204,11 @@ class _Import:
                 is_last=task.is_last,
                 bandwidth_mib_s=task.bandwidth_mib_s,
                 disks=task.disk_choice,
+                clears_rest=task.last_trial is not None,
             )
-            result = await self._node.workers.run(job, operation=task.operation)
+            with import_credentials(self._node).signing_in(task.origin.ticket):
+                result = await self._node.workers.run(job, operation=task.operation)
+        report = replace(report, took_ms=0 if result.was_locked else self._node.clock.monotonic_ms() - began_ms)
         return replace(report, copied_bytes=result.copied_bytes, done_disks=len(targets) if task.is_last else 0)
 
     async def _copy_file(self, task: ImportTask, report: ReportImport) -> ReportImport:
@@ -157,10 +235,10 @@ class _Import:
         await self._work.show(message("step.import-drivers"))
         await self._require_volumes()
         vm = self._work.vm
-        guest = replace(task.source, os=vm.options.os, firmware=vm.firmware)
+        system = replace(task.source, os=vm.options.os, firmware=vm.firmware)
         scratch = str(local_files.directory_of(self._node, vm.id))
         async with self._open(vm.disks) as targets:
-            job = InstallDrivers(guest, targets, scratch, uses_kvm=(await self._node.host.facts.kvm()).works)
+            job = InstallDrivers(system, targets, scratch, uses_kvm=(await self._node.host.facts.kvm()).works)
             return replace(report, drivers=await self._node.workers.run(job))
 
     @contextlib.asynccontextmanager
@@ -178,7 +256,8 @@ class _Import:
     async def _require_volumes(self) -> None:
         """A new VM would get an empty disk in place of one that has been lost since it was copied."""
         disks = self._work.vm.disks
-        present = {volume.path for volume in await self._node.host.volumes.observe(disks[0].pool)}
+        pools = dict.fromkeys(disk.pool for disk in disks)
+        present = {volume.path for pool in pools for volume in await self._node.host.volumes.observe(pool)}
         if lost := [disk.path for disk in disks if disk.path not in present]:
             raise HostError("volume-lost", phrase("the disk {path} was lost during the import", path=lost[0]))
 

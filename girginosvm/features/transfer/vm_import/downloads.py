@@ -8,8 +8,10 @@ from collections.abc import AsyncGenerator
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from girginosvm.core.access import Actor, Role
+from girginosvm.core.converter.addresses import parse_source
 from girginosvm.core.converter.remote_jobs import RemoteSource
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.peers import ForwardedRequest
@@ -31,7 +33,8 @@ async def fetch_credentials(context: NodeContext, vm: str, origin: ImportOrigin)
         path = f"{RelayImportCredentials.action.path.format(name=vm)}?ticket={origin.ticket}"
         data = b"".join([chunk async for chunk in _download(context, origin.holder, path)])
         import_credentials(context).keep(origin.ticket, msgspec.json.decode(data, type=RemoteSource))
-    return import_credentials(context).get(origin.ticket)
+    kept = import_credentials(context).get(origin.ticket)  # the VMs of a host may share it
+    return replace(kept, address=replace(kept.address, path=parse_source(origin.url).path))
 
 
 async def fetch_files(context: NodeContext, vm: str, origin: ImportOrigin) -> None:

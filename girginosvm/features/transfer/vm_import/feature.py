@@ -14,9 +14,9 @@ def _handlers() -> dict[Any, Any]:
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.transfer.vm_import.reconciler import ImportReconciler  # only the agent needs it
+    from girginosvm.features.transfer.vm_import import reconciler, waves  # only the agent needs them
 
-    return (ImportReconciler(context),)
+    return reconciler.ImportReconciler(context), waves.import_turns(context)
 
 
 MANIFEST: Final = Feature(
@@ -28,12 +28,15 @@ MANIFEST: Final = Feature(
         queries.ShowImport,
         requests.PreviewImport,
         requests.UploadImportFile,
+        requests.LinkImportFile,
+        requests.ShowImportScreenshot,
         requests.RemoveImportUpload,
         requests.RelayImportFile,
         requests.RelayImportCredentials,
         commands.StartImport,
         commands.FinishImport,
         commands.ResumeImport,
+        commands.TryImport,
         commands.CancelImport,
         reports.CreateImport,
         reports.ContinueImport,
@@ -53,6 +56,10 @@ MANIFEST: Final = Feature(
         "vm.import-paused": "the import of VM {name} is paused: {why}",
         "vm.import-resumed": "the import of VM {name} was resumed",
         "vm.import-resumed.last": "the last pass of the import of VM {name} was requested",
+        "vm.import-trial-asked": "a trial boot of the copy of VM {name} was requested",
+        "vm.import-tried.passed": "the copy of VM {name} has booted, and its guest agent has answered",
+        "vm.import-tried.unconfirmed": "the copy of VM {name} has run, but no guest agent has confirmed its boot",
+        "vm.import-tried.failed": "the trial boot of the copy of VM {name} has failed: {why}",
         "vm.import-cancelled": "the import of VM {name} was cancelled",
         "vm.import-done": "VM {name} was imported from {source}",
     },

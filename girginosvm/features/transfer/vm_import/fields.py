@@ -1,13 +1,16 @@
 """The fields that several requests of an import have."""
 
-from typing import Annotated, Literal
+from collections.abc import Sequence
+from typing import Annotated, Final, Literal
 
 import msgspec
 
 from girginosvm.core.action import Request
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import Name, field
-from girginosvm.core.texts.messages import MESSAGES
+from girginosvm.core.texts.messages import MESSAGES, Message
+from girginosvm.core.texts.phrases import phrase
 
 ImportRef = Annotated[
     str,
@@ -25,7 +28,44 @@ UploadId = Annotated[
 Bandwidth = Annotated[
     int, field("Limit for the copy over SSH; 0: none.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s")
 ]
-_Entry = Annotated[str, field("", max_length=300)]
+Entry = Annotated[str, field("", max_length=300)]
+OtherNetwork = Annotated[
+    str, field("Network of all interfaces that are not mapped.", resource="network", max_length=63)
+]
+NetworkMap = Annotated[
+    tuple[Entry, ...],
+    field(
+        "NET=NETWORK: put the interfaces of the source's bridge or port group NET into NETWORK; "
+        "NET=none leaves them out.",
+        flag="map",
+        max_length=64,
+    ),
+]
+OtherPool = Annotated[
+    str, field("Pool of all disks that are not mapped.", resource="pool", min_length=1, max_length=63)
+]
+POOL_MAP_HELP: Final = "STORAGE=POOL: put the disks of the source's storage or datastore STORAGE into POOL."
+
+
+def invalid_field(name: str, detail: Message) -> Invalid:
+    """Return the error for the value of a field."""
+    return Invalid("body-invalid", detail, errors=(field_error(f"/{name}", detail),))
+
+
+def parse_map(name: Literal["networks", "pools"], pairs: Sequence[str], known: Sequence[str] | None) -> dict[str, str]:
+    """Return the pairs OLD=NEW of a field in lower case. Raises Invalid, also for an OLD that is not ``known``."""
+    mapped: dict[str, str] = {}
+    for pair in pairs:
+        old, separator, new = (part.strip().casefold() for part in pair.rpartition("="))
+        if not (separator and new) or mapped.setdefault(old, new) != new:
+            raise invalid_field(name, phrase("expected OLD=NEW, once for each name, and not {value}", value=repr(pair)))
+        if known is not None and all(each.casefold() != old for each in known):
+            names = ", ".join(sorted(set(filter(None, known)))) or "-"
+            detail = phrase("the source has no network {name}; it has: {names}", name=old, names=names)
+            if name == "pools":
+                detail = phrase("the source has no disk on {name}; it uses: {names}", name=old, names=names)
+            raise invalid_field(name, detail)
+    return mapped
 
 
 class SignInFields(Request, frozen=True, kw_only=True):
@@ -84,7 +124,7 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     name: Annotated[Name, field("Name of the new VM. Unique within the project.")]
     project: Annotated[str, field("Project that the VM belongs to.", min_length=1, max_length=63)] = "default"
     node: Annotated[str, field("Node for the VM; empty: the cluster chooses one.", resource="node", max_length=63)] = ""
-    pool: Annotated[str, field("Storage pool for all disks.", resource="pool", min_length=1, max_length=63)] = "default"
+    pool: OtherPool = "default"
     vcpu: Annotated[int, field("Number of virtual CPUs; 0: as the source.", ge=0, le=512)] = 0
     memory_mb: Annotated[
         int, field("Memory size; 0: as the source.", ge=0, le=16 * 1024 * 1024, flag="memory", unit="MiB")
@@ -103,20 +143,10 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     nic_model: Annotated[
         Literal["auto", "virtio", "e1000e"], field("Model of the interfaces; auto: virtio if the guest has the driver.")
     ] = "auto"
-    network: Annotated[
-        str, field("Network of all interfaces that are not mapped.", resource="network", max_length=63)
-    ] = ""
-    networks: Annotated[
-        tuple[_Entry, ...],
-        field(
-            "NET=NETWORK: put the interfaces of the source's bridge or port group NET into NETWORK; "
-            "NET=none leaves them out.",
-            flag="map",
-            max_length=64,
-        ),
-    ] = ()
+    network: OtherNetwork = ""
+    networks: NetworkMap = ()
     addresses: Annotated[
-        tuple[_Entry, ...],
+        tuple[Entry, ...],
         field(
             "[INTERFACE=]ADDRESS: an IP address that is set in the guest; auto: a free one instead of the source's.",
             flag="address",
@@ -125,7 +155,7 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
         ),
     ] = ()
     macs: Annotated[
-        tuple[_Entry, ...],
+        tuple[Entry, ...],
         field(
             "[INTERFACE=]MAC: another MAC address than the source's; auto: a generated one.",
             flag="mac",
@@ -135,15 +165,16 @@ class ImportFields(SignInFields, frozen=True, kw_only=True):
     ] = ()
     bandwidth_mib_s: Bandwidth = 0
     disk_order: Annotated[
-        tuple[_Entry, ...],
+        tuple[Entry, ...],
         field(
             "Disks that come first, by their names in the preview. The VM boots from the first.", max_length=64, since=2
         ),
     ] = ()
     skipped_disks: Annotated[
-        tuple[_Entry, ...],
+        tuple[Entry, ...],
         field("Disk that is not imported, by its name in the preview.", flag="skip-disk", max_length=64, since=2),
     ] = ()
+    pools: Annotated[tuple[Entry, ...], field(POOL_MAP_HELP, flag="map-pool", max_length=64, since=2)] = ()
 
     def disk_choice(self) -> DiskChoice:
         """Return what the request says about the disks of the source."""

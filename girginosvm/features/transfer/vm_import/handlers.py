@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from girginosvm.core import access
 from girginosvm.core.access import Actor
-from girginosvm.core.converter.addresses import parse_source
+from girginosvm.core.converter.addresses import SourceAddress, parse_source
 from girginosvm.core.converter.file_jobs import DescribeFiles
 from girginosvm.core.converter.remote_jobs import DescribeRemote, RemoteSource
 from girginosvm.core.converter.settings import DescribedVm
@@ -24,19 +24,21 @@ from girginosvm.features.transfer.vm_import import commands, local_files, reques
 from girginosvm.features.transfer.vm_import.fields import ImportFields, SignInFields
 from girginosvm.features.transfer.vm_import.kept_credentials import import_credentials
 from girginosvm.features.transfer.vm_import.kept_settings import choose_kept
+from girginosvm.features.transfer.vm_import.plan import choose_pools
 from girginosvm.features.transfer.vm_import.preview import preview_import
 from girginosvm.features.transfer.vm_import.reports import ContinueImport, CreateImport
 from girginosvm.features.transfer.vm_import.responses import ImportPreview
 from girginosvm.features.transfer.vm_import.task import ImportOrigin, get_task
+from girginosvm.features.transfer.vm_import.trial_boot import show_screenshot
 from girginosvm.features.vm.vm.service import get_vm
 
 # No action has this permission, so only administrators do: the node connects to an address that the caller chooses.
-_CONNECT: Final = "import.connect"
+CONNECT: Final = "import.connect"
 
 
 async def _preview(context: NodeContext, request: requests.PreviewImport, actor: Actor) -> ImportPreview:
     source, origin, _ = await _describe(context, request, actor)
-    return await context.read(lambda reader: preview_import(reader, source, request.choices(), origin, source.kept))
+    return await context.read(lambda reader: preview_import(reader, source, request.choices(), origin, request.pools))
 
 
 async def _start(context: NodeContext, command: commands.StartImport, actor: Actor) -> CreateImport:
@@ -50,6 +52,7 @@ async def _start(context: NodeContext, command: commands.StartImport, actor: Act
         bandwidth_mib_s=command.bandwidth_mib_s,
         disks=command.disk_choice(),
         kept=source.kept,
+        pools=await context.read(lambda reader: choose_pools(reader, source, command.pools, command.pool)),
     )
 
 
@@ -78,15 +81,17 @@ async def _read_source(
         async with context.workers.unpacking_slot:
             source = await context.workers.run(job)
         return source, ImportOrigin(holder=context.node, ticket=request.upload, files=files), None
-    access.authorize(actor, _CONNECT)
-    origin, remote = _sign_in(context, request, request.source, request.host_key)
+    access.authorize(actor, CONNECT)
+    origin, remote = sign_in(context, request, parse_source(request.source), request.host_key)
     context.log.info("import.source", source=origin.url, by=actor.name)
     async with context.workers.listing_slots:
         return await context.workers.run(DescribeRemote(remote, request.disk_choice())), origin, remote
 
 
-def _sign_in(context: NodeContext, request: SignInFields, url: str, host_key: str) -> tuple[ImportOrigin, RemoteSource]:
-    address = parse_source(url)
+def sign_in(
+    context: NodeContext, request: SignInFields, address: SourceAddress, host_key: str
+) -> tuple[ImportOrigin, RemoteSource]:
+    """Return what the log may know of a source, and the source with the credentials of a request."""
     if not (request.password or request.private_key):
         detail = phrase("a password or a private key is needed")
         raise Invalid("body-invalid", detail, errors=(field_error("/password", detail),))
@@ -105,12 +110,18 @@ async def _continue(context: NodeContext, command: commands.NextPass, actor: Act
     """Another host key needs the credentials again, so that nobody can send those of another user to a new host."""
     known, origin = (await context.read(lambda reader: get_task(reader, command.name))).origin, None
     if known.url:
-        access.authorize(actor, _CONNECT)
+        access.authorize(actor, CONNECT)
         if command.password or command.private_key or command.host_key not in ("", known.host_key):
-            origin, remote = _sign_in(context, command, known.url, command.host_key or known.host_key)
+            origin, remote = sign_in(context, command, parse_source(known.url), command.host_key or known.host_key)
             import_credentials(context).keep(origin.ticket, remote)
     is_last = isinstance(command, commands.FinishImport)
     return ContinueImport(vm=command.name, is_last=is_last, origin=origin, bandwidth_mib_s=command.bandwidth_mib_s)
+
+
+async def _link_file(context: NodeContext, request: requests.LinkImportFile, actor: Actor) -> dict[str, str]:
+    if actor.kind != "local":
+        raise Forbidden("permission-missing", phrase("only root on the node may import one of its files"))
+    return await local_files.link_file(context, request)
 
 
 async def _remove_upload(context: NodeContext, request: requests.RemoveImportUpload, actor: Actor) -> dict[str, str]:
@@ -153,6 +164,8 @@ HANDLERS: Final[dict[type, Any]] = {
     commands.FinishImport: _continue,
     commands.ResumeImport: _continue,
     requests.PreviewImport: _preview,
+    requests.LinkImportFile: _link_file,
+    requests.ShowImportScreenshot: show_screenshot,
     requests.RemoveImportUpload: _remove_upload,
     requests.RelayImportFile: _relay_file,
     requests.RelayImportCredentials: _relay_credentials,

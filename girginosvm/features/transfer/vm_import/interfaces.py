@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.converter.source import SourceNic, SourceVm
-from girginosvm.core.errors import Invalid, NotFound, Problem, field_error
+from girginosvm.core.errors import Invalid, NotFound, Problem
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.network.network.definition import prefixes
@@ -21,7 +21,7 @@ from girginosvm.features.network.network.records import (
     network_named,
     networks_on_bridge,
 )
-from girginosvm.features.transfer.vm_import.fields import ImportChoices
+from girginosvm.features.transfer.vm_import.fields import ImportChoices, invalid_field, parse_map
 from girginosvm.features.vm.hardware.interfaces import MAX_INTERFACES
 from girginosvm.state.records import Database
 
@@ -61,10 +61,14 @@ def source_nics(source: SourceVm) -> tuple[SourceNic, ...]:
     return (SourceNic(network=""),) if source.platform == "file" else source.nics
 
 
-def plan_interfaces(db: Database, source: SourceVm, choices: ImportChoices) -> list[NewInterface]:
-    """Return the interfaces that the VM gets. Raises the reason if a network or an address does not fit."""
+def plan_interfaces(
+    db: Database, source: SourceVm, choices: ImportChoices, *, is_alone: bool = True
+) -> list[NewInterface]:
+    """Return the interfaces that the VM gets. Raises the reason if a network or an address does not fit.
+
+    Only a VM that ``is_alone`` in its request may get the default network, which would join those of a whole host."""
     nics = source_nics(source)
-    networks = _choose_networks(db, nics, choices)
+    networks = _choose_networks(db, nics, choices, is_alone)
     if len(networks) > MAX_INTERFACES:
         detail = phrase("a VM has at most {count} interfaces; leave some out with --map NET=none", count=MAX_INTERFACES)
         raise Invalid("import-unsupported", detail)
@@ -83,10 +87,12 @@ def plan_interfaces(db: Database, source: SourceVm, choices: ImportChoices) -> l
     return interfaces
 
 
-def _choose_networks(db: Database, nics: Sequence[SourceNic], choices: ImportChoices) -> dict[int, Network]:
+def _choose_networks(
+    db: Database, nics: Sequence[SourceNic], choices: ImportChoices, is_alone: bool
+) -> dict[int, Network]:
     """Separate networks of the source are never joined unless the user says so."""
-    mapped, networks = _parse_map(nics, choices.networks), {}
-    has_one_network = len({nic.network for nic in nics}) == 1
+    mapped, networks = parse_map("networks", choices.networks, [nic.network for nic in nics]), {}
+    has_one_network = is_alone and len({nic.network for nic in nics}) == 1
     for number, nic in enumerate(nics):
         name = mapped.get(nic.network.casefold(), choices.network)
         if name == _NONE:
@@ -108,21 +114,6 @@ def _namesake(db: Database, nic: SourceNic) -> Network | None:
     return network_named(db, nic.network.lower()) or (on_bridge[0] if len(on_bridge) == 1 else None)
 
 
-def _parse_map(nics: Sequence[SourceNic], pairs: Sequence[str]) -> dict[str, str]:
-    mapped: dict[str, str] = {}
-    for pair in pairs:
-        old, separator, new = (part.strip().casefold() for part in pair.rpartition("="))
-        if not (separator and new) or mapped.setdefault(old, new) != new:
-            detail = phrase("expected OLD=NEW, once for each network, and not {value}", value=repr(pair))
-            raise _invalid("networks", detail)
-        if all(nic.network.casefold() != old for nic in nics):
-            names = ", ".join(sorted({nic.network for nic in nics})) or "-"
-            raise _invalid(
-                "networks", phrase("the source has no network {name}; it has: {names}", name=old, names=names)
-            )
-    return mapped
-
-
 def _by_interface(field: str, entries: Sequence[str], networks: dict[int, Network]) -> dict[int, list[str]]:
     """A value without a number goes to the first interface that can have it, and ``auto`` to all of them."""
     values: dict[int, list[str]] = {number: [] for number in networks}
@@ -133,7 +124,7 @@ def _by_interface(field: str, entries: Sequence[str], networks: dict[int, Networ
             numbers = numbers[:1] if field == "macs" else _first_that_fits(value, {n: networks[n] for n in numbers})
         if not (numbers and value):
             detail = phrase("no interface can have {value}; check its number and its network", value=repr(entry))
-            raise _invalid(field, detail)
+            raise invalid_field(field, detail)
         for number in numbers:
             values[number].append(value)
     return values
@@ -149,7 +140,7 @@ def _first_that_fits(address: str, networks: dict[int, Network]) -> list[int]:
             address=address,
             networks=", ".join(names),
         )
-        raise _invalid("addresses", detail)
+        raise invalid_field("addresses", detail)
     return numbers[:1]
 
 
@@ -174,7 +165,3 @@ def _check_mac(db: Database, mac: str) -> str:
     except Problem as problem:
         problem.set_hint(phrase("--mac auto gives the VM new MAC addresses"))
         raise
-
-
-def _invalid(field: str, detail: Message) -> Invalid:
-    return Invalid("body-invalid", detail, errors=(field_error(f"/{field}", detail),))

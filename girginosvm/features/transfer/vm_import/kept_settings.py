@@ -22,7 +22,7 @@ def choose_kept(source: DescribedVm, *, can_keep: bool) -> tuple[KeptSettings, l
     if not can_keep:
         remark = phrase(
             "until all nodes are updated, an import connects every interface, and keeps no VLANs, boot order, UUID, "
-            "serial numbers, tags, notes, limits or deletion lock"
+            "serial numbers, tags, notes, limits, start order or deletion lock"
         )
         return KeptSettings(), [remark]
     tried = source.kept.boot_disks or tuple(range(len(source.disks)))

@@ -1,4 +1,4 @@
-"""The directories of imports on this node: one for each upload, and one for the drivers of each VM."""
+"""The directories of imports on this node: one for each upload, and one each for the drivers and the screen of a VM."""
 
 from __future__ import annotations
 
@@ -8,10 +8,12 @@ import os
 import re
 import secrets
 import shutil
+import stat
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final
 
+from girginosvm.core.converter.file_jobs import files_changed
 from girginosvm.core.downloads import Attachment
 from girginosvm.core.errors import Conflict, HostError, Invalid, NotFound, disk_error
 from girginosvm.core.parsing.units import GIB, MIB
@@ -19,8 +21,9 @@ from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.system.threads import finish_in_thread
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
-from girginosvm.features.transfer.vm_import.requests import UploadImportFile
+from girginosvm.features.transfer.vm_import.requests import LinkImportFile, UploadImportFile
 from girginosvm.features.transfer.vm_import.task import tickets_in_use
+from girginosvm.hypervisor.sandbox import is_public
 
 MAX_FILE_BYTES: Final = 4096 * GIB
 _MAX_FILES: Final = 64
@@ -40,6 +43,11 @@ def directory_of(context: NodeContext, name: str) -> Path:
     return context.settings.path("imports", name)
 
 
+def screenshot_path(context: NodeContext, vm: str) -> Path:
+    """Return the file with the screen of a trial boot."""
+    return directory_of(context, f"{vm}.trial") / "screen.png"
+
+
 def open_upload(context: NodeContext, upload: str) -> tuple[str, ...]:
     """Return the names of an upload's files in their order, and put its expiry off."""
     directory = directory_of(context, upload)
@@ -57,7 +65,7 @@ def missing_upload(context: NodeContext) -> NotFound:
     return NotFound("import-source-missing", detail)
 
 
-def prepare_upload(context: NodeContext, request: UploadImportFile) -> Path:
+def prepare_upload(context: NodeContext, request: UploadImportFile | LinkImportFile) -> Path:
     """Return the directory for a file that is about to arrive."""
     if re.search(r"[/\x00-\x1f\x7f]", request.name) or len(request.name.encode()) > _MAX_NAME_BYTES:
         detail = phrase("the name of a file must have at most 240 bytes, no slash and no control character")
@@ -72,12 +80,44 @@ def prepare_upload(context: NodeContext, request: UploadImportFile) -> Path:
     return directory
 
 
-async def keep_upload(context: NodeContext, request: UploadImportFile, path: Path) -> dict[str, str]:
+async def keep_upload(context: NodeContext, request: UploadImportFile | LinkImportFile, path: Path) -> dict[str, str]:
     """Add a file that has arrived completely to its upload."""
     upload = path.parent.name
     await require_unused(context, upload)
     _put_in_place(path, f"{len(open_upload(context, upload))}-{request.name}")
     return {"upload": upload}
+
+
+async def link_file(context: NodeContext, request: LinkImportFile) -> dict[str, str]:
+    """Add a hard link to an upload. It outlasts a restart and the deletion of the file, as a copy would."""
+    part = prepare_upload(context, request) / f"linked-{secrets.token_hex(8)}.part"
+    try:
+        is_linked = await finish_in_thread(lambda: _link(request, part))
+        return await keep_upload(context, request, part) if is_linked else {"upload": ""}
+    finally:
+        part.unlink(missing_ok=True)
+        with contextlib.suppress(OSError):
+            part.parent.rmdir()
+
+
+def _link(request: LinkImportFile, part: Path) -> bool:
+    """No other user may change the file after its check, and programs without rights must be able to read it."""
+    try:
+        os.link(request.path, part, follow_symlinks=False)
+        file = part.lstat()
+        is_meant = stat.S_ISREG(file.st_mode) and f"{file.st_dev}:{file.st_ino}" == request.inode
+        if not (is_meant and file.st_uid == os.geteuid() and is_public(file)) or _was_written_later(part):
+            return False
+        fsync_path(part)
+    except (OSError, ValueError):  # usually another file system
+        return False
+    return True
+
+
+def _was_written_later(path: Path) -> bool:
+    """Return whether a linked file is newer than the last request for its upload."""
+    file = path.stat()
+    return is_public(file) and file.st_mtime_ns > path.parent.stat().st_mtime_ns
 
 
 async def require_unused(context: NodeContext, upload: str) -> None:
@@ -94,13 +134,18 @@ def _put_in_place(path: Path, name: str) -> None:
 
 def send_file(context: NodeContext, upload: str, name: str) -> Attachment:
     """Open an uploaded file for another node."""
+    path = directory_of(context, upload) / name
     try:
-        file = (directory_of(context, upload) / name).open("rb")
+        if _was_written_later(path):
+            raise files_changed()
+        file = path.open("rb")
     except FileNotFoundError:
         raise missing_upload(context) from None
 
     async def read() -> AsyncIterator[bytes]:
         while chunk := await asyncio.to_thread(file.read, MIB):
+            if _was_written_later(path):
+                raise files_changed()
             yield chunk
 
     return Attachment(name, os.fstat(file.fileno()).st_size, read(), lambda: asyncio.to_thread(file.close))

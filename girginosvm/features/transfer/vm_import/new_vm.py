@@ -62,7 +62,7 @@ def create_vm(
         anti_affinity_soft=0,
     )
     for number, size_bytes in enumerate(hardware.disk_sizes):
-        _insert_disk(tx, vm, number, choices.pool, size_bytes)
+        _insert_disk(tx, vm, number, hardware.disk_pools[number], size_bytes)
     for number, nic in enumerate(nics):
         try:
             _insert_nic(tx, vm, number, choices.project, nic)

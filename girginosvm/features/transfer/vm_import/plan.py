@@ -9,8 +9,9 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceVm
-from girginosvm.core.errors import Invalid, Problem
+from girginosvm.core.errors import Invalid, NotFound, Problem
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -19,8 +20,9 @@ from girginosvm.features.cluster.node.placement_types import PlacementRequest, P
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.compatibility import ProcessorSettings
 from girginosvm.features.network.network import service as networks
+from girginosvm.features.storage.pool.records import find_pool, find_pool_by_name
 from girginosvm.features.storage.pool.space import with_space
-from girginosvm.features.transfer.vm_import.fields import ImportChoices
+from girginosvm.features.transfer.vm_import.fields import ImportChoices, parse_map
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 from girginosvm.features.vm.hardware.disks import MAX_DISKS
@@ -44,13 +46,18 @@ class Hardware(msgspec.Struct, frozen=True, kw_only=True):
     memory_bytes: int
     firmware: str
     disk_sizes: tuple[int, ...]
+    disk_pools: tuple[str, ...]
     options: VmOptions
     installs_drivers: bool
     remarks: tuple[Message, ...]
 
 
-def plan_hardware(source: SourceVm, choices: ImportChoices) -> Hardware:
-    """Return the hardware of the source with the user's changes. Raises Invalid if no VM can have it."""
+def plan_hardware(
+    source: SourceVm, choices: ImportChoices, pools: Sequence[str] = (), *, is_first_version: bool = False
+) -> Hardware:
+    """Return the hardware of the source with the user's changes. Raises Invalid if no VM can have it.
+
+    ``pools`` has the pool of each disk, unless all go to the same. ``is_first_version`` is about the log entry."""
     vcpu = choices.vcpu or source.vcpu or DEFAULT_VCPUS
     memory_mb = choices.memory_mb or -(-source.memory_bytes // MIB) or DEFAULT_MEMORY_MB
     if not 0 < vcpu <= _MAX_VCPUS or memory_mb not in _MEMORY_MB:
@@ -68,9 +75,10 @@ def plan_hardware(source: SourceVm, choices: ImportChoices) -> Hardware:
         memory_bytes=memory_mb * MIB,
         firmware=firmware,
         disk_sizes=tuple(disk_bytes(0 if n else choices.disk_gb, -(-size // GIB)) for n, size in enumerate(sizes)),
+        disk_pools=tuple(pools) or (choices.pool,) * len(sizes),
         options=options,
         installs_drivers=choices.disk_bus == "auto" and not source.has_virtio_disk,
-        remarks=(*source.remarks, *_remarks(source, choices)),
+        remarks=(*source.remarks, *_remarks(source, choices, is_first_version)),
     )
 
 
@@ -94,17 +102,30 @@ def _options(source: SourceVm, choices: ImportChoices, firmware: str) -> VmOptio
     )
 
 
-def _remarks(source: SourceVm, choices: ImportChoices) -> Iterator[Message]:
+def _remarks(source: SourceVm, choices: ImportChoices, is_first_version: bool) -> Iterator[Message]:
     if not (source.memory_bytes or choices.memory_mb):
         yield phrase("the source does not say how much memory it needs, so the VM gets 1 GiB")
     if source.platform == "file" and choices.os == "auto":
         yield phrase("disk files do not name their system; give --os windows if it is Windows")
     if source.has_tpm:
         yield phrase("the keys in the TPM stay behind; suspend BitLocker first, or have the recovery key ready")
-    if source.firmware == "uefi":
+    if source.firmware == "uefi" and not is_first_version:
+        yield phrase("UEFI boot entries and enrolled keys stay behind; the import looks for the boot loader")
+    elif source.firmware == "uefi":
         yield phrase("UEFI boot entries stay behind; the guest has to start from EFI/BOOT/BOOTX64.EFI")
     if len(source.disks) > 1:
         yield phrase("the disks may get other device names; the guest should mount them by UUID or label")
+
+
+def choose_pools(db: Reader, source: DescribedVm, pairs: Sequence[str], default: str) -> tuple[str, ...]:
+    """Return the ID of each disk's pool, or nothing if no storage is mapped. Raises Invalid or NotFound."""
+    pools = {}
+    for storage, name in parse_map("pools", pairs, source.disk_storages).items():
+        if (pool := find_pool_by_name(db, name) or find_pool(db, name)) is None:
+            detail = phrase("{resource} {value} does not exist", resource="pool", value=repr(name))
+            raise NotFound("pool-missing", detail, hint="girginosvm storage pool list")
+        pools[storage] = pool.id
+    return tuple(pools.get(storage.casefold(), default) for storage in source.disk_storages) if pools else ()
 
 
 def default_processor(db: Reader | Tx) -> ProcessorSettings:
@@ -132,7 +153,10 @@ def choose_node(
         excluded=networks.nodes_to_avoid(db, [nic.network.id for nic in interfaces], named=choices.node),
     )
     request = with_processor(db, with_requirements(db, request, hardware.options, None), default_processor(db))
-    request, spaces = with_space(db, request, {choices.pool: sum(hardware.disk_sizes)})
+    needs = dict.fromkeys(hardware.disk_pools, 0)
+    for pool, size_bytes in zip(hardware.disk_pools, hardware.disk_sizes, strict=True):
+        needs[pool] += size_bytes
+    request, spaces = with_space(db, request, needs)
     if origin.files and not choices.node:
         with contextlib.suppress(Problem):
             return place(replace(request, node=origin.holder), spaces)

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from msgspec.structs import replace
 
-from girginosvm.core.converter.settings import KeptSettings
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import ErrorInfo, Problem
 from girginosvm.features.backup.vm_restore.request import as_remarks
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.network.network.reservations import reserved_in
 from girginosvm.features.network.network.service import check_requested_address
+from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.transfer.vm_import.fields import ImportChoices
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface, plan_interfaces, source_nics
 from girginosvm.features.transfer.vm_import.kept_settings import link_remarks
-from girginosvm.features.transfer.vm_import.plan import choose_node, plan_hardware
+from girginosvm.features.transfer.vm_import.plan import Hardware, choose_node, choose_pools, plan_hardware
 from girginosvm.features.transfer.vm_import.responses import ImportPreview, PlannedDisk, PlannedInterface
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 from girginosvm.features.vm.vm.rows import check_name_free
@@ -22,14 +25,20 @@ from girginosvm.state.reader import Reader
 
 
 def preview_import(
-    reader: Reader, source: SourceVm, choices: ImportChoices, origin: ImportOrigin, kept: KeptSettings | None = None
+    reader: Reader,
+    source: DescribedVm,
+    choices: ImportChoices,
+    origin: ImportOrigin,
+    pool_map: Sequence[str] = (),
+    *,
+    is_alone: bool = True,
 ) -> ImportPreview:
     """A preview that is refused still describes the source, so that the user can choose better."""
-    hardware, kept = plan_hardware(source, choices), kept or KeptSettings()
+    hardware, kept = plan_hardware(source, choices, choose_pools(reader, source, pool_map, choices.pool)), source.kept
     nics: list[NewInterface] = []
     node, refused = "", None
     try:
-        nics = plan_interfaces(reader, source, choices)
+        nics = plan_interfaces(reader, source, choices, is_alone=is_alone)
         check_name_free(reader, choices.project, choices.name)
         for nic in nics:
             _check_addresses(reader, nic)
@@ -61,12 +70,20 @@ def preview_import(
         disk_bus=options.disk_bus,
         nic_model=options.nic_model,
         installs_drivers=hardware.installs_drivers,
-        disks=[PlannedDisk(n, disk.name, disk.format, hardware.disk_sizes[n]) for n, disk in enumerate(source.disks)],
+        disks=_disks(reader, source, hardware),
         interfaces=_interfaces(source, nics),
         remarks=as_remarks((*hardware.remarks, *of_nics)),
         kept=kept,
         refused=refused,
     )
+
+
+def _disks(reader: Reader, source: DescribedVm, hardware: Hardware) -> list[PlannedDisk]:
+    storages, pools = dict(enumerate(source.disk_storages)), [get_pool(reader, pool) for pool in hardware.disk_pools]
+    return [
+        PlannedDisk(n, disk.name, disk.format, hardware.disk_sizes[n], storages.get(n, ""), pools[n].name)
+        for n, disk in enumerate(source.disks)
+    ]
 
 
 def _check_addresses(reader: Reader, nic: NewInterface) -> None:

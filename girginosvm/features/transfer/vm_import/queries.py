@@ -1,27 +1,34 @@
 """These queries list the imports in progress, and the latest ones that have ended."""
 
+import math
+from collections.abc import Callable
+from functools import cache, partial
 from typing import Final
 
 import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.core.converter.addresses import host_of
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_restore.request import as_remarks
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.transfer.vm_import.fields import ImportRef
-from girginosvm.features.transfer.vm_import.responses import VmImport, VmImports
+from girginosvm.features.transfer.vm_import.responses import PauseBasis, VmImport, VmImports
 from girginosvm.features.transfer.vm_import.task import ImportTask
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
-_SQL: Final = """SELECT *, task ->> 'state' AS state, task ->> '$.source.platform' AS platform FROM (
+_SQL: Final = """SELECT *, task ->> 'state' AS state, task ->> '$.source.platform' AS platform,
+  substr(url, 1, instr(replace(url, '://', ':::'), '/') - 1) AS host
+  FROM (SELECT *, task ->> '$.origin.url' AS url FROM (
   SELECT * FROM ended_import UNION ALL
   SELECT vm.id, vm.created_index, vm.name, project, ifnull(node.name, ''), task, vm.created_at_ms, 0
-  FROM vm_task t CROSS JOIN vm ON vm.id = t.vm LEFT JOIN node ON node.id = vm.node WHERE t.kind = 'vm.import')"""
+  FROM vm_task t CROSS JOIN vm ON vm.id = t.vm LEFT JOIN node ON node.id = vm.node WHERE t.kind = 'vm.import'))"""
+_FIRST_PASSES: Final = f"SELECT task FROM ({_SQL}) WHERE host = ? AND task -> 'times' NOTNULL ORDER BY id"
 NAMES: Final = f"SELECT id, name FROM ({_SQL})"
-_COLUMNS: Final = {name: name for name in ("id", "name", "state", "platform")} | {
+_COLUMNS: Final = {name: name for name in ("id", "name", "state", "platform", "host")} | {
     "node": "node_name",
     "project": "project_name",
     "created_at": "created_at_ms",
@@ -48,8 +55,22 @@ def resolve(reader: Reader, text: str) -> str | None:
     return found[0].id if found else None
 
 
-def _to_response(row: _ListedImport) -> VmImport:
+def _first_pass_ms_per_byte(reader: Reader, host: str) -> float:
+    others = [msgspec.json.decode(text, type=ImportTask) for text in reader.column(_FIRST_PASSES, (host,))]
+    return sum(each.pass_times.first_ms for each in others) / max(1, sum(each.size_bytes for each in others))
+
+
+def _expected_pause_ms(task: ImportTask, ms_per_byte: Callable[[str], float]) -> tuple[float, PauseBasis]:
+    if task.state != "waiting":
+        return 0, ""
+    if (times := task.pass_times).first_ms:
+        return (times.later_ms, "later-pass") if times.later_ms else (times.first_ms, "first-pass")
+    return task.size_bytes * ms_per_byte(host_of(task.origin.url)), "other-vms"
+
+
+def _to_response(row: _ListedImport, ms_per_byte: Callable[[str], float]) -> VmImport:
     task = msgspec.json.decode(row.task, type=ImportTask)
+    pause_ms, basis = _expected_pause_ms(task, ms_per_byte)
     return VmImport(
         id=row.id,
         name=row.name,
@@ -60,22 +81,28 @@ def _to_response(row: _ListedImport) -> VmImport:
         host_key=task.origin.host_key,
         state=task.state,
         is_last_pass=task.is_last,
-        size_bytes=sum(disk.size_bytes for disk in task.source.disks),
+        size_bytes=task.size_bytes,
         copied_bytes=task.copied_bytes,
         operation=task.operation,
         problem=task.problem,
         remarks=as_remarks(task.remarks),
         created_at=rfc3339(row.created_at_ms),
+        host=host_of(task.origin.url),
+        expected_pause_s=math.ceil(pause_ms / 1000) or None,
+        pause_basis=basis if pause_ms else "",
+        installs_drivers=task.installs_drivers,
+        trial=task.last_trial,
     )
 
 
 @action("GET /v1/imports", cli="vm import list", permission="import.read", summary="List imports", response=VmImports)
 class ListImports(ListQuery, frozen=True, kw_only=True):
-    """Shows those in progress, and the last 200 that have ended."""
+    """Shows those in progress, the last 200 that have ended, and older ones from hosts while their VMs exist."""
 
     def fetch(self, reader: Reader) -> VmImports:
         rows, cursor = load_page(_ListedImport, reader, _SQL, _COLUMNS, self)
-        return VmImports([_to_response(row) for row in rows], cursor, reader.applied_index)
+        ms_per_byte = cache(partial(_first_pass_ms_per_byte, reader))
+        return VmImports([_to_response(row, ms_per_byte) for row in rows], cursor, reader.applied_index)
 
 
 @action(
@@ -95,4 +122,4 @@ class ShowImport(Query, frozen=True, kw_only=True):
         row = reader.load_one(_ListedImport, f"{_SQL} WHERE id = ?", (self.name,))
         if row is None:
             raise NotFound("import-missing", phrase("there is no import {name}", name=self.name))
-        return _to_response(row)
+        return _to_response(row, partial(_first_pass_ms_per_byte, reader))

@@ -30,7 +30,8 @@ class ImportReconciler:
         import_credentials(self._context).forget_all_but(needed)
         expired_ms = self._context.clock.wall_ms() - _UNUSED_MS
         for name, changed_ms in local_files.last_changes_ms(self._context).items():
-            if name not in needed and (name in ended or changed_ms < expired_ms):
+            owner = name.partition(".")[0]
+            if owner not in needed and (owner in ended or changed_ms < expired_ms):
                 await local_files.remove_directory(self._context, name)
         return None
 

@@ -22,13 +22,20 @@ from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.transfer.vm_import.fields import Bandwidth, ImportChoices
 from girginosvm.features.transfer.vm_import.new_vm import create_vm
 from girginosvm.features.transfer.vm_import.plan import plan_hardware
-from girginosvm.features.transfer.vm_import.task import ImportOrigin, ImportTask, get_task
+from girginosvm.features.transfer.vm_import.responses import Trial
+from girginosvm.features.transfer.vm_import.task import ImportOrigin, ImportTask, Wave, get_task
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options, store_options
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _VmId = Annotated[str, field("ID of the VM.", max_length=64)]
+
+
+@since(version=2, before=lambda tx: True)
+def _is_first_version(tx: Tx) -> bool:
+    return False
 
 
 @action(
@@ -49,12 +56,14 @@ class CreateImport(Command, frozen=True, kw_only=True):
     bandwidth_mib_s: Bandwidth = 0
     disks: Annotated[DiskChoice, field("Which disks of the source are taken.", since=2)] = DiskChoice()
     kept: Annotated[KeptSettings, field("The settings that the VM takes from the source.", since=2)] = KeptSettings()
+    pools: Annotated[tuple[str, ...], field("The pool of each disk, unless all have the same.", since=2)] = ()
+    wave_size: Annotated[int, field("How many imports from its host copy at a time; 0: any.", ge=0, since=2)] = 0
 
     def needs_version(self) -> int:
-        return 2 if self.disks else 1
+        return 2 if self.disks or self.pools or self.wave_size else 1
 
     def apply(self, tx: Tx) -> OperationStarted:
-        hardware = plan_hardware(self.source, self.choices)
+        hardware = plan_hardware(self.source, self.choices, self.pools, is_first_version=_is_first_version(tx))
         vm, remarks = create_vm(tx, self.source, self.choices, hardware, self.origin, self.kept)
         task = ImportTask(
             origin=self.origin,
@@ -66,6 +75,8 @@ class CreateImport(Command, frozen=True, kw_only=True):
             remarks=(*hardware.remarks, *remarks),
             disks=self.disks or UNSET,
             delete_protection=self.kept.delete_protection or UNSET,
+            start_order=self.kept.start_order or UNSET,
+            wave=Wave(self.wave_size, tx.index) if self.wave_size else UNSET,
         )
         tx.event("vm.import-asked", "vm", vm.id, event_text("vm.import-asked", name=vm.name, source=str(self.origin)))
         return tasks.start_task(tx, vm, task)
@@ -90,8 +101,10 @@ class ContinueImport(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         task, vm = get_task(tx, self.vm), get_vm(tx, self.vm, allow_deleting=False)
+        if task.state != "copying" or (self.is_last and not task.is_last):
+            task = task.queued(tx.index)
         task = replace(
-            task.working(),
+            task.without_running_trial().working(),
             request=task.request + 1,
             is_last=task.is_last or self.is_last,
             origin=self.origin or task.origin,
@@ -109,7 +122,7 @@ class ContinueImport(Command, frozen=True, kw_only=True):
     summary="Report a step of an import",
     audit="report the import of VM {vm}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 4),
 )
 class ReportImport(Command, frozen=True, kw_only=True):
     """Without complete disks or drivers the import stops, unless a user has asked for another pass meanwhile."""
@@ -122,6 +135,8 @@ class ReportImport(Command, frozen=True, kw_only=True):
     copied_bytes: Annotated[int | None, field("What the pass has copied.")] = None
     drivers: Annotated[DriverResult | None, field("The drivers that the guest has got.")] = None
     problem: Annotated[ErrorInfo | None, field("Why the step was interrupted.")] = None
+    took_ms: Annotated[int, field("How long the pass has read the disks.", ge=0, since=2)] = 0
+    trial: Annotated[Trial | None, field("How a trial boot has ended.", since=2)] = None
 
     def apply(self, tx: Tx) -> dict[str, str]:
         task = tasks.get_running_task(tx, self.vm, self.node, self.task)
@@ -129,7 +144,11 @@ class ReportImport(Command, frozen=True, kw_only=True):
             raise tasks.task_ended(self.vm)
         if self.copied_bytes is not None:
             task = replace(task, copied_bytes=self.copied_bytes, has_pass=True)
-        if self.drivers is not None:
+        if self.took_ms:
+            task = replace(task, times=task.pass_times.after(self.took_ms))
+        if self.trial is not None:
+            task = self._end_trial(tx, task, self.trial)
+        elif self.drivers is not None:
             task = self._use_drivers(tx, task, self.drivers) if task.installs_drivers else task
         elif self.done_disks:
             task = replace(task, done_disks=max(task.done_disks, self.done_disks)).working()
@@ -138,10 +157,22 @@ class ReportImport(Command, frozen=True, kw_only=True):
         tasks.update_task(tx, self.vm, task)
         return {"vm": self.vm}
 
+    def _end_trial(self, tx: Tx, task: ImportTask, trial: Trial) -> ImportTask:
+        if self.request != task.request or not task.running_trial:
+            return task
+        attribute_events(tx, task.operation)
+        why = {"why": as_value(trial.problem.detail, trial.problem.detail_said)} if trial.problem else {}
+        text = event_text(f"vm.import-tried.{trial.result}", name=get_vm(tx, self.vm).name, **why)
+        tx.event("vm.import-tried", "vm", self.vm, text)
+        return replace(task, trial=trial)
+
     def _stop(self, tx: Tx, task: ImportTask) -> ImportTask:
+        still_runs = self.problem is not None and self.problem.code == "import-source-running"
+        if still_runs and task.is_last and task.wave is not UNSET and not task.has_pass:
+            return replace(task, is_last=False, request=task.request + 1)  # it still gets its first pass
         name = get_vm(tx, self.vm).name
         attribute_events(tx, task.operation)
-        if self.problem is None or self.problem.code == "import-source-running":
+        if self.problem is None or still_runs:
             tx.event("vm.import-waiting", "vm", self.vm, event_text("vm.import-waiting", name=name))
             return replace(task, state="waiting", is_last=False, problem=self.problem)
         why = as_value(self.problem.detail, self.problem.detail_said)

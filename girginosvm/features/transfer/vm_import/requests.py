@@ -4,7 +4,8 @@ from typing import Annotated, ClassVar
 
 from girginosvm.core.action import AgentRequest, StreamingRequest, action
 from girginosvm.core.fields import field
-from girginosvm.features.transfer.vm_import.fields import ImportFields, UploadId
+from girginosvm.features.ha.guest_probe.queries import Screenshot
+from girginosvm.features.transfer.vm_import.fields import ImportFields, ImportRef, UploadId
 from girginosvm.features.transfer.vm_import.responses import ImportPreview
 
 
@@ -27,6 +28,35 @@ class UploadImportFile(StreamingRequest, frozen=True, kw_only=True):
 
     name: Annotated[str, field("Name of the file, without a directory.", min_length=1, max_length=240)]
     upload: UploadId = ""
+
+
+@action(
+    "POST /v1/import-links",
+    permission="import.create",
+    summary="Add a file of this host to an upload, without copying it",
+    response=dict[str, str],
+)
+class LinkImportFile(AgentRequest, frozen=True, kw_only=True):
+    """Only for root on the node. The answer has the ID `upload`, which is empty if the file has to be uploaded."""
+
+    name: Annotated[str, field("Name of the file, without a directory.", min_length=1, max_length=240)]
+    upload: UploadId = ""
+    path: Annotated[str, field("Absolute path of the file.", min_length=1, max_length=4096)]
+    inode: Annotated[str, field("DEVICE:INODE of the file, since the node may see other mounts.", max_length=50)]
+
+
+@action(
+    "GET /v1/imports/{name}/screenshot",
+    cli="vm import screenshot",
+    permission="vm.console",
+    summary="Get the screen of the guest from the last trial boot of an import",
+    response=Screenshot,
+)
+class ShowImportScreenshot(AgentRequest, frozen=True, kw_only=True):
+    """The command line writes a PNG image to the standard output: `girginosvm vm import screenshot web01 > boot.png`.
+    It is deleted when the import ends."""
+
+    name: ImportRef
 
 
 @action(

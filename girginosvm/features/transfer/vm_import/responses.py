@@ -12,13 +12,28 @@ from girginosvm.core.errors import ErrorInfo
 from girginosvm.features.backup.vm_restore.request import Remark
 
 ImportState = Literal["copying", "waiting", "paused", "converting", "done", "failed", "cancelled"]
+TrialResult = Literal["running", "passed", "unconfirmed", "failed", "cancelled"]
+PauseBasis = Literal["", "first-pass", "later-pass", "other-vms"]
+
+
+class Trial(msgspec.Struct, frozen=True, kw_only=True):
+    """The latest trial boot of a copy. It has ``passed`` if the guest agent has answered within ``duration_s``."""
+
+    result: TrialResult
+    duration_s: int
+    problem: ErrorInfo | None = None
+    has_screenshot: bool = False
 
 
 class VmImport(msgspec.Struct, frozen=True, kw_only=True):
     """An import, with the ID and the name of its VM. ``operation`` has its progress, and ends with it.
 
     It is ``waiting`` for `finish`, ``paused`` by ``problem``, or ``converting`` while drivers are installed.
-    ``copied_bytes`` is what the latest complete pass has copied.
+    ``copied_bytes`` is what the latest complete pass has copied. ``host`` is the source without its path.
+
+    ``expected_pause_s`` is how long the last pass should take, or null if that is unknown; with ``installs_drivers``
+    these come on top. It is the time of the ``first-pass``, which is usually too long, that of a ``later-pass``, or
+    follows from the rate of ``other-vms`` of the host.
     """
 
     id: str
@@ -36,6 +51,11 @@ class VmImport(msgspec.Struct, frozen=True, kw_only=True):
     problem: ErrorInfo | None
     remarks: list[Remark]
     created_at: str
+    host: str
+    expected_pause_s: int | None
+    pause_basis: PauseBasis
+    installs_drivers: bool
+    trial: Trial | None
 
 
 class VmImports(msgspec.Struct, frozen=True):
@@ -47,12 +67,14 @@ class VmImports(msgspec.Struct, frozen=True):
 
 
 class PlannedDisk(msgspec.Struct, frozen=True):
-    """A disk of the source, with the size that it gets."""
+    """A disk of the source, with the size and the pool that it gets."""
 
     number: int
     name: str
     format: str
     size_bytes: int
+    source_storage: str
+    pool: str
 
 
 class PlannedInterface(msgspec.Struct, frozen=True, kw_only=True):

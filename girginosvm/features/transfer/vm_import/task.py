@@ -7,17 +7,22 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from girginosvm.core.converter.addresses import host_of
 from girginosvm.core.converter.disk_choice import DiskChoice
+from girginosvm.core.converter.file_jobs import DEFAULT_LOADER
+from girginosvm.core.converter.settings import StartPlace
 from girginosvm.core.converter.source import SourceVm
 from girginosvm.core.errors import Conflict, ErrorInfo
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.service import node_name
-from girginosvm.features.transfer.vm_import.responses import ImportState
+from girginosvm.features.transfer.vm_import.responses import ImportState, Trial
+from girginosvm.features.transfer.vm_import.start_order import join_start_order
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _MAX_ENDED: Final = 200
 
@@ -36,6 +41,24 @@ class ImportOrigin(msgspec.Struct, frozen=True, kw_only=True):
 
     def __str__(self) -> str:
         return self.url or ", ".join(name.partition("-")[2] for name in self.files)
+
+
+class Wave(msgspec.Struct, frozen=True):
+    """``size`` imports from one host copy at a time, in the order of the log entries that have asked for a pass."""
+
+    size: int
+    asked_index: int
+
+
+class PassTimes(msgspec.Struct, frozen=True):
+    """How long the first complete pass has taken, and the latest one after it."""
+
+    first_ms: int = 0
+    later_ms: int = 0
+
+    def after(self, took_ms: int) -> PassTimes:
+        """Return the times with a further pass."""
+        return replace(self, later_ms=took_ms) if self.first_ms else PassTimes(took_ms)
 
 
 class ImportTask(tasks.Task, frozen=True, kw_only=True):
@@ -67,6 +90,43 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
     # These are not stored while they are unset, so that log entries of feature level 3 give the same rows.
     disks: DiskChoice | msgspec.UnsetType = msgspec.UNSET
     delete_protection: bool | msgspec.UnsetType = msgspec.UNSET  # begins with the end: a failure deletes the VM
+    start_order: StartPlace | msgspec.UnsetType = msgspec.UNSET
+    wave: Wave | msgspec.UnsetType = msgspec.UNSET
+    times: PassTimes | msgspec.UnsetType = msgspec.UNSET
+    trial: Trial | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def pass_times(self) -> PassTimes:
+        """The times of its passes, which are 0 while none is known."""
+        return PassTimes() if self.times is msgspec.UNSET else self.times
+
+    @property
+    def last_trial(self) -> Trial | None:
+        """The latest trial boot, if the copy has had one."""
+        return None if self.trial is msgspec.UNSET else self.trial
+
+    @property
+    def running_trial(self) -> Trial | None:
+        """The trial boot that has been requested and has not ended."""
+        return trial if (trial := self.last_trial) and trial.result == "running" else None
+
+    @property
+    def is_urgent(self) -> bool:
+        """Whether the source was shut down for this pass, so that its users are waiting."""
+        return self.is_last and (self.source.is_running or bool(self.origin.url and self.has_pass and self.request))
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of all disks that are copied."""
+        return sum(disk.size_bytes for disk in self.source.disks)
+
+    def without_running_trial(self) -> ImportTask:
+        """Return the task with its trial boot cancelled, if one runs."""
+        return replace(self, trial=replace(trial, result="cancelled")) if (trial := self.running_trial) else self
+
+    def queued(self, index: int) -> ImportTask:
+        """Return the task at the end of its host's queue, if it is copied in waves."""
+        return self if self.wave is msgspec.UNSET else replace(self, wave=Wave(self.wave.size, index))
 
     @property
     def disk_choice(self) -> DiskChoice:
@@ -87,7 +147,10 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
         tasks.update_task(tx, vm, replace(self, operation=operation))
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
-        _record_end(tx, vm, replace(self, state="done", problem=None))
+        remarks = (*self.remarks, *_loader_remarks(tx, result))
+        if self.start_order is not msgspec.UNSET:
+            remarks += join_start_order(tx, vm.id, host_of(self.origin.url), self.start_order, self.operation)
+        _record_end(tx, vm, replace(self, state="done", problem=None, remarks=remarks))
         if self.delete_protection is True:
             rows.set_delete_protection(tx, vm.id, is_on=True)
         tx.event("vm.import-done", "vm", vm.id, event_text("vm.import-done", name=vm.name, source=str(self.origin)))
@@ -101,18 +164,39 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
 
     def fail(self, tx: Tx, vm: Vm, code: str, problem: str, message: Message | None) -> None:
         state: ImportState = "cancelled" if code == "cancelled" else "failed"
-        _record_end(tx, vm, replace(self, state=state, problem=ErrorInfo(code, problem, message)))
+        _record_end(
+            tx, vm, replace(self.without_running_trial(), state=state, problem=ErrorInfo(code, problem, message))
+        )
         self.cancel(tx, vm)
+
+
+def _no_remarks(tx: Tx, result: tasks.TaskResult) -> tuple[Message, ...]:
+    return ()
+
+
+@since(level=4, before=_no_remarks)
+def _loader_remarks(tx: Tx, result: tasks.TaskResult) -> tuple[Message, ...]:
+    if "loader_problem" in result:
+        return (phrase("the guest boots only if it has BOOTX64.EFI: {reason}", reason=result["loader_problem"]),)
+    if (loader := result.get("loader", DEFAULT_LOADER)) == DEFAULT_LOADER:
+        return ()
+    if loader:
+        return (phrase("the guest has no BOOTX64.EFI, so the VM has got a UEFI boot entry for {path}", path=loader),)
+    return (phrase("no known UEFI boot loader was found on the boot disks; check the boot order and the firmware"),)
+
+
+@since(level=4, before=lambda tx: "true")
+def _is_unneeded(tx: Tx) -> str:
+    """Later imports from a host need the ended ones whose VMs exist, for the start order and to leave them out."""
+    return "(id NOT IN (SELECT id FROM vm) OR task ->> '$.origin.url' = '')"
 
 
 def _record_end(tx: Tx, vm: Vm, task: ImportTask) -> None:
     names = (vm.name, vm.project, node_name(tx, vm.node))
     values = (vm.id, vm.created_index, *names, msgspec.json.encode(task).decode(), vm.created_at_ms, tx.log_time_ms)
     tx.execute("INSERT OR REPLACE INTO ended_import VALUES (?, ?, ?, ?, ?, ?, ?, ?)", values)
-    tx.execute(
-        "DELETE FROM ended_import WHERE id NOT IN (SELECT id FROM ended_import ORDER BY ended_at_ms DESC, id LIMIT ?)",
-        (_MAX_ENDED,),
-    )
+    newest = "SELECT id FROM ended_import ORDER BY ended_at_ms DESC, id LIMIT ?"
+    tx.execute(f"DELETE FROM ended_import WHERE id NOT IN ({newest}) AND {_is_unneeded(tx)}", (_MAX_ENDED,))
 
 
 def get_task(db: Database, vm: str) -> ImportTask:
@@ -121,6 +205,12 @@ def get_task(db: Database, vm: str) -> ImportTask:
     if text is None:
         raise Conflict("import-ended", phrase("this import has ended"), hint="girginosvm vm import list")
     return msgspec.json.decode(text, type=ImportTask)
+
+
+def tasks_in_progress(db: Database) -> dict[str, ImportTask]:
+    """Return the imports in progress by their VMs, the oldest first."""
+    texts = db.mapping("SELECT vm, task FROM vm_task WHERE kind = ? ORDER BY created_index, vm", (ImportTask.kind,))
+    return {vm: msgspec.json.decode(text, type=ImportTask) for vm, text in texts.items()}
 
 
 def tickets_in_use(db: Database) -> dict[str, str]:

@@ -97,7 +97,7 @@ class GrowGuest(ApplyOptions, frozen=True, kw_only=True):
     "POST /v1/vms/{vm}/settings",
     cli="vm set",
     permission="vm.change",
-    summary="Change the size, name, processor, firmware, devices, limits or ISO images of a VM",
+    summary="Change the size, name, devices or other settings of a VM",
     audit="change VM {vm}",
     response=VmChanged,
     status=202,

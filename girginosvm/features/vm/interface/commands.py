@@ -74,7 +74,7 @@ class ChangeInterface(Command, frozen=True, kw_only=True):
         link = {"is_connected": self.connected, "vlans": self.vlans}
         change = msgspec.structs.replace(change, **{name: value for name, value in link.items() if value is not None})
         if change == changes.NewSettings():
-            raise Invalid("body-invalid", phrase("name a new network, address or MAC address"))
+            raise Invalid("body-invalid", phrase("name a new network, address, MAC address, link state or VLANs"))
         vm = tasks.get_own_vm(tx, self.vm)
         nic = changes.get_interface(tx, vm, self.number)
         started = request_change(tx, vm, nic, change, resets_network=self.reset_network)

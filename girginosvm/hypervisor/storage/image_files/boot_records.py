@@ -39,15 +39,28 @@ def needed_firmware(read: Read) -> str:
     return "" if boots_bios == boots_uefi else "bios" if boots_bios else "uefi"
 
 
+def efi_partitions(read: Read) -> list[int]:
+    """Return the offsets of the EFI system partitions of a disk."""
+    of_mbr = list(struct.iter_unpack("<4xB3xI4x", read(446, 64)))
+    if any(kind == _PROTECTIVE for kind, _ in of_mbr):
+        return [sector * 512 for kind, sector, _ in _gpt_entries(read) if kind == _EFI_PARTITION]
+    return [sector * 512 for kind, sector in of_mbr if kind == _EFI or kind in _FAT_TYPES]
+
+
+def _gpt_entries(read: Read) -> list[tuple[bytes, int, int]]:
+    """Return the type, the first sector and the attributes of each partition."""
+    signature, sector, count, entry_bytes = struct.unpack("<8s64xQII", read(512, 88))
+    numbers = range(min(count, 128) if signature == b"EFI PART" else 0)
+    return [struct.unpack("<16s16xQ8xQ", read(sector * 512 + n * entry_bytes, 56)) for n in numbers]
+
+
 def _gpt(read: Read, mbr: bytes, *, is_hybrid: bool) -> tuple[bool, bool]:
     """Boot code alone says little: parted and Windows write some that cannot boot from a GPT."""
-    signature, sector, count, entry_bytes = struct.unpack("<8s64xQII", read(512, 88))
-    if signature != b"EFI PART":
+    if not (entries := _gpt_entries(read)):
         return False, False
-    entries = [struct.unpack("<16s32xQ", read(sector * 512 + n * entry_bytes, 56)) for n in range(min(count, 128))]
-    has_loader = any(kind in _BIOS_PARTITIONS or attributes & _BIOS_BOOTABLE for kind, attributes in entries)
+    has_loader = any(kind in _BIOS_PARTITIONS or attributes & _BIOS_BOOTABLE for kind, _, attributes in entries)
     boots_bios = any(mbr[:440]) and (has_loader or is_hybrid or b"GRUB" in mbr)
-    return boots_bios, any(kind == _EFI_PARTITION for kind, _ in entries)
+    return boots_bios, any(kind == _EFI_PARTITION for kind, _, _ in entries)
 
 
 def _cd(read: Read) -> tuple[bool, bool]:

@@ -38,6 +38,8 @@ WITHOUT_EVENT = {
     "StartImport": "the node that receives it proposes CreateImport for the user instead",
     "FinishImport": "the node that receives it proposes ContinueImport for the user instead",
     "ResumeImport": "the node that receives it proposes ContinueImport for the user instead",
+    "FinishHostImport": "the node that receives it proposes ContinueHostImport for the user instead",
+    "ResumeHostImport": "the node that receives it proposes ContinueHostImport for the user instead",
     "SyncAddresses": "the node that receives it proposes CompareAddresses for the user instead",
     "RepairAddresses": "the node that receives it proposes CompareAddresses for the user instead",
 }
@@ -56,6 +58,7 @@ SENT_FOR_USERS = {
     "BeginClusterSelftest",
     "CreateImport",
     "ContinueImport",
+    "ContinueHostImport",
     "CompareAddresses",
 }
 # Tables that only record requests. A batch writes them even if it is refused for every VM.

@@ -3,11 +3,12 @@
 import asyncio
 
 import pytest
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
-from girginosvm.cli.imports import with_companions
+from girginosvm.cli.transfer.imports import with_companions
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.converter.file_jobs import DriverResult
+from girginosvm.core.converter.settings import DescribedVm
 from girginosvm.core.converter.source import SourceNic
 from girginosvm.core.errors import Forbidden, Problem
 from girginosvm.features.access.quota.commands import SetQuota
@@ -57,7 +58,7 @@ def refusal(engine, source=SOURCE, **fields):
 
 def test_known_and_named_addresses_are_leased_and_others_remarked(engine):
     fields = {"networks": MAP, "addresses": ("1=10.1.0.50", "1=2001:DB8::50/64")}
-    preview = preview_import(engine.reader, TWO, choose(engine, **fields), ORIGIN)
+    preview = preview_import(engine.reader, DescribedVm(**asdict(TWO)), choose(engine, **fields), ORIGIN)
     assert [remark.says for remark in preview.remarks] == ["interface 0 cannot use 10.9.9.9 in network lan"]
     assert preview.refused is None
     first, second = sorted(interfaces_of(engine.reader, start(engine, TWO, **fields)), key=lambda nic: nic.n)
@@ -82,7 +83,12 @@ def test_known_and_named_addresses_are_leased_and_others_remarked(engine):
 def test_import_and_preview_refuse_alike(engine, fields, code):
     start(engine, TWO, name="first", networks=MAP)
     possible = {"networks": MAP, "macs": ("auto",), "addresses": ("auto",)}
-    assert preview_import(engine.reader, TWO, choose(engine, **possible | fields), ORIGIN).refused.code == code
+    assert (
+        preview_import(
+            engine.reader, DescribedVm(**asdict(TWO)), choose(engine, **possible | fields), ORIGIN
+        ).refused.code
+        == code
+    )
     assert refusal(engine, TWO, **possible | fields) == code
     assert start(engine, TWO, **possible)
 

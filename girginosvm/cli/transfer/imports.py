@@ -22,13 +22,17 @@ _REFERENCES: Final = {
     ".ovf": re.compile(r"""<(?:\w+:)?File\s[^>]*?\bhref\s*=\s*(["'])(.+?)\1"""),
     ".vmdk": re.compile(r'^(?:RW|RDONLY)\s+\d+\s+\w+\s+(")(.+?)"', re.MULTILINE),
 }
-_NEEDS_CREDENTIALS: Final = "import-credentials-needed"
+NEEDS_CREDENTIALS: Final = "import-credentials-needed"
 
 
 def run(invocation: Invocation, client: Client, console: Console) -> int:
-    """Carry out `vm import`, `finish` or `resume`, and return the exit code."""
-    if invocation.command["name"] != "vm import":
-        return _continue(invocation, client, console)
+    """Carry out `vm import`, `finish`, `resume` or `try`, and return the exit code."""
+    if invocation.command["name"] == "vm import try":
+        return max(_try(each, client, console) for each in invocation.for_each_name())
+    return (_start if invocation.command["name"] == "vm import" else _continue)(invocation, client, console)
+
+
+def _start(invocation: Invocation, client: Client, console: Console) -> int:
     values = invocation.values
     sources = [each.values["source"] for each in invocation.for_each_name() if "source" in each.values]
     if bool(sources) == ("upload" in values):
@@ -36,10 +40,12 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
     if any(map(_is_on_host, sources)):
         if len(sources) > 1:
             raise usage_error("a source on a host cannot be combined with other sources")
-        _ask(invocation, sources[0], client, console)
+        ask(invocation, sources[0], client, console)
     elif sources:
         del values["source"]
-        values["upload"] = _upload(with_companions(sources), client, console)
+        options = invocation.options  # after a command that does not wait for the copy, a script may reuse the file
+        may_link = "://" not in client.address and not (options._no_wait or options._dry_run or options._timeout)
+        values["upload"] = _upload(with_companions(sources), client, console, may_link=may_link)
     try:
         if invocation.options._dry_run:
             return _preview(invocation, client, console)
@@ -56,20 +62,41 @@ def _continue(invocation: Invocation, client: Client, console: Console) -> int:
         return _follow(invocation, remote.send(invocation, client, can_server_wait=False)[0].value, client, console)
 
     if invocation.values.get("host_key"):
-        _ask(invocation, client.get(invocation.fill_path("/v1/imports/{name}")).value["source"], client, console)
+        ask(invocation, client.get(invocation.fill_path("/v1/imports/{name}")).value["source"], client, console)
     found = request()
-    if (found["problem"] or {}).get("code") == _NEEDS_CREDENTIALS and sys.stdin.isatty() and console.stderr_is_tty:
+    if (found["problem"] or {}).get("code") == NEEDS_CREDENTIALS and sys.stdin.isatty() and console.stderr_is_tty:
         invocation.values["host_key"], invocation.options._key = found["host_key"], None
-        _ask(invocation, found["source"], client, console)
+        ask(invocation, found["source"], client, console)
         found = request()
     return _conclude(invocation, found, console)
+
+
+def _try(invocation: Invocation, client: Client, console: Console) -> int:
+    vm = remote.send(invocation, client, can_server_wait=False)[0].value["vm"]
+    found = _follow(invocation, client.get(f"/v1/imports/{vm}").value | {"vm": vm}, client, console)
+    trial = found["trial"]
+    look = f"{console.prog} vm import screenshot {full_name(found)} > screen.png" if trial["has_screenshot"] else ""
+    if trial["result"] in ("failed", "cancelled"):
+        problem = trial["problem"] or {"code": "cancelled", "detail": "another request has ended the trial boot"}
+        raise error_from_response(409, problem | {"hint": look or f"{console.prog} vm serial {full_name(found)}"})
+    shown = {"name": found["name"], "result": trial["result"]}
+    remote.print_answer(shown if invocation.is_table else found, invocation, None, console)
+    if invocation.is_table and look:
+        said = "No guest agent has answered. " if trial["result"] == "unconfirmed" else ""
+        console.print_paragraphs([f"{said}Look at its screen: {look}"])
+    return 0
+
+
+def full_name(found: dict[str, Any]) -> str:
+    """Return the name by which commands find an import."""
+    return str(found["name"]) if found["project"] == "default" else f"{found['project']}/{found['name']}"
 
 
 def _is_on_host(source: str) -> bool:
     return "://" in source and not source.startswith(("http://", "https://"))
 
 
-def _ask(invocation: Invocation, url: str, client: Client, console: Console) -> None:
+def ask(invocation: Invocation, url: str, client: Client, console: Console) -> None:
     """Ask for the host key and the password as `node install` does. The node says what is wrong with an address."""
     try:
         parts = urlsplit(url.strip())
@@ -116,7 +143,19 @@ def _referenced_names(file: str) -> list[str]:
     return [*names, f"{stem}.mf"] if ending.lower() == ".ovf" else names
 
 
-def _upload(files: list[str], client: Client, console: Console) -> str:
+def _link(path: str, name: str, upload: str, client: Client) -> str:
+    """Let the node read a file where it is. Returns the ID of the upload, or nothing if the file has to be sent."""
+    if path == "-":
+        return ""
+    try:
+        file = os.stat(path)
+        body = {"name": name, "upload": upload, "path": os.path.realpath(path), "inode": f"{file.st_dev}:{file.st_ino}"}
+        return str(client.send("POST", "/v1/import-links", body, "").value["upload"])
+    except (OSError, UnicodeError, CliError):  # the upload reports what concerns it, too
+        return ""
+
+
+def _upload(files: list[str], client: Client, console: Console, *, may_link: bool) -> str:
     for path in files:
         if os.path.isfile(path) and not os.path.getsize(path):
             raise CliError("Invalid", "body-empty", f"{path} is empty", hint="copy or export it again")
@@ -124,6 +163,9 @@ def _upload(files: list[str], client: Client, console: Console) -> str:
     for path in files:
         name = os.path.basename(unquote(urlsplit(path).path) if "://" in path else path) or "disk"
         name = os.fsencode(name).decode(errors="replace")
+        if may_link and (linked := _link(path, name, upload, client)):
+            upload = linked
+            continue
         console.print_message(f"uploading {name}")
         try:
             with transfers.open_with_progress(path, console) as file:
@@ -165,7 +207,8 @@ def _follow(invocation: Invocation, started: dict[str, Any], client: Client, con
 
     def has_stopped() -> bool:
         try:
-            return client.get(path).value["state"] in ("waiting", "paused")
+            found = client.get(path).value
+            return found["state"] in ("waiting", "paused") and (found.get("trial") or {}).get("result") != "running"
         except CliError:  # the agent restarts; the wait for the operation has a limit for that
             return False
 
@@ -182,14 +225,14 @@ def _follow(invocation: Invocation, started: dict[str, Any], client: Client, con
 
 
 def _conclude(invocation: Invocation, found: dict[str, Any], console: Console) -> int:
-    name = found["name"] if found["project"] == "default" else f"{found['project']}/{found['name']}"
+    name = full_name(found)
     hint = {
         "waiting": f"shut the source down, and run: {console.prog} vm import finish {name}",
         "paused": f"remove the cause, and run: {console.prog} vm import resume {name}",
         "done": f"leave the source off, and run: {console.prog} vm start {name}",
     }.get(found["state"], f"{console.prog} vm import show {name}")
     if problem := found["problem"]:
-        if problem["code"] == _NEEDS_CREDENTIALS:
+        if problem["code"] == NEEDS_CREDENTIALS:
             hint = f"{console.prog} vm import resume {name} --private-key FILE, or --password-file FILE"
         raise error_from_response(409, problem | {"hint": hint})
     remote.print_answer(
@@ -197,8 +240,20 @@ def _conclude(invocation: Invocation, found: dict[str, Any], console: Console) -
     )
     _print_remarks(found, invocation, console)
     if invocation.is_table:
+        if found.get("expected_pause_s"):
+            console.print_message(f"Expected pause: {pause_text([found])}.")
         console.print_message(f"Next: {hint}")
     return 0
+
+
+def pause_text(imports: list[dict[str, Any]]) -> str:
+    """Say how long the last passes of waiting imports should take, one after the other."""
+    if not all(each["expected_pause_s"] for each in imports):
+        return "unknown"
+    seconds = sum(each["expected_pause_s"] for each in imports)
+    bound = "up to" if any(each["pause_basis"] == "first-pass" for each in imports) else "about"
+    drivers = " + drivers" if any(each["installs_drivers"] for each in imports) else ""
+    return f"{bound} {f'{seconds} s' if seconds < 120 else f'{-(-seconds // 60)} min'}{drivers}"
 
 
 def _only(shown: list[str], value: dict[str, Any], invocation: Invocation) -> dict[str, Any]:

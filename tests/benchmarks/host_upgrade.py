@@ -85,7 +85,11 @@ def _by_command(hosts: _Hosts) -> None:
         return status["state"] == "done"
 
     hosts.apis["h1"].call("POST", "/v1/host-run/upgrade", {"all": True})
-    wait_until(has_ended, _TIMEOUT_S, "the end of the run")
+    end_s = time.monotonic() + _TIMEOUT_S
+    while not has_ended():  # the growing pauses of ``wait_until`` would delay each boot by up to a second
+        if time.monotonic() > end_s:
+            raise LabError("the run has not ended")
+        time.sleep(0.1)
 
 
 def _by_script(hosts: _Hosts) -> None:

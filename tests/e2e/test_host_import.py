@@ -88,6 +88,8 @@ def test_twenty_vms_move_through_a_killed_agent_and_boot(node, source, disk, tmp
         node("vm", "import-host", "resume", host, *sign_in(source), timeout=600)
     assert states(node) == {f"vm{vmid}": "waiting" for vmid in disks} | {"vm103": "done", "vm120": "failed"}
 
+    doomed = node("vm", "import-host", "cancel", host, "--vm", "vm103,vm104", "--dry-run")
+    assert [each["name"] for each in doomed] == ["vm104"]
     assert node("vm", "import", "try", "vm100", timeout=200)["trial"]["result"] == "passed"
     assert node("vm", "import", "screenshot", "vm100")["png"].startswith("iVBORw0KGgo")
     mark(disk, "changed")

@@ -11,7 +11,7 @@ import pytest
 from girginosvm.core.parsing.units import MIB
 from tests.e2e.test_disk_safety import Lab, lab, shared_lab  # noqa: F401 - fixtures
 from tests.support.import_files import as_format, ova, vmware_ovf
-from tests.support.import_sources import MAC, SourceHost, run
+from tests.support.import_sources import MAC, UUID, SourceHost, run
 from tests.support.lab import loop_lvm
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import NETWORK_OPTIONS, CommandError, LabNode
@@ -157,3 +157,25 @@ def test_import_continues_after_a_kill_of_the_agent(hosts: Lab, source: SourceHo
     assert 0 < done["copied_bytes"] < 48 * MIB
     assert "identical" in run("qemu-img", "compare", data, copy)
     assert boot(node) == ["before", MAC]
+
+
+@pytest.mark.soak
+def test_copy_on_lvm_is_tried_and_its_settings_outlast_a_migration(hosts: Lab, source: SourceHost, disk: Path) -> None:
+    (data := disk.with_name("data.raw")).write_bytes(bytes(MIB))
+    config = f"virtio1: {data},serial=DATA01\nnet0: virtio={MAC},bridge=vmbr0,link_down=1,trunks=20"
+    url, node = source.add_proxmox_vm(100, disk, config=config), hosts.cluster.nodes["h2"]
+    hosts.add_pool("lvm", volume_group=loop_lvm.GROUP)
+    source.set_running(True)
+    node("vm", "import", url, *OPTIONS, "--node", "h1", "--map-pool", "local=lvm", *sign_in(source))
+    assert node("vm", "import", "try", "web", timeout=200)["trial"]["result"] == "passed"
+    assert node("vm", "import", "screenshot", "web")["png"]
+    source.set_running(False)
+    node("vm", "import", "finish", "web")
+    assert "identical" in hosts.h1.run("qemu-img", "compare", str(disk), hosts.show("web")["disks"][0]["path"]).stdout
+    guest = Guest(node)
+    guest.boots = node.run_text("vm", "serial", "web").count("TINY READY")
+    node("vm", "start", "web")
+    guest.wait_for_boot()
+    node("vm", "migrate", "web", "--to", "h2", "--pool", "default", timeout=300)
+    seen = guest.run("cd /sys; cat class/dmi/id/product_uuid class/net/eth0/carrier block/vdb/serial")
+    assert seen.split() == [UUID, "0", "DATA01"]

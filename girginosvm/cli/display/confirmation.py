@@ -183,6 +183,10 @@ def _fetch_preview(invocation: Invocation, client: Client) -> Any:
     if command["name"] == "vm backup restore":  # its preview takes all its options
         lists = {name: ",".join(map(str, invocation.values.get(name) or ())) or None for name in ("networks", "disks")}
         return client.get(invocation.path, invocation.parameters | lists).value
+    if command["name"] == "vm import-host cancel":
+        from girginosvm.cli.transfer.host_imports import unfinished  # rarely needed
+
+        return unfinished(invocation, client)
     if command.get("preview_path"):
         flags = {name: value for name, value in invocation.parameters.items() if value is True and name != "confirm"}
         shows_vm = command["preview_path"] == "/v1/vms/{vm}"  # it is the same with all flags

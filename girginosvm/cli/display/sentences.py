@@ -46,7 +46,10 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "vm import cancel": "The import of {name} is being cancelled, and its VM deleted.",
     "vm import finish": "The import of {name} is {state}[ on {node}][; {copied_bytes} were copied].",
     "vm import try": "The trial boot of {name} has this result: {result}.",
-    "vm import-host cancel": "The unfinished imports from {host} are being cancelled, and their VMs deleted.",
+    "vm import-host cancel": {
+        "names": "These imports are being cancelled, and their VMs deleted: {names}.",
+        "": "These imports have ended already.",
+    },
     "vm import resume": "The import of {name} is {state}[ on {node}][; {copied_bytes} were copied].",
     "vm inject-ssh-key": "The SSH keys were added[ for {user}] in {vm}.",
     "vm migrate": {"status": "{vm} was migrated and {status}.", "": "{vm} was migrated[ to {node}]."},

@@ -15,7 +15,7 @@ _UNBROKEN: Final = frozenset({"command", "key", "sentence", "ssh", "ssh_keys", "
 _ONE_A_LINE: Final = frozenset({"recovery_codes", "ssh_keys", "vms_say"})
 # Columns that are shown even if all rows have "no" or 0 in them.
 _VERDICTS: Final = frozenset(
-    {"reached", "reachable", "ok", "enabled", "quorum", "on_all_nodes", "number", "vms", "free", "used"}
+    {"connected", "reached", "reachable", "ok", "enabled", "quorum", "on_all_nodes", "number", "vms", "free", "used"}
 )
 
 

@@ -8,6 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import Any, Final
+from urllib.parse import quote
 
 from girginosvm.cli import remote
 from girginosvm.cli.client import Client, new_idempotency_key
@@ -20,6 +21,7 @@ Row = dict[str, Any]
 _POLL_S: Final = 1.0
 _MAX_OUTAGE_S: Final = 60.0
 _AT_WORK: Final = ("copying", "converting")
+_SHOWN: Final = ("name", "state", "node", "size_bytes")
 _SIGN_IN: Final = ("source", "vms", "host_key", "password", "private_key", "passphrase")
 
 
@@ -42,6 +44,25 @@ def run(invocation: Invocation, client: Client, console: Console) -> int:
     return _Run(invocation, client, console, answer["host"], vms).follow([vm for vm in found if vm["problem"]])
 
 
+def unfinished(invocation: Invocation, client: Client) -> Row:
+    """Return the imports that `cancel` would delete."""
+    from girginosvm.core.converter.addresses import host_of, parse_host  # it loads more than other commands need
+    from girginosvm.core.errors import Invalid
+
+    try:
+        host = host_of(str(parse_host(invocation.values["source"])))
+    except Invalid as error:
+        raise usage_error(error.detail, error.hint) from None
+    named = {client.get(f"/v1/imports/{quote(name, safe='')}").value["id"] for name in invocation.values.get("vms", ())}
+    rows = [each for each in _imports_from(host, client) if each["state"] in (*_AT_WORK, "waiting", "paused")]
+    return {"items": [{name: row[name] for name in _SHOWN} for row in rows if row["id"] in named or not named]}
+
+
+def _imports_from(host: str, client: Client) -> list[Row]:
+    query = {"filter": f"host={host}", "sort": "-created_at", "limit": 1000}
+    return list(client.get("/v1/imports", query).value["items"])
+
+
 def _scanned_row(vm: Row) -> Row:
     preview = vm["preview"] or {}
     disks, nics = preview.get("disks", []), preview.get("interfaces", [])
@@ -53,6 +74,7 @@ def _scanned_row(vm: Row) -> Row:
         "size_bytes": sum(disk["size_bytes"] for disk in disks) or None,
         "networks": _pairs(nics, "source_network", "network"),
         "pools": _pairs(disks, "source_storage", "pool"),
+        "addresses": [address for nic in nics for address in nic["addresses"]],
         "vcpu": preview.get("vcpu"),
         "memory_bytes": preview.get("memory_bytes"),
         "notes": " ".join(preview.get("kept", {}).get("notes", "").split())[:40],
@@ -71,9 +93,8 @@ def _print_notes(vms: Sequence[Row], invocation: Invocation, console: Console) -
             names["Note for", remark["says"]].append(vm["name"])
     for vm in (vm for vm in vms if vm["problem"]):
         names["Problem with", vm["problem"]["detail"]].append(vm["name"])
-    console.stdout.flush()
-    for (kind, text), listed in names.items() if invocation.is_table else ():
-        console.print_message(f"{kind} {', '.join(listed)}: {text}.")
+    if invocation.is_table:
+        console.print_paragraphs([f"{kind} {', '.join(listed)}: {text}." for (kind, text), listed in names.items()])
 
 
 class _Run:
@@ -99,7 +120,10 @@ class _Run:
         if failed := [each for each in (*imports, *refused) if each["problem"]]:
             detail = f"{len(failed)} of {len(imports) + len(refused)} VMs have a problem: "
             detail += ", ".join(each["name"] for each in failed)
-            body = {"code": failed[0]["problem"]["code"], "detail": detail, "hint": self._next_step()}
+            hint = self._next_step()
+            if refused or self._having("failed"):
+                hint = f"some have no copy; remove the causes, and repeat {console.prog} vm import-host start"
+            body = {"code": failed[0]["problem"]["code"], "detail": detail, "hint": hint}
             raise error_from_response(409, body)
         if invocation.is_table:
             console.print_message(f"Next: {self._next_step()}")
@@ -109,7 +133,7 @@ class _Run:
         return [each for each in self._seen.values() if each["state"] in states]
 
     def _without_credentials(self) -> list[Row]:
-        return [each for each in self._having("paused") if each["problem"]["code"] == NEEDS_CREDENTIALS]
+        return [each for each in self._seen.values() if (each["problem"] or {}).get("code") == NEEDS_CREDENTIALS]
 
     def _wait(self) -> bool:
         """Return False as soon as a user at a terminal has to sign in again."""
@@ -131,8 +155,7 @@ class _Run:
             time.sleep(_POLL_S)
 
     def _look(self) -> None:
-        page = self._client.get("/v1/imports", {"filter": f"host={self._host}", "sort": "-created_at", "limit": 1000})
-        found = {each["id"]: each for each in page.value["items"]}
+        found = {each["id"]: each for each in _imports_from(self._host, self._client)}
         for vm, now in ((vm, found[vm]) for vm in self._vms if vm in found):
             self._old_remarks.setdefault(vm, len(now["remarks"]))
             if self._seen.get(vm, now)["state"] != now["state"]:
@@ -147,6 +170,7 @@ class _Run:
     def _sign_in_again(self) -> None:
         invocation = self._invocation
         invocation.values["host_key"] = self._without_credentials()[0]["host_key"]
+        self._console.print_message("A node has been restarted, and needs the credentials of the source again.")
         ask(invocation, self._host, self._client, self._console)
         body = {name: value for name, value in invocation.values.items() if name in _SIGN_IN}
         body["vms"] = [each["id"] for each in self._without_credentials()]
@@ -158,13 +182,13 @@ class _Run:
             console.print_result({"host": self._host, "items": imports, "refused": refused}, invocation)
             return
         rows = [
-            {name: each.get(name) for name in ("name", "state", "node", "size_bytes")}
+            {name: each.get(name) for name in _SHOWN}
             | {"expected_pause": pause_text([each]) if each["state"] == "waiting" else ""}
             for each in (*imports, *refused)
         ]
         console.print_result({"items": rows}, invocation)
         news = [each | {"remarks": each["remarks"][self._old_remarks[each["id"]] :]} for each in imports]
-        _print_notes(news, invocation, console)
+        _print_notes([*news, *(each | {"preview": None} for each in refused)], invocation, console)
         if len(waiting := self._having("waiting")) > 1:
             console.print_message(f"Expected pause if all are finished together: {pause_text(waiting)}.")
 

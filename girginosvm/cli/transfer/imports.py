@@ -249,7 +249,7 @@ def _conclude(invocation: Invocation, found: dict[str, Any], console: Console) -
 def pause_text(imports: list[dict[str, Any]]) -> str:
     """Say how long the last passes of waiting imports should take, one after the other."""
     if not all(each["expected_pause_s"] for each in imports):
-        return "unknown"
+        return "unknown (the whole copy)" if imports[0]["platform"] == "esxi" else "unknown"
     seconds = sum(each["expected_pause_s"] for each in imports)
     bound = "up to" if any(each["pause_basis"] == "first-pass" for each in imports) else "about"
     drivers = " + drivers" if any(each["installs_drivers"] for each in imports) else ""

@@ -63,6 +63,8 @@ async def test_waves_hold_across_nodes_and_a_lost_source_stops_no_other(run):
     source.vms["100"]["is_running"] = False
     await run.do("FinishHostImport", source=HOST.upper() + "/")
     await reach(run, "done", lost, *["waiting import-source-running"] * 5)
+    await run.do("ResumeHostImport", source=HOST)
+    assert states(run) == ["done", lost, *["waiting"] * 5]
     await finish(run)
     assert (states(run), source.most_at_once) == (["done", lost, *["done"] * 5], 2)
     assert await start(run) == ["imported", "importing", *["imported"] * 5]
@@ -91,7 +93,7 @@ async def test_one_sign_in_after_a_restart_of_all_nodes_serves_every_import(run)
     await reach(run, "waiting", "waiting", "copying", "copying")
     for node in run.cluster.nodes:
         await run.do("crash_agent", node=node.name)
-    await reach(run, "waiting", "waiting", *["paused import-credentials-needed"] * 2)
+    await reach(run, *["waiting import-credentials-needed"] * 2, *["paused import-credentials-needed"] * 2)
     assert await run.do("ResumeHostImport", source=HOST, password="wrong") == "ssh-denied"
     assert await run.do("ResumeHostImport", source=HOST, host_key="SHA256:" + "b" * 43) == "body-invalid"
     assert await run.do("ResumeHostImport", source=HOST, password=PASSWORD) == ""
@@ -110,6 +112,7 @@ async def test_maps_apply_to_all_and_separate_networks_are_not_joined(run):
     source.vms["102"]["memory_bytes"] = 2**43
     await create_pool(run, "ceph")
     assert "it uses: hdd, ssd" in (await refusal(start(run, pools=("hd=ceph",)))).detail
+    assert await start(run, vms=("102",), networks=("vmbr0=default", "vmbr0.20=none")) == ["memory-short"]
     assert await start(run, pools=("HDD=Ceph",)) == ["importing", "network-missing", "memory-short"]
     await run.settle()
     assert [disk.pool for disk in run.find_vm("vm-100").disks] == ["default", "ceph"]

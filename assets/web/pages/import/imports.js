@@ -41,11 +41,13 @@ function openDialog(action, key, entry, only, options = {}) {
   });
 }
 
-/** The node keeps the credentials in memory, so only a paused import can need them. */
+/** The node keeps the credentials in memory, until a restart. */
+const mayNeedCredentials = ({ state, problem }) => state === "paused" || problem?.code === "import-credentials-needed";
+
 function fieldsOfPass(entry) {
   if (!isFromHost(entry)) return [];
   const key = entry.problem?.code === "host-key-changed" ? ["host_key"] : [];
-  return [...key, ...(entry.state === "paused" ? CREDENTIALS : []), "bandwidth_mib_s"];
+  return [...key, ...(mayNeedCredentials(entry) ? CREDENTIALS : []), "bandwidth_mib_s"];
 }
 
 function buttons(entry) {
@@ -83,7 +85,7 @@ function trialNote({ id, name, trial }) {
 /** The line for all imports in progress from one host. */
 function hostLine(source, entries) {
   const states = Map.groupBy(entries, (entry) => entry.state);
-  const [waiting, paused] = [states.get("waiting"), states.get("paused")];
+  const [waiting, paused] = [states.get("waiting"), entries.some(mayNeedCredentials)];
   const fields = [...new Set(entries.flatMap(fieldsOfPass))];
   const words = { name: source, pause: waiting ? pauseText(waiting) : "" };
   const open = (action, key, only, { refresh, ...options } = {}) =>

@@ -25,7 +25,7 @@ from girginosvm.state.tx import Tx
 _Chosen = Annotated[
     tuple[Entry, ...],
     field(
-        "Only these imports, by the new names or IDs of their VMs.",
+        "Only these imports, by the new names of their VMs.",
         resource="import",
         flag="vm",
         separated=True,
@@ -55,6 +55,10 @@ def _choose(tx: Tx, host: str, found: dict[str, ImportTask], named: Sequence[str
             detail = phrase("VM {name} is not being imported from {source}", name=get_vm(tx, vm).name, source=host)
             raise NotFound("import-missing", detail, hint="girginosvm vm import list")
     return [vm for vm in found if vm in named or not named]
+
+
+def _answer(tx: Tx, host: str, vms: list[str]) -> HostImports:
+    return HostImports(host, vms, [get_vm(tx, vm).name for vm in vms])
 
 
 class NextPasses(SignInFields, Command, frozen=True, kw_only=True):
@@ -128,10 +132,12 @@ class ContinueHostImport(Command, frozen=True, kw_only=True):
         for vm, task in found.items():
             origin = replace(self.origin, url=task.origin.url) if self.origin else task.origin
             limit = self.bandwidth_mib_s if vm in chosen and self.bandwidth_mib_s is not None else task.bandwidth_mib_s
-            tasks.update_task(tx, vm, replace(task, origin=origin, bandwidth_mib_s=limit))
+            is_settled = task.state == "waiting" and (self.origin or not task.lacks_credentials)
+            problem = None if is_settled else task.problem
+            tasks.update_task(tx, vm, replace(task, origin=origin, bandwidth_mib_s=limit, problem=problem))
             if vm in chosen and self._needs_pass(task):
                 ContinueImport(vm=vm, is_last=self.kind == "finish").apply(tx)
-        return HostImports(host, chosen)
+        return _answer(tx, host, chosen)
 
     def _needs_pass(self, task: ImportTask) -> bool:
         if self.kind == "finish":
@@ -149,6 +155,7 @@ class ContinueHostImport(Command, frozen=True, kw_only=True):
     status=202,
     levels=(4,),
     positionals=("source",),
+    destructive=True,
 )
 class CancelHostImport(Command, frozen=True, kw_only=True):
     """VMs whose import is done stay, and so do all sources."""
@@ -161,4 +168,4 @@ class CancelHostImport(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> HostImports:
         host, found = imports_from(tx, self.source)
-        return HostImports(host, [CancelImport(name=vm).apply(tx)["vm"] for vm in _choose(tx, host, found, self.vms)])
+        return _answer(tx, host, [CancelImport(name=vm).apply(tx)["vm"] for vm in _choose(tx, host, found, self.vms)])

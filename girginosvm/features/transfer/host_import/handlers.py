@@ -13,12 +13,12 @@ from girginosvm.core.access import Actor
 from girginosvm.core.converter.addresses import host_of, parse_host
 from girginosvm.core.converter.remote_jobs import DescribeSeveral, Description, ListRemote
 from girginosvm.core.converter.settings import DescribedVm
-from girginosvm.core.errors import ErrorInfo, NoQuorum, OutcomeUnknown, Problem
+from girginosvm.core.errors import ErrorInfo, Invalid, NoQuorum, OutcomeUnknown, Problem
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.user_commands import propose_part_as_user
 from girginosvm.features.transfer.host_import import commands
-from girginosvm.features.transfer.host_import.requests import HostFields, ScanImportHost, StartHostImport
+from girginosvm.features.transfer.host_import.requests import MAX_VMS, HostFields, ScanImportHost, StartHostImport
 from girginosvm.features.transfer.host_import.responses import HostVm, HostVms
 from girginosvm.features.transfer.host_import.selection import ChosenVm, select
 from girginosvm.features.transfer.vm_import.fields import ImportChoices, invalid_field, parse_map
@@ -76,9 +76,13 @@ class _Scan:
             known = {row.url: row for row in await context.read(lambda reader: reader.load(_Known, _KNOWN))}
             paths = tuple(vm.listed.path for vm in chosen if vm.listed.path and self._url(vm) not in known)
             described = await context.workers.run(DescribeSeveral(self.remote, paths))
-        found = dict(zip(paths, described, strict=True))
-        if len(found) == len(chosen):
-            self._check_maps(found.values())
+            found = dict(zip(paths, described, strict=True))
+            is_first = all(host_of(url) != self.host for url in known)  # later, users repeat the maps of earlier VMs
+            if is_first and any(each.vm for each in described) and self._unknown_in_maps(described):
+                rest = tuple(vm.path for vm in listed[:MAX_VMS] if vm.path not in found)
+                others = await context.workers.run(DescribeSeveral(self.remote, rest))
+                if error := self._unknown_in_maps((*described, *others)):
+                    raise error
         return [
             await context.read(partial(self._plan, vm, known.get(self._url(vm)), found.get(vm.listed.path)))
             for vm in chosen
@@ -87,13 +91,16 @@ class _Scan:
     def _url(self, vm: ChosenVm) -> str:
         return str(replace(self.remote.address, path=vm.listed.path))
 
-    def _check_maps(self, found: Collection[Description]) -> None:
-        """Refuse a name that no VM has, unless a damaged one may have it. A typing error would go unnoticed."""
-        if all(each.problem.code == "import-unsupported" for each in found if each.problem):
-            vms = [each.vm for each in found if each.vm]
-            if vms:
+    def _unknown_in_maps(self, found: Collection[Description]) -> Invalid | None:
+        """Return the error for a name that no VM has, unless a damaged one may have it. It would go unnoticed."""
+        vms = [each.vm for each in found if each.vm]
+        try:
+            if all(each.problem.code == "import-unsupported" for each in found if each.problem):
                 parse_map("networks", self._request.networks, [nic.network for vm in vms for nic in vm.nics])
                 parse_map("pools", self._request.pools, [name for vm in vms for name in vm.disk_storages])
+        except Invalid as error:
+            return error
+        return None
 
     def _plan(self, vm: ChosenVm, known: _Known | None, found: Description | None, reader: Reader) -> _Plan:
         shown = HostVm(

@@ -34,7 +34,8 @@ class HostVms(msgspec.Struct, frozen=True):
 
 
 class HostImports(msgspec.Struct, frozen=True):
-    """The IDs of the imports from a host that a command was about."""
+    """The IDs and names of the imports from a host that a command was about."""
 
     host: str
     vms: list[str]
+    names: list[str]

@@ -89,4 +89,4 @@ def _as_name(text: str) -> str:
 
 def _own_name(vm: ListedVm, uses: Counter[str]) -> str:
     name = _as_name(vm.name)
-    return name if name and uses[name] == 1 else _as_name(f"{name[:50] or 'vm'}-{vm.id}")
+    return name if name and uses[name] <= 1 else _as_name(f"{name[:50] or 'vm'}-{vm.id}")

@@ -126,7 +126,7 @@ class TryImport(Command, frozen=True, kw_only=True):
             raise Conflict("import-source-running", detail, hint=hint)
         rows.update_vm(tx, vm.id, stop_mode="", stop_by_ms=0)  # an earlier `vm stop` would end the guest
         trial = Trial(result="running", duration_s=self.duration_s)
-        tasks.update_task(tx, vm.id, replace(task, request=task.request + 1, trial=trial, problem=None))
+        tasks.update_task(tx, vm.id, replace(task, request=task.request + 1, trial=trial))
         tx.event("vm.import-trial-asked", "vm", vm.id, event_text("vm.import-trial-asked", name=vm.name))
         return {"vm": vm.id}
 

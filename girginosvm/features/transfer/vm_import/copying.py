@@ -42,6 +42,7 @@ _MAX_ATTEMPTS: Final = 10
 # An attempt that has lasted so long has made progress, so the attempts are counted anew.
 _PROGRESS_MS: Final = 300_000
 _REPORT_RETRY_S: Final = 2.0
+_HOLDER_RETRY_S: Final = 30.0
 _POOL_RETRY_S: Final = 10.0
 
 
@@ -105,7 +106,25 @@ class _Import:
         if task.state == "paused" and task.problem:
             step = message("step.import-paused", why=as_value(task.problem.detail, task.problem.detail_said))
         await self._work.show(step)
+        if task.state == "waiting" and task.wave is not UNSET:
+            async with self._until_request(task):
+                await self._check_credentials(task)
         await self._wait_for_request(task)
+
+    async def _check_credentials(self, task: ImportTask) -> None:
+        """Say before the sources are shut down that a restart has cost the credentials."""
+        while True:
+            try:
+                await downloads.fetch_credentials(self._node, self._work.vm.id, task.origin)
+            except Problem as problem:
+                if problem.code == "node-unreachable":
+                    await asyncio.sleep(_HOLDER_RETRY_S)
+                    continue
+                if problem.code == "import-credentials-needed":
+                    await self._report(
+                        replace(self._new_report(task), lost_ticket=task.origin.ticket, problem=_reported(problem))
+                    )
+            return
 
     async def _wait_for_request(self, task: ImportTask) -> None:
         await self._turns.wait_for_request(self._work.vm.id, task.request + 1)

@@ -137,6 +137,7 @@ class ReportImport(Command, frozen=True, kw_only=True):
     problem: Annotated[ErrorInfo | None, field("Why the step was interrupted.")] = None
     took_ms: Annotated[int, field("How long the pass has read the disks.", ge=0, since=2)] = 0
     trial: Annotated[Trial | None, field("How a trial boot has ended.", since=2)] = None
+    lost_ticket: Annotated[str, field("Credentials that a waiting import has lost.", max_length=32, since=2)] = ""
 
     def apply(self, tx: Tx) -> dict[str, str]:
         task = tasks.get_running_task(tx, self.vm, self.node, self.task)
@@ -148,6 +149,9 @@ class ReportImport(Command, frozen=True, kw_only=True):
             task = replace(task, times=task.pass_times.after(self.took_ms))
         if self.trial is not None:
             task = self._end_trial(tx, task, self.trial)
+        elif self.lost_ticket:
+            is_current = (task.state, task.origin.ticket) == ("waiting", self.lost_ticket)
+            task = replace(task, problem=self.problem) if is_current else task
         elif self.drivers is not None:
             task = self._use_drivers(tx, task, self.drivers) if task.installs_drivers else task
         elif self.done_disks:

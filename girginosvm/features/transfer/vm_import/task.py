@@ -116,6 +116,11 @@ class ImportTask(tasks.Task, frozen=True, kw_only=True):
         return self.is_last and (self.source.is_running or bool(self.origin.url and self.has_pass and self.request))
 
     @property
+    def lacks_credentials(self) -> bool:
+        """Whether its node has found that the credentials are lost."""
+        return self.problem is not None and self.problem.code == "import-credentials-needed"
+
+    @property
     def size_bytes(self) -> int:
         """The size of all disks that are copied."""
         return sum(disk.size_bytes for disk in self.source.disks)

@@ -176,6 +176,6 @@ def test_copy_on_lvm_is_tried_and_its_settings_outlast_a_migration(hosts: Lab, s
     guest.boots = node.run_text("vm", "serial", "web").count("TINY READY")
     node("vm", "start", "web")
     guest.wait_for_boot()
-    node("vm", "migrate", "web", "--to", "h2", "--pool", "default", timeout=300)
+    node("vm", "migrate", "web", "--target", "h2", "--to-pool", "default", timeout=300)
     seen = guest.run("cd /sys; cat class/dmi/id/product_uuid class/net/eth0/carrier block/vdb/serial")
     assert seen.split() == [UUID, "0", "DATA01"]

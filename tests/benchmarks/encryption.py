@@ -1,6 +1,6 @@
 """Encryption between nodes beside WireGuard that is set up by hand, and a failover with and without it.
 
-DRBD and WireGuard run in emulated hosts, so only the ratios mean something. `ENCRYPTION_ROUNDS=1` is the default.
+DRBD and WireGuard run in emulated hosts, so only the ratios mean something. `ENCRYPTION_ROUNDS=3` is the default.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ for _ in range({SAMPLES + 1}):
 
 
 def measure() -> None:
-    rounds = int(os.environ.get("ENCRYPTION_ROUNDS", "1"))
+    rounds = int(os.environ.get("ENCRYPTION_ROUNDS", "3"))
     with KernelHosts(memory_mib=384) as kernels:
         asyncio.run(_compare_with_hand(EncryptedPair(kernels), rounds))
     with KernelCluster() as cluster:

@@ -89,6 +89,8 @@ async def test_capture_finds_the_markers_only_without_encryption(pair, disk):
     frames = await send_markers(pair, disk)
     assert markers_in(frames) == set()
     assert kinds_of(frames) == {(77, socket.IPPROTO_UDP, 7789), (79, socket.IPPROTO_UDP, 7790)}
+    fragments = [frame for frame in frames if frame[12:14] == b"\x08\x00" and frame[31] == 79 and frame[20] & 0x20]
+    assert (len(fragments), pair.hosts[0].run("ip", "route", "show", "cache").stdout) == (0, "")
     await pair.decrypt()
     assert markers_in(await send_markers(pair, disk)) == set(MARKERS)
 

@@ -56,8 +56,10 @@ def _routes(spec: EncryptionSpec, card_mtus: Mapping[Network, int]) -> Iterator[
 
 
 def _route(address: str, table: str, device: str, mtu: int) -> tuple[Key, str]:
+    """Without ``lock``, a segment from before the route would cause an ICMP error. For ten minutes the kernel would
+    then use that MTU for the card, and so fragment the packets of the tunnel."""
     key = Key(6 if ":" in address else 4, "route", f"{address} table {table} proto {_PROTOCOL}")
-    return key, f"dev {device}" + (f" mtu {mtu}" if mtu else "")
+    return key, f"dev {device}" + (f" mtu lock {mtu}" if mtu else "")
 
 
 def _rule(version: int, priority: int) -> tuple[Key, str]:

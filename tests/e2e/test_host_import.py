@@ -119,7 +119,7 @@ def test_loader_is_found_with_secure_boot_in_a_trial_and_afterwards(node, source
     wait_until(node.host.qemu_pids, 60, "the trial guest")
     assert "<interface" not in node.host.run("virsh", "dumpxml", vm).stdout
     wait_for_program(node, "web", "signed")
-    assert "ticket" in LocalApi(node.host.root).call("POST", "/v1/vms/web/console", {"kind": "serial"})
+    assert "path" in LocalApi(node.host.root).call("POST", "/v1/vms/web/console", {"kind": "serial"})
     source.set_running(False)
     assert (
         "boot entry for efi/debian/shimx64.efi" in node("vm", "import", "finish", "web")["remarks"][-1]["says"].lower()

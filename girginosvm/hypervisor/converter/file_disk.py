@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import re
-from collections.abc import Callable
+import tempfile
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Final
 
@@ -13,13 +16,14 @@ from girginosvm.core.converter.source import TargetDisk
 from girginosvm.core.errors import HostError
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.hypervisor.converter.disk_server import cache_mode, flushing, serve, write_error
+from girginosvm.hypervisor.converter.disk_server import cache_mode, flushing, share, shared_directory, write_error
 from girginosvm.hypervisor.converter.source_file import SourceFile, ask
 from girginosvm.hypervisor.sandbox import descriptor_path, lend
 from girginosvm.hypervisor.storage import qemu_img, qemu_nbd
 from girginosvm.hypervisor.storage.image_files.formats import HAS_PARENT, SPLIT_VMDK
 
 _SECTOR: Final = 512
+_POLL_S: Final = 0.005
 _CHECK_S: Final = 1800
 _USABLE: Final = (0, 3, 63)  # exit codes of `qemu-img check`: no errors, only leaks, a format without a check
 
@@ -87,12 +91,11 @@ async def copy(disk: FileDisk, target: TargetDisk, on_progress: Callable[[int], 
     """Write all of a checked disk but its zeros, and flush it. Calls ``on_progress`` with the bytes that are done.
 
     As with images, root reads only raw disks and qcow2 files."""
-
-    async def convert(destination: qemu_img.Image, sandbox: qemu_img.Sandbox) -> None:
-        with lend(Path(disk.file.path)) as source:
+    with flushing(target), lend(Path(disk.file.path)) as source:
+        async with _readable_by_root(disk, source) as image:
             conversion = qemu_img.Conversion(
-                source=qemu_img.ImageOptions(disk.options(descriptor_path(source))),
-                target=destination,
+                source=image,
+                target=qemu_img.disk_image(target.path, target.format),
                 into="zeros",
                 cache=cache_mode(target),
                 output="progress",
@@ -101,15 +104,31 @@ async def copy(disk: FileDisk, target: TargetDisk, on_progress: Callable[[int], 
             result = await qemu_img.run_for_import(
                 *conversion.arguments(),
                 source=source,
-                sandbox=sandbox,
+                sandbox="none",
                 on_progress=lambda percent: on_progress(int(percent * disk.size_bytes / 100)),
             )
         if result.code:
             raise _damaged(disk, result.err) if "while reading" in result.err else write_error(target, result)
 
-    with flushing(target):
-        if disk.format in ("raw", "qcow2"):
-            await convert(qemu_img.disk_image(target.path, target.format), "none")
-        else:
-            async with serve(target, is_writable=True) as socket:
-                await convert(qemu_img.Image(qemu_nbd.uri(socket), "raw"), "no-rights")
+
+@contextlib.asynccontextmanager
+async def _readable_by_root(disk: FileDisk, source: int) -> AsyncIterator[qemu_img.Image | qemu_img.ImageOptions]:
+    """A server without rights parses the other formats. It also joins their small extents into large requests."""
+    options = disk.options(descriptor_path(source))
+    if disk.format in ("raw", "qcow2"):
+        yield qemu_img.ImageOptions(options)
+        return
+    with shared_directory() as directory, tempfile.TemporaryDirectory(dir=directory.parent) as private:
+        share(directory, 0o770)
+        server = asyncio.create_task(qemu_nbd.serve_untrusted(options, source, directory / "disk"))
+        try:
+            if not await qemu_nbd.wait_until_ready(server, directory / "disk", poll_s=_POLL_S):
+                raise HostError("program-failed", f"qemu-nbd: {server.result().err.strip()[-500:]}")
+            socket = (directory / "disk").rename(Path(private, "disk"))  # there the server cannot replace it
+            if socket.is_symlink():  # it could lead to the disk of another VM
+                raise _damaged(disk, "qemu-nbd")
+            yield qemu_img.Image(qemu_nbd.uri(socket), "raw")
+            if server.done() and (end := server.result()).code:
+                raise HostError("program-failed", f"qemu-nbd: {end.err.strip()[-500:] or end.code}")
+        finally:
+            await qemu_nbd.stop(server)

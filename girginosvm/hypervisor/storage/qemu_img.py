@@ -278,6 +278,14 @@ async def convert_untrusted(path: Path, options: str, target: Path, *, writes_by
     _require_success(result)
 
 
+async def run_without_rights(*command: str, source: int) -> ProcessResult:
+    """Run another program of QEMU with the limits of qemu-img for an import. It inherits the descriptor ``source``."""
+    limits = ("prlimit", f"--as={_MEMORY_BYTES}", "--fsize=4096", "--core=0", "--")
+    return await run(
+        *limits, *command, timeout_s=COPY_TIMEOUT_S, sandboxed=True, descriptors=(source,), environment=_FEW_ARENAS
+    )
+
+
 async def run_for_import(
     *arguments: str,
     source: int,

@@ -20,7 +20,7 @@ from girginosvm.core.system.threads import in_own_thread
 from girginosvm.hypervisor.backup.nbd import NbdConnection
 from girginosvm.hypervisor.process import ProcessResult, run
 from girginosvm.hypervisor.sandbox import without_network
-from girginosvm.hypervisor.storage.qemu_img import COPY_TIMEOUT_S, CacheMode
+from girginosvm.hypervisor.storage.qemu_img import COPY_TIMEOUT_S, CacheMode, run_without_rights
 
 _PROGRAM: Final = "qemu-nbd"
 _CLOSE_S: Final = 5
@@ -100,6 +100,14 @@ async def serve(
         return await _serve_from_ceph(command, socket)
     prefix = without_network() if sandbox == "no-network" else ()
     return await run(*prefix, *command, timeout_s=COPY_TIMEOUT_S, ends_with_us=True)
+
+
+async def serve_untrusted(options: str, source: int, socket: Path) -> ProcessResult:
+    """As ``serve``, without rights, for one connection that reads. ``options`` name the inherited file ``source``."""
+    places = (f"--socket={socket}", f"--pid-file={_ready_file(socket)}")
+    return await run_without_rights(
+        *_REUSING_MEMORY, _PROGRAM, "--read-only", *places, "--image-opts", options, source=source
+    )
 
 
 async def _serve_from_ceph(command: tuple[str, ...], socket: Path) -> ProcessResult:

@@ -44,6 +44,7 @@ def source(tmp_path: Path) -> Iterator[SourceHost]:
             subprocess.run([*side, "ip", "-batch", "-"], input=batch, text=True, check=True)
         with SourceHost(tmp_path / "source", address=f"{prefix}.2", enter=enter) as host:
             yield host
+        subprocess.run(["ip", "link", "delete", link], check=True)  # the kernel would be too late for the next test
 
 
 def add_file(page: Page, name: str, content: bytes) -> None:
@@ -233,3 +234,13 @@ def test_whole_host_is_ticked_tried_and_finished(
         submit(page, password=source.password)
         node.wait_for("/v1/imports", lambda found: [each["state"] for each in found["items"]] == ["done"] * 2)
         assert [each["pool"] for each in node.call("GET", "/v1/vms/shop")["disks"]] == ["default", "big"]
+
+        source.set_running(True)
+        for vmid in (103, 104):
+            source.add_numbered_vm(vmid, disk)
+        sign_in = {"source": host, "host_key": source.fingerprint, "password": source.password}
+        node.call("POST", "/v1/import-hosts/start", sign_in | {"all": True, "network": "default"})
+        expect_text(page, "Waiting for you: 2")
+        press(page, f"Cancel all… {host}")
+        submit(page, typed=host.partition("//")[2])
+        node.wait_for("/v1/vms", lambda vms: sorted(vm["name"] for vm in vms["items"]) == ["shop", "vm101"])

@@ -57,7 +57,7 @@ async def copy_to_files(node: QemuExportHost, vm: DomainSpec, disk_format: str) 
 async def back_up() -> dict[str, Any]:
     root = Path("/var/lib/exports")
     root.mkdir()
-    node = QemuExportHost(cast(Any, SimpleNamespace(root=root, uri="qemu:///system")))
+    node = QemuExportHost(cast(Any, SimpleNamespace(root=root, state=root, uri="qemu:///system")))
     vm, seen = await node.define(*await create_disks(node)), dict[str, Any]()
     for number in range(3):
         await node.write(vm, number, "a", 0, 2 * MIB)

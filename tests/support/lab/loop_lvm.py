@@ -48,6 +48,9 @@ def change(program: str, arguments: list[str], volumes: dict[str, Any]) -> None:
     options = dict(itertools.pairwise(arguments))
     if program == "lvcreate":
         name, size = options["--name"], -(-int(options["--size"][:-1]) // EXTENT_BYTES) * EXTENT_BYTES
+        if name in volumes:
+            print(f'Logical Volume "{name}" already exists in volume group "{GROUP}"', file=sys.stderr)
+            sys.exit(5)
         tags = [tag for option, tag in itertools.pairwise(arguments) if option == "--addtag"]
         pid = create_device(STATE / name, size, f"/dev/{GROUP}/{name}")
         volumes[name] = {"size": size, "tags": tags, "pid": pid}

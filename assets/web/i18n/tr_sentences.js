@@ -74,6 +74,7 @@ export default {
   "journalctl failed with exit code {1}: {2}": "journalctl, {1} çıkış koduyla başarısız oldu: {2}",
   "qemu-img failed with exit code {1}: {2}": "qemu-img, {1} çıkış koduyla başarısız oldu: {2}",
   "qemu-img was not started: {1}": "qemu-img başlatılamadı: {1}",
+  "qemu-nbd failed with exit code {1}: {2}": "qemu-nbd, {1} çıkış koduyla başarısız oldu: {2}",
   "qemu-nbd has not opened {1} within {2} s": "qemu-nbd, {1} diskini {2} sn içinde açmadı",
   "received more than the expected {1} bytes": "beklenen {1} bayttan fazlası alındı",
   "the DRBD resource {1} has no volume {2} on this host": "bu sunucuda {1} DRBD kaynağının {2} numaralı birimi yok",

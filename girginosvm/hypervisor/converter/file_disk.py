@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-import tempfile
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Final
@@ -18,6 +17,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.converter.disk_server import cache_mode, flushing, share, shared_directory, write_error
 from girginosvm.hypervisor.converter.source_file import SourceFile, ask
+from girginosvm.hypervisor.process import ProcessResult
 from girginosvm.hypervisor.sandbox import descriptor_path, lend
 from girginosvm.hypervisor.storage import qemu_img, qemu_nbd
 from girginosvm.hypervisor.storage.image_files.formats import HAS_PARENT, SPLIT_VMDK
@@ -118,17 +118,21 @@ async def _readable_by_root(disk: FileDisk, source: int) -> AsyncIterator[qemu_i
     if disk.format in ("raw", "qcow2"):
         yield qemu_img.ImageOptions(options)
         return
-    with shared_directory() as directory, tempfile.TemporaryDirectory(dir=directory.parent) as private:
+    with shared_directory() as directory, shared_directory() as private:
         share(directory, 0o770)
         server = asyncio.create_task(qemu_nbd.serve_untrusted(options, source, directory / "disk"))
         try:
             if not await qemu_nbd.wait_until_ready(server, directory / "disk", poll_s=_POLL_S):
-                raise HostError("program-failed", f"qemu-nbd: {server.result().err.strip()[-500:]}")
-            socket = (directory / "disk").rename(Path(private, "disk"))  # there the server cannot replace it
+                raise _server_error(server.result())
+            socket = (directory / "disk").rename(private / "disk")  # there the server cannot replace it
             if socket.is_symlink():  # it could lead to the disk of another VM
                 raise _damaged(disk, "qemu-nbd")
             yield qemu_img.Image(qemu_nbd.uri(socket), "raw")
             if server.done() and (end := server.result()).code:
-                raise HostError("program-failed", f"qemu-nbd: {end.err.strip()[-500:] or end.code}")
+                raise _server_error(end)
         finally:
             await qemu_nbd.stop(server)
+
+
+def _server_error(result: ProcessResult) -> HostError:
+    return HostError("program-failed", f"qemu-nbd failed with exit code {result.code}: {result.err.strip()[-500:]}")

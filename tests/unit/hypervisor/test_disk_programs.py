@@ -125,8 +125,11 @@ CALLERS = {
     "import of qcow2": (lambda: import_file("qcow2"), IMPORT.format("", "qcow2", "qcow2", "new")),
     "import of VMDK": (
         lambda: import_file("vmdk"),
-        f"[timeout_s=2592000] qemu-nbd --format=qcow2 --cache=none --aio=native {IMPORT_SOCKET}",
-        IMPORT.format("sandboxed=True ", "raw", "vmdk", "nbd+unix:///?socket=SHARED/disk"),
+        "[timeout_s=2592000 sandboxed=True MALLOC_ARENA_MAX=2] prlimit --as=2147483648 --fsize=4096 --core=0 -- "
+        "/usr/bin/env MALLOC_MMAP_THRESHOLD_=16777216 MALLOC_TRIM_THRESHOLD_=67108864 qemu-nbd --read-only "
+        "--socket=SHARED/disk --pid-file=SHARED/disk.pid --image-opts driver=vmdk,file.driver=raw,file.offset=0,"
+        "file.size=512,file.file.driver=file,file.file.filename=FD",
+        IMPORT.partition("-O")[0].format("") + "-f raw -O qcow2 nbd+unix:///?socket=SHARED/disk new",
     ),
     "import from a host": (import_from_host, WRITER),
     "virt-v2v": (

@@ -216,7 +216,12 @@ def test_every_destructive_command_has_preview(
     plan = {"name": "what would go", "way": "promotion", "node": "n2", "starts": True, "remarks": [], "refused": ""}
     agent.on("GET", "/v1/vms/x/recover", (200, plan))
     agent.on("GET", "/v1/nodes/x/recover", (200, {"items": [plan], "refused": ""}))
-    result = run_cli([*command_words(command), "--dry-run"])
+    words = command_words(command)
+    if command["name"] == "vm import-host cancel":
+        words[-1] = "proxmox://pve1.invalid"
+        path = "/v1/imports?filter=host%3Dproxmox%3A%2F%2Fpve1.invalid&sort=-created_at&limit=1000"
+        agent.on("GET", path, (200, {"items": [plan | {"id": "x", "state": "waiting", "size_bytes": 1}]}))
+    result = run_cli([*words, "--dry-run"])
     assert result.code == 0
     assert "what would go" in result.stdout
     assert [request.method for request in agent.requests] == ["GET"]

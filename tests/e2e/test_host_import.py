@@ -20,6 +20,7 @@ from tests.support.node_processes import LocalApi
 
 pytestmark = pytest.mark.lab
 disk = test_imports.disk
+BOOT_ENTRY_FAILPOINTS = ("agent/firmware.set_boot_entry:before", "agent/firmware.set_boot_entry:after")
 SEND_TAGGED = """
 import socket, sys
 with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as link:
@@ -34,7 +35,7 @@ def node():
     with LabHost() as host:
         node = LabNode(host)
         node.write_settings({})
-        node.start()
+        node.start(GIRGINOSVM_POINTS_FUSE=str(host.root / "fuse"))
         node("net", "pool", "add", *NETWORK_OPTIONS)
         host.run("ip", "address", "add", "192.0.2.77/32", "dev", "lo")
         yield node
@@ -127,3 +128,13 @@ def test_loader_is_found_with_secure_boot_in_a_trial_and_afterwards(node, source
     seen = node.run_text("vm", "serial", "web").count(PROGRAMS["signed"][2])
     node("vm", "start", "web")
     wait_for_program(node, "web", "signed", seen + 1)
+
+
+@pytest.mark.parametrize("point", BOOT_ENTRY_FAILPOINTS)
+def test_boot_entry_is_written_despite_a_killed_agent(node, tmp_path: Path, point):
+    (fuse := node.host.root / "fuse").write_text(point)
+    options = ("--name", "web", "--network", "lab", "--disk-bus", "virtio", "--memory", "256")
+    done = node("vm", "import", str(debian_like_disk("unsigned", tmp_path / "efi.raw")), *options)
+    assert (done["state"], fuse.exists()) == ("done", False)
+    node("vm", "start", "web")
+    wait_for_program(node, "web", "unsigned")

@@ -7,7 +7,7 @@ from girginosvm.core.host.host_types import PoolFacts
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.backup.vm_backup.scratch import is_short_of_space
 from tests.simulation.walk.sequences import step
-from tests.simulation.walk.test_backups import back_up, backups, outcome, with_destination
+from tests.simulation.walk.test_backups import back_up, backups, outcome, until, with_destination
 from tests.simulation.walk.test_vm_restores import create_with_firmware, paths, remarks, restore, retained
 
 
@@ -124,6 +124,7 @@ async def test_replicated_vm_keeps_a_disk_and_is_replicated_again(run):
     assert "the VM is replicated, so it stays off while its other disks are copied" in remarks(run, saved, replace=True)
     await restore(run, saved, replace=True, purge=True)
     assert (backed_up(run), retained(run)) == ([True, False], [])
+    await until(lambda: len(run.cluster.list("ListOperations", filter="kind=vm.replicate,state=done")) == 2)
     assert all(path.startswith("/dev/drbd") for path in paths(run))
 
 

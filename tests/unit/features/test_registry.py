@@ -242,6 +242,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "backup_copy",
             "vm_export",
             "converter",
+            "import-turns",
             "storage_health",
             "alert",
             "alert-load",

@@ -231,6 +231,11 @@ class DrbdReplicas:
         connections = {peer.connection for peer in status.describe(spec, resource).peers}
         if not connections or (connections == {"off"} and kernel_module.loaded_version() < 9):
             return  # there is no connection that could have the option
+        if "connecting" in connections:
+            # DRBD 8.4 frees its HMAC at each net-options, which crashes a handshake that is using it.
+            shown = await run("drbdsetup", "show", vm)  # it leaves defaults out
+            if not shown.code and ("allow-two-primaries" in shown.out) == allowed:
+                return
         option = f"--allow-two-primaries={'yes' if allowed else 'no'}"
         self._check(spec, await self._drbdadm(vm, "net-options", option, vm))
 

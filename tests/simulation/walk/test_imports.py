@@ -170,3 +170,14 @@ async def test_pool_that_does_not_answer_at_the_end_does_not_cost_the_copy(run):
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 7))])
 def test_invariants_hold_in_a_walk_with_imports(seed):
     assert "StartImport" in walk(seed, steps=25, extra=IMPORT_COMMANDS).world.succeeded
+
+
+@with_destination
+async def test_frequent_resumes_do_not_prolong_the_refusal_of_a_password(run):
+    run.world.source_host.fault = "ssh-denied"
+    await reach(run, "paused ssh-denied", "StartImport", **SOURCE)
+    run.world.source_host.fault = ""
+    for _ in range(6):
+        await run.do("ResumeImport", name="db")
+        await asyncio.sleep(5)
+    assert state(run) == "done"

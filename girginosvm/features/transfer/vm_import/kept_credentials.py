@@ -52,7 +52,7 @@ class ImportCredentials:
             yield
         except Problem as problem:
             if problem.code == "ssh-denied":
-                self._refusals[ticket] = problem, self._clock.monotonic_ms()
+                self._refusals.setdefault(ticket, (problem, self._clock.monotonic_ms()))
             raise
 
     def forget_all_but(self, tickets: Collection[str]) -> None:

@@ -73,6 +73,7 @@
 --noinclude-custom-mode=cffi:bytecode
 --noinclude-custom-mode=charset_normalizer:bytecode
 --noinclude-custom-mode=cryptography:bytecode
+--noinclude-custom-mode=fido2:bytecode
 --noinclude-custom-mode=frozenlist:bytecode
 --noinclude-custom-mode=idna:bytecode
 --noinclude-custom-mode=josepy:bytecode

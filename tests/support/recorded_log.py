@@ -41,6 +41,7 @@ from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_offers import record_offers
 from tests.support.recorded_orders import record_orders
 from tests.support.recorded_placement import record_migrations, record_nodes
+from tests.support.recorded_placement_rules import record_placement_rules
 from tests.support.recorded_plans import record_plans
 from tests.support.recorded_pool_disks import record_pool_disks
 from tests.support.recorded_portal import record_portal
@@ -89,6 +90,7 @@ def record_log(engine: Engine) -> None:
         record_vm_changes,
         record_guest_probes,
         record_start_order,
+        record_placement_rules,
         record_scripts,
         record_offers,
         record_usage,

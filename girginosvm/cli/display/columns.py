@@ -117,6 +117,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "dcim device list": ("name", "kind", "site", "rack", "unit", "height", "face", "node", "state", "model"),
     "dcim cable list": ("a", "b", "kind", "label"),
     "node evacuation": ("name", "state", "detail", "retry_at", "id"),
+    "placement rule list": ("name", "kind", "nodes", "soft", "selected_vms", "state", "detail"),
     "backup policy list": ("name", "state", "destination", "selected_vms", "center", "cron", "next_at", "last_result"),
     "backup status": ("name", "project", "state", "last_backup_at", "policies", "problem"),
     "operation list": ("id", "kind", "subject_name", "node", "state", "step", "created_at", "problem"),

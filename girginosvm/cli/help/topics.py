@@ -10,7 +10,7 @@ from girginosvm.cli.parsing.aliases import uniform_name
 
 # Each task with its first words, the most used ones first.
 TOPICS: Final[dict[str, tuple[str, ...]]] = {
-    "VMs and images": ("vm", "image", "ssh-key", "plan", "schedule", "export", "cpu-model"),
+    "VMs and images": ("vm", "image", "ssh-key", "plan", "schedule", "placement", "export", "cpu-model"),
     "Monitoring": ("event", "operation", "alert", "retention"),
     "Nodes and cluster": ("node", "membership", "update", "cluster", "center", "witness", "installation"),
     "Networks and firewall": ("net", "fw", "vpc", "ipam", "rdns", "arpguard"),

@@ -18,6 +18,7 @@ from tests.simulation.walk.choices import (
 )
 from tests.simulation.walk.incidents import place_of_pool
 from tests.simulation.walk.interfaces import INTERFACE_COMMANDS, change_network
+from tests.simulation.walk.placement_rules import RULE_COMMANDS
 
 _MAX_VMS = 6
 _SSH_KEY = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl ada"
@@ -69,6 +70,7 @@ def _change_vm(c):
         lambda: {"boot_disks": f"{vm.disks[-1].number},0", "disk_serials": [f"{vm.disks[-1].number}=S{c.number()}"]},
         lambda: {"second_iso": "" if vm.second_iso else c.image(iso=True)},
         lambda: {"anti_affinity": c.one("", "web"), "anti_affinity_soft": c.chance()},
+        lambda: {"tags": c.one([], ["ruled"])},
         lambda: {"delete_protection": not vm.delete_protection and c.chance()},
         lambda: {"cpu_model": c.one("host", "westmere")},
         lambda: {"plan": c.item("ListPlans", lambda plan: plan.memory_mb <= 4096).name},
@@ -298,6 +300,7 @@ COMMANDS = {
     "AddInterface": (2, lambda c: _of_vm(is_own)(c) | {"network": c.network()}),
     "RemoveInterface": (3, _remove_interface),
     **INTERFACE_COMMANDS,
+    **RULE_COMMANDS,
     "CreateSnapshot": (3, lambda c: _of_vm(can_have_snapshots, memory=_EITHER)(c) | {"name": c.name("snap")}),
     "RevertSnapshot": (4, _of_snapshot),
     "DeleteSnapshot": (4, _of_snapshot),
@@ -414,6 +417,7 @@ PREPARED_BY = {
     "RemoveInterface": ("AddInterface",),
     "RemoveVmAddress": ("AddVmAddress",),
     "RemoveSchedule": ("AddSchedule",),
+    **dict.fromkeys(("ChangePlacementRule", "DeletePlacementRule"), ("CreatePlacementRule",)),
     "RemoveStartOrder": ("SetStartOrder",),
     "RemoveOrder": ("SetOrder",),
     "RemoveGroup": ("SetGroup",),

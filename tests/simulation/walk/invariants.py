@@ -8,6 +8,7 @@ from pathlib import Path
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.features.vm.snapshot.changed_disks import disks_inside
+from tests.simulation.walk.placement_rules import wrong_members
 from tests.support.fake_network import answered_addresses
 from tests.support.fleet import outdated_vms
 from tests.support.usage_records import check_usage
@@ -34,6 +35,7 @@ def find_violations(cluster):
     )
     violations += [f"nodes: {vm.name} is on no node" for vm in cluster.vms() if vm.node not in names]
     violations += _check_leases(cluster)
+    violations += wrong_members(cluster)
     violations += _check_shared_pools(cluster)
     check_usage(cluster.engine.reader)
     if cluster.engine.reader.has_table("vm_list"):

@@ -14,6 +14,7 @@ from tests.simulation.walk.audit import Audit
 from tests.simulation.walk.cluster import Cluster
 from tests.simulation.walk.guest_states import GuestStates
 from tests.simulation.walk.markers import Markers, disks_without_snapshot
+from tests.simulation.walk.placement_rules import HeldRules
 
 SETTLE_S = 400  # several times the longest pause between two attempts of a reconciler
 OUTLAST_S = 70 * 60  # the longest limit of an operation that makes no progress is an hour
@@ -36,7 +37,7 @@ class Run:
         self.world, self.markers, self.history = world, Markers(), []
         self.cluster = self._main_cluster = cluster
         self.audit, self.guest_states = Audit(), GuestStates()
-        self._violations = []
+        self._violations, self._rules = [], HeldRules()
         self.last_hint = ""  # of the last refusal
         self.lost_vms = []  # those that were deleted with their node
         self._started = []  # the operations since the last check, each with its command and its line of the history
@@ -100,6 +101,7 @@ class Run:
         violations = [
             *(differences or self.markers.find_violations(self.cluster)),
             *(() if differences else self.guest_states.find_violations(self.cluster)),
+            *(() if differences else self._rules.find_violations(self.cluster)),
             *self._violations,
             *self._find_bugs(),
         ]

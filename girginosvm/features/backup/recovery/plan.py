@@ -216,7 +216,8 @@ def _plan_takeover(db: Reader | Tx, vm: Vm, request: RecoveryRequest, earlier: B
     if request.backup or request.pool:
         detail = phrase("VM {name} starts from its disks in shared pools, which have all its writes", name=vm.name)
         raise Conflict("disk-unsupported", detail, hint=phrase("leave out --backup and --pool"))
-    node = choose_node(db, vm, request.node, earlier.memory)
+    node = choose_node(db, vm, request.node, earlier.memory, earlier.nodes)
+    earlier.nodes[vm.id] = node
     earlier.memory[node] += vm.memory_bytes
     remarks = list(_missing_isos(db, vm, node))
     needed = {"vm_uefi": vm.firmware == "uefi", "vm_tpm": get_options(db, vm.id).tpm}

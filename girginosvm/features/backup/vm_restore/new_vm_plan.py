@@ -39,6 +39,8 @@ from girginosvm.features.vm.expected_vm.service import require_name_not_reserved
 from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.order.locations import within
 from girginosvm.features.vm.order.restores import locations_for
+from girginosvm.features.vm.placement_rule.selection import NewVm
+from girginosvm.features.vm.placement_rule.service import with_rules_for_new
 from girginosvm.features.vm.vm.records import find_vm
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import group_members_by_node
@@ -63,6 +65,7 @@ class NewVmPlan(msgspec.Struct, frozen=True, kw_only=True):
     networks: dict[SavedNic, Network]
     remarks: tuple[Message, ...]
     locations: tuple[str, ...] = ()
+    is_trial: bool = False
 
     @property
     def processor(self) -> ProcessorSettings:
@@ -112,6 +115,7 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
         locations=() if request.is_isolated else locations,
         spec=spec,
         returns=returns,
+        is_trial=request.is_isolated,
         pools=pools,
         networks=_choose_networks(db, spec, request.networks),
         remarks=(*remarks, *about_location, *lacking_disks(spec)),
@@ -135,6 +139,11 @@ def placement_inputs(
         excluded=networks.nodes_to_avoid(db, [network.id for network in plan.networks.values()], named=node),
     )
     request = within(db, request, plan.locations)
+    labels = NewVm(spec.project, spec.tags, spec.options.plan)
+    if plan.returns:  # it was lost, so it may be away from the VMs that it belongs together with
+        request = with_rules_for_new(db, request, labels._replace(id=spec.id), "failover")
+    else:
+        request = with_rules_for_new(db, request, labels, "trial" if plan.is_trial else "move")
     request = with_processor(db, with_requirements(db, request, spec.options, plan.demand), plan.processor)
     members = group_members_by_node(db, spec.project, spec.anti_affinity, with_copies=True)
     return *with_space(db, request, needs), members

@@ -36,6 +36,7 @@ FILTERS: Final = (
     "outside-location",
     "node-cordoned",
     "node-unheard",
+    "rule-forbids",
     "foreign-twice",
     "firmware-missing",
     "cpu-incompatible",
@@ -92,7 +93,7 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
 
     Of the nodes that can take it, the best one has the fewest VMs of its anti-affinity group in the failure domain,
     then on the node itself, then the smallest share of provisioned memory, then the lowest id. Nodes that the request
-    avoids come last.
+    avoids come last, and before them those that placement rules speak against.
     """
     fitting: list[Candidate] = []
     rejected: list[CandidateResult] = []
@@ -108,6 +109,7 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
     fitting.sort(
         key=lambda candidate: (
             candidate.id in request.avoided,
+            request.unwanted.get(candidate.id, (0,))[0],
             members[candidate.failure_domain],
             len(candidate.group_members.names),
             _memory_share(request, candidate),
@@ -237,6 +239,8 @@ def _memory_share(request: PlacementRequest, node: Candidate) -> int:
 def _score_reason(request: PlacementRequest, node: Candidate, rank: int, count: int, members: int) -> PlacementMessage:
     """Why the node was chosen (``rank`` 0), or its score as an alternative. ``members`` is the number of VMs of the
     group in its failure domain."""
+    if broken := request.unwanted.get(node.id, (0, None))[1]:
+        return broken
     values: dict[str, str | int] = {"share": _memory_share(request, node) // 10_000}
     code = "could" if rank else "asked" if request.node else "only" if count == 1 else "best"
     if code == "best":

@@ -31,7 +31,8 @@ class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     ``excluded`` has the nodes that lack something else, each with a code of ``FILTERS`` and the reason. The
     nodes ``in_huge_pages`` have its memory in huge pages. ``reserved`` has the memory for failovers that the VM may
     not use, by node; None stands for the whole reserve of each. With ``locations``, only the nodes ``located`` are
-    allowed, which have one of these tags. The nodes ``avoided`` are chosen only if no other one fits."""
+    allowed, which have one of these tags. The nodes ``avoided`` are chosen only if no other one fits.
+    ``unwanted`` has the weight with which placement rules speak against a node, and the rule that it breaks."""
 
     memory_bytes: int
     disk_bytes: int
@@ -47,6 +48,7 @@ class PlacementRequest(msgspec.Struct, frozen=True, kw_only=True):
     locations: tuple[str, ...] = ()
     located: frozenset[str] = frozenset()
     avoided: frozenset[str] = frozenset()
+    unwanted: dict[str, tuple[int, PlacementMessage | None]] = {}
 
 
 class CandidateResult(msgspec.Struct, frozen=True):

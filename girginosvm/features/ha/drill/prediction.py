@@ -24,6 +24,8 @@ from girginosvm.features.ha.failover.records import WatchedVm
 from girginosvm.features.ha.failover.timing import expected_times
 from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.shared.needed_copies import IS_NEEDED
+from girginosvm.features.vm.placement_rule.loading import whole_book
+from girginosvm.features.vm.placement_rule.service import failover_obstacle
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
@@ -63,6 +65,7 @@ class Predictor:
         self._addresses: defaultdict[str, list[str]] = defaultdict(list)
         for nic in reader.all("SELECT vm, network, address FROM lease ORDER BY network, address, mac"):
             self._addresses[nic["vm"]].append(f"{nic['network']} {nic['address']}")
+        self._rules = whole_book(reader)
         self._facts = cache(partial(load_facts, reader, now_ms=reader.log_time_ms))
         self._times = cache(partial(expected_times, reader))
 
@@ -81,7 +84,7 @@ class Predictor:
         ]
         replicated = [row for row in lost if row.running and row.standby]
         if has_quorum:
-            result += self._fail_over(replicated, failed)
+            result += self._with_broken_rules(replicated, failed)
         else:
             result += [_outcome(row, "stays-off", message("ha.no-quorum")) for row in replicated]
         for node in sorted(failed):
@@ -106,6 +109,18 @@ class Predictor:
         if row.protected and not has_quorum:
             return _outcome(row, "hangs", message("ha.waits-for-quorum", standby=row.standby_name))
         return _outcome(row, "loses-standby", message("ha.loses-standby", standby=row.standby_name))
+
+    def _with_broken_rules(self, rows: list[WatchedVm], failed: frozenset[str]) -> list[VmOutcome]:
+        """Return the outcomes of failovers, with the placement rules that are broken after all of them."""
+        book = self._rules
+        before = {row.id: book.members[row.id] for row in rows if row.id in book.members}
+        outcomes = list(self._fail_over(rows, failed))
+        for number, outcome in enumerate(outcomes):
+            if outcome.outcome == "restarts" and (names := ", ".join(book.broken_by(outcome.id))):
+                text = phrase("that breaks the placement rule {rule}", rule=names)
+                outcomes[number] = msgspec.structs.replace(outcome, detail=f"{outcome.detail}; {text}", messages=[text])
+        book.members.update(before)
+        return outcomes
 
     def _fail_over(self, rows: list[WatchedVm], failed: frozenset[str]) -> Iterator[VmOutcome]:
         """Decide about VMs in order. Those that only the limit of failed nodes holds back follow a minute later."""
@@ -141,6 +156,8 @@ class Predictor:
         if member := self._groups.get(row.id):
             members = arrivals.groups[row.standby, member.project, member.anti_affinity]
             conflict = group_conflict(member.anti_affinity, members, required=not member.anti_affinity_soft)
+        if not facts.unmet_needs:
+            conflict = conflict or failover_obstacle(self._rules, row.id, row.standby)
         is_taken = any((row.standby, address) in arrivals.addresses for address in self._addresses[row.id])
         return msgspec.structs.replace(
             facts,
@@ -151,6 +168,7 @@ class Predictor:
         )
 
     def _arrive(self, row: WatchedVm, arrivals: _Arrivals) -> None:
+        self._rules.move(row.id, row.standby)
         arrivals.memory[row.standby] += row.memory_bytes
         arrivals.addresses.update((row.standby, address) for address in self._addresses[row.id])
         if member := self._groups.get(row.id):

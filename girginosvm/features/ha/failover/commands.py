@@ -19,7 +19,7 @@ from girginosvm.features.ha.failover.failover import (
     take_from_connected_host,
     take_over,
 )
-from girginosvm.features.ha.failover.standby import choose_standby
+from girginosvm.features.ha.failover.standby import choose_standby, standby_of_companions
 from girginosvm.features.ha.shared_standby import service as shared
 from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import creation, replacement
@@ -133,9 +133,9 @@ class CreateReplicas(Command, frozen=True, kw_only=True):
         A failover only boots the VM there, but the standby node is also the only target of a migration. So its
         processor must allow a live migration, unless ``failover_only`` is set.
         """
-        avoid = replacement.replaced_nodes(tx, self.vm)
+        avoid, target = replacement.replaced_nodes(tx, self.vm), standby_of_companions(tx, row, self.target)
         try:
-            return choose_standby(tx, row, target=self.target, live=not self.failover_only, avoid=avoid)
+            return choose_standby(tx, row, target=target, live=not self.failover_only, avoid=avoid)
         except Conflict as conflict:
             if conflict.code != "cpu-incompatible" or self.failover_only:
                 raise

@@ -33,8 +33,8 @@ from girginosvm.state.reader import Reader
 # the whole storage, the other node has reported its return by then.
 STRANDED_FOR_MS: Final = 30_000
 # How long each cause lasts before the standby node is replaced, and the pause while no other node fits.
-_WAITS_MS: Final = {"lost": 0, "pool": 5000, "unfit": 10_000, "silent": 0, "domain": 5000}
-_PAUSES_MS: Final = {"lost": 5000, "pool": 5000, "unfit": 30_000, "silent": 30_000, "domain": 60_000}
+_WAITS_MS: Final = {"lost": 0, "pool": 5000, "unfit": 10_000, "silent": 0, "domain": 5000, "rule": 1000}
+_PAUSES_MS: Final = {"lost": 5000, "pool": 5000, "unfit": 30_000, "silent": 30_000, "domain": 60_000, "rule": 60_000}
 # Whether a node could run a VM depends on too many tables to watch them. A round looks at it at most so often.
 _FITNESS_INTERVAL_MS: Final = 10_000
 _CHECK_INTERVAL_S: Final = 2.0
@@ -45,7 +45,7 @@ class StandbyReconciler:
 
     name = "shared_standby"
     watched_tables = (
-        *("node_away", "node_cordon", "node_domain"),
+        *("node_away", "node_cordon", "node_domain", "placement_rule"),
         *own_vms(*NODE_TABLES, *PROTECTION_TABLES, *REPORT_TABLES, "shared_takeover", "vm_migration"),
     )
     resync_s = 30.0

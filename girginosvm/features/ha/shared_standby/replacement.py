@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Mapping
 from typing import Final
 
 import msgspec
@@ -13,7 +14,7 @@ from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.compatibility import missing_settings
 from girginosvm.features.ha.failover.facts import load_vm, memory_taken_first
-from girginosvm.features.ha.failover.standby import unmet_needs
+from girginosvm.features.ha.failover.standby import best_by_rules, unmet_needs
 from girginosvm.features.replication.protection.service import NODES, PROTECTIONS, REPORTS, SHARED_VMS, is_protected
 from girginosvm.features.replication.reserve import service as reserve
 from girginosvm.features.shared import activity
@@ -22,6 +23,8 @@ from girginosvm.features.vm.migration.evacuation import lacks_uplink
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.migration.planning.target_choice import group_members, placement_request
+from girginosvm.features.vm.placement_rule.book import Member, RuleBook
+from girginosvm.features.vm.placement_rule.loading import book_for
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
@@ -53,7 +56,7 @@ _STRANDED: Final = f"""SELECT vm.id, p.epoch FROM {NODES} r JOIN ({SHARED_VMS}) 
 
 class Need(Record, frozen=True, kw_only=True):
     """A VM whose standby node is ``lost`` (removed, away or drained), lacks a ``pool``, is ``unfit`` to run it, is
-    ``silent`` when it is asked for a lease, or is in its ``domain``."""
+    ``silent`` when it is asked for a lease, is in its ``domain``, or does not suit a placement ``rule``."""
 
     vm: str
     standby: str
@@ -62,7 +65,22 @@ class Need(Record, frozen=True, kw_only=True):
 
 def find_needs(db: Reader | Tx, node: str, vm: str = "") -> list[Need]:
     """Return the VMs of a node that should get another standby node, by priority; or only the one with this ID."""
-    return [need for need in _load_standbys(db, node, vm) if need.cause]
+    pairs = _load_standbys(db, node, vm)
+    book = book_for(db, [need.vm for need in pairs])
+    endangered = {each for rule in book.rules for each in book.endangered(rule)}
+    for number, need in enumerate(pairs):
+        if need.cause in ("", "domain") and need.vm in endangered and not _is_wanted(db, need):
+            pairs[number] = msgspec.structs.replace(need, cause="rule")
+    return [need for need in pairs if need.cause]
+
+
+def _is_wanted(db: Reader | Tx, need: Need) -> bool:
+    """Return whether a user has chosen the standby node of a VM, or the VM is to return there."""
+    sql = (
+        "SELECT 1 FROM chosen_standby WHERE vm = ?1 AND standby = ?2 "
+        "UNION SELECT 1 FROM vm_home WHERE vm = ?1 AND node = ?2"
+    )
+    return db.one(sql, (need.vm, need.standby)) is not None
 
 
 def find_silent(db: Reader | Tx, node: str, silent: Collection[str], vm: str = "") -> list[Need]:
@@ -112,6 +130,48 @@ def better_standbys(db: Reader | Tx, need: Need, silent: Collection[str] = ()) -
 
     Nodes that were ``silent`` lately replace only a standby node that is lost or lacks a pool.
     """
+    row, book = get_vm(db, need.vm), book_for(db, (need.vm,))
+    suitable = _suitable_nodes(db, need, silent)
+    if need.cause in ("rule", "domain") and need.vm in book.members:
+        suitable = _improvements(db, book, need, suitable, silent)
+    return best_by_rules(db, row, suitable)
+
+
+def _improvements(
+    db: Reader | Tx, book: RuleBook, need: Need, suitable: list[str], silent: Collection[str]
+) -> list[str]:
+    """Return the nodes that suit the placement rules better than the present standby node, which works.
+
+    For another failure domain it is enough that they are as good. So no VM changes between two nodes for ever.
+    """
+    vm = book.members[need.vm]
+    together = {other for rule in book.rules_of(vm.id) if rule.kind == "together" for other in rule.vms} - {vm.id}
+    partners = [each for other in sorted(together) if (each := book.members[other]).node == vm.node and each.standby]
+    if partners:
+        return _common_standby(db, [vm, *partners], suitable, silent)
+    weights = {node: each.weight_of_rules for node, each in book.objections(vm.id, "standby").items()}
+    limit = weights.get(need.standby, 0) + (need.cause == "domain")
+    return [node for node in suitable if weights.get(node, 0) < limit]
+
+
+def _common_standby(db: Reader | Tx, vms: list[Member], suitable: list[str], silent: Collection[str]) -> list[str]:
+    """Return the standby node of one of these VMs that all others can get, too: that of the most, if several can."""
+    counts = Counter(vm.standby for vm in vms)
+    for node in sorted(counts, key=lambda node: (-counts[node], node)):
+        others = [vm for vm in vms if vm.standby != node]
+        memory_bytes = sum(vm.memory_bytes for vm in others)
+        needs = ((Need(vm=vm.id, standby=vm.standby, cause="rule"), memory_bytes - vm.memory_bytes) for vm in others)
+        if all(
+            not _is_wanted(db, each) and node in _suitable_nodes(db, each, silent, {node: taken})
+            for each, taken in needs
+        ):
+            return [node] if node in suitable else []
+    return []
+
+
+def _suitable_nodes(
+    db: Reader | Tx, need: Need, silent: Collection[str], taken_memory: Mapping[str, int] | None = None
+) -> list[str]:
     row, domains = get_vm(db, need.vm), db.mapping("SELECT node, domain FROM node_domain ORDER BY node")
     avoided = {need.standby, *(() if need.cause in ("lost", "pool") else silent)}
     if need.cause == "domain":
@@ -122,11 +182,11 @@ def better_standbys(db: Reader | Tx, need: Need, silent: Collection[str] = ()) -
         reserved = reserved or reserve.taken_over(db, row.node, "node")
     for live in (True, False):
         try:
-            request, pools = with_space(db, placement_request(db, row, live=live), space_needed(db, row))
+            request, pools = with_space(db, placement_request(db, row, "standby", live=live), space_needed(db, row))
         except Problem:
             continue
         request = msgspec.structs.replace(request, reserved=reserved)
-        candidates = nodes.preview_placement(db, request, pools, group_members(db, row)).candidates
+        candidates = nodes.preview_placement(db, request, pools, group_members(db, row), taken_memory or {}).candidates
         fitting = (each.node for each in candidates if not each.code and each.node not in avoided)
         possible = [node for node in fitting if not address_conflict(db, row.id, node)]
         if suitable := [node for node in possible if _is_equipped(db, row, node)] or (possible if takes_any else []):

@@ -95,17 +95,23 @@ def _finished(tx: Tx, row: Vm, kind: str) -> OperationStarted:
 
 
 def choose_node(
-    db: Reader | Tx, row: Vm, named: str = "", earlier_memory: Mapping[str, int] = MappingProxyType({})
+    db: Reader | Tx,
+    row: Vm,
+    named: str = "",
+    earlier_memory: Mapping[str, int] = MappingProxyType({}),
+    earlier_nodes: Mapping[str, str] | None = None,
 ) -> str:
     """Return the node that can take a VM on shared pools from its failed one, or raise the reason. It changes nothing.
 
-    The standby node comes first. ``earlier_memory`` has the bytes that other VMs take on each node before this one.
+    The standby node comes first, unless placement rules prefer another one. ``earlier_memory`` has the bytes that other
+    VMs take on each node before this one, and ``earlier_nodes`` the node of each of these.
     """
     _require_fence(db, row)
     # While it is recovered from a backup, its disks are incomplete.
     if db.one("SELECT 1 FROM vm_recovered WHERE vm = ? AND former <> '' LIMIT 1", (row.id,)):
         raise Unavailable("vm-busy", phrase("VM {name} is being taken over", name=row.name), retry_after_s=5)
-    request = msgspec.structs.replace(placement_request(db, row, target=named, live=False), reserved={})
+    request = placement_request(db, row, "failover", target=named, live=False, planned=earlier_nodes)
+    request = msgspec.structs.replace(request, reserved={})
     request, pools = with_space(db, request, space_needed(db, row, target=named))
     result = nodes.require_placed(nodes.preview_placement(db, request, pools, group_members(db, row), earlier_memory))
     suitable = [
@@ -114,7 +120,8 @@ def choose_node(
     if not suitable:
         raise Conflict("address-taken", address_conflict(db, row.id, result.node))
     standby = protections.standby_node(db, row.id, row.node)
-    return standby if standby in suitable else suitable[0]
+    broken = {node: weight for node, (weight, rule) in request.unwanted.items() if rule}
+    return min(suitable, key=lambda node: (broken.get(node, 0), node != standby))
 
 
 def promote(tx: Tx, row: Vm, named: str = "", *, kind: str = "vm.promote") -> OperationStarted:

@@ -43,7 +43,7 @@ def create_vm(
     rows.check_name_free(tx, choices.project, choices.name)
     nics, vm = plan_interfaces(tx, source, choices), tx.new_id()
     placement = choose_node(
-        tx, choices, hardware, nics, origin, lambda request, spaces: nodes.place(tx, request, spaces, {})
+        tx, choices, hardware, nics, origin, kept.tags, lambda request, spaces: nodes.place(tx, request, spaces, {})
     )
     save_placement(tx, vm, placement.node, 1, placement.candidates)
     rows.insert_vm(

@@ -26,6 +26,8 @@ from girginosvm.features.transfer.vm_import.fields import ImportChoices, parse_m
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface
 from girginosvm.features.transfer.vm_import.task import ImportOrigin
 from girginosvm.features.vm.hardware.disks import MAX_DISKS
+from girginosvm.features.vm.placement_rule.selection import NewVm
+from girginosvm.features.vm.placement_rule.service import with_rules_for_new
 from girginosvm.features.vm.vm.new_hardware import DEFAULT_MEMORY_MB, DEFAULT_VCPUS
 from girginosvm.features.vm.vm.options import VmOptions
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
@@ -139,6 +141,7 @@ def choose_node(
     hardware: Hardware,
     interfaces: Sequence[NewInterface],
     origin: ImportOrigin,
+    tags: Sequence[str],
     place: Callable[[PlacementRequest, dict[str, PoolSpace]], PlacementResult],
 ) -> PlacementResult:
     """Return the result of ``place``. The node that has the files comes first, since they need not be sent then."""
@@ -153,11 +156,12 @@ def choose_node(
         excluded=networks.nodes_to_avoid(db, [nic.network.id for nic in interfaces], named=choices.node),
     )
     request = with_processor(db, with_requirements(db, request, hardware.options, None), default_processor(db))
+    request = with_rules_for_new(db, request, NewVm(choices.project, tags))
     needs = dict.fromkeys(hardware.disk_pools, 0)
     for pool, size_bytes in zip(hardware.disk_pools, hardware.disk_sizes, strict=True):
         needs[pool] += size_bytes
     request, spaces = with_space(db, request, needs)
-    if origin.files and not choices.node:
+    if origin.files and not choices.node and origin.holder not in request.unwanted:
         with contextlib.suppress(Problem):
             return place(replace(request, node=origin.holder), spaces)
     return place(request, spaces)

@@ -48,6 +48,7 @@ def preview_import(
             hardware,
             nics,
             origin,
+            kept.tags,
             lambda request, spaces: nodes.require_placed(nodes.preview_placement(reader, request, spaces, {})),
         )
         node = nodes.node_name(reader, placement.node)

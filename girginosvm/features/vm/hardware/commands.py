@@ -37,6 +37,7 @@ from girginosvm.features.vm.hardware.project_change import (
     warnings_after_move,
 )
 from girginosvm.features.vm.order.addresses import assign_missing
+from girginosvm.features.vm.placement_rule.checks import keeping_rules
 from girginosvm.features.vm.start_order.plan import MAX_AWAITED
 from girginosvm.features.vm.start_order.service import replace_links
 from girginosvm.features.vm.vm import rows, tasks
@@ -220,7 +221,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             )
 
     def apply(self, tx: Tx) -> VmChanged:
-        with keeping_reserve(tx, self.vm):
+        with keeping_reserve(tx, self.vm), keeping_rules(tx, self.vm):
             before = get_vm(tx, self.vm) if self.project else None
             changed = self._change(tx)
         warnings = warnings_after_move(tx, before, names_external_id=self.external_id is not None) if before else ()

@@ -10,7 +10,9 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool.service import get_pool
+from girginosvm.features.vm.migration.planning.companions import taken_along
 from girginosvm.features.vm.migration.start import start_disk_copy, start_migration
+from girginosvm.features.vm.placement_rule.loading import book_for
 from girginosvm.features.vm.vm.records import Vm, disks_of
 from girginosvm.features.vm.vm.service import get_vm, require_not_migrating
 from girginosvm.state.tx import Tx
@@ -37,7 +39,7 @@ class MigrateVm(Command, frozen=True, kw_only=True):
     down or rebooted; `vm migrate-cancel` ends the migration, and so does `vm stop --force`. With `--to-pool` alone,
     only its disks move, on the same node; a VM that is off moves in both ways, and stays off. A VM with replicated
     disks also moves to its standby node while it cannot start. Snapshots move along, except those in thin pools and in
-    former disks: `vm snapshot list` shows their nodes."""
+    former disks: `vm snapshot list` shows their nodes. VMs that a placement rule keeps with this one move, too."""
 
     vm: VmRef
     target: Annotated[
@@ -58,7 +60,10 @@ class MigrateVm(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> OperationStarted:
         if self.pool and not self.target:
             return self._move_disks(tx)
-        tx.execute("DELETE FROM vm_home WHERE vm = ?", (self.vm,))
+        if not self.pool and (started := taken_along(tx, self.vm)):
+            return started
+        for vm in book_for(tx, (self.vm,)).unit(self.vm):
+            tx.execute("DELETE FROM vm_home WHERE vm = ?", (vm,))
         return start_migration(
             tx,
             self.vm,
@@ -156,5 +161,7 @@ class CancelMigration(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm)
         if not tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ?", (self.vm,)):
             raise NotFound("migration-missing", phrase("VM {name} is not moving to another node", name=row.name))
+        for other in book_for(tx, (self.vm,)).companions(self.vm):
+            tx.execute("UPDATE vm_migration SET cancelled = 1 WHERE vm = ? AND source <> target", (other,))
         tx.event("vm.migration-cancelled", "vm", self.vm, event_text("vm.migration-cancelled", name=row.name))
         return {"vm": self.vm}

@@ -18,6 +18,7 @@ from girginosvm.features.shared.host_turns import keeps_stopped_vms
 from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
+from girginosvm.features.vm.migration.planning.companions import companions_of, without_companions
 from girginosvm.features.vm.migration.planning.target_choice import has_target, standby_of
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.features.vm.vm.records import Vm
@@ -91,10 +92,12 @@ class MoveVmAway(Command, frozen=True, kw_only=True):
                 "evacuation-over",
                 phrase("node {node} is no longer being evacuated", node=nodes.node_name(tx, self.node)),
             )
+        companions = companions_of(tx, get_vm(tx, self.vm))
         started = start_migration(tx, self.vm)
         # A VM that was moved several times returns to where a user had it.
-        tx.execute("DELETE FROM vm_home WHERE vm = ? AND node NOT IN (SELECT id FROM node)", (self.vm,))
-        tx.execute("INSERT INTO vm_home VALUES (?, ?) ON CONFLICT DO NOTHING", (self.vm, self.node))
+        for vm in (self.vm, *(other.id for other in companions)):
+            tx.execute("DELETE FROM vm_home WHERE vm = ? AND node NOT IN (SELECT id FROM node)", (vm,))
+            tx.execute("INSERT INTO vm_home VALUES (?, ?) ON CONFLICT DO NOTHING", (vm, self.node))
         return started
 
 
@@ -161,10 +164,12 @@ def _can_return(reader: Reader, row: Vm, node: str) -> bool:
     """
     sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND connection = 'connected'"
     is_ready = not replicas.uses_replicas(reader, row.id) or reader.one(sql, (row.id, row.node)) is not None
+    is_ready &= not any(activity.is_busy(reader, other.id, *activity.ALL_WORK) for other in companions_of(reader, row))
     return is_ready and has_target(reader, row, target=node)
 
 
 def _movable_vms(reader: Reader, condition: str, *params: str) -> list[Vm]:
     off = reader.load(Vm, _MOVABLE.format(condition=condition, state=_OFF), params)
     running = reader.load(Vm, _MOVABLE.format(condition=condition, state=_RUNNING), params)
-    return [*running, *(row for row in off if can_hand_over(reader, row) or moves_offline(reader, row))]
+    off = [row for row in off if can_hand_over(reader, row) or moves_offline(reader, row)]
+    return without_companions(reader, [*running, *off])

@@ -26,6 +26,7 @@ from girginosvm.features.vm.migration.former_files.plan import count_staying, pl
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
 from girginosvm.features.vm.migration.planning.checks import require_ready
+from girginosvm.features.vm.migration.planning.companions import PlannedMoves, companions_of
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.migration.planning.target_choice import group_members, migration_request
 from girginosvm.features.vm.vm.records import UnmanagedVm, Vm
@@ -255,9 +256,7 @@ class _Planner:
 
     def __init__(self, reader: Reader) -> None:
         self._reader = reader
-        self._moved: list[str] = []
-        self._memory: Counter[str] = Counter()
-        self._disks: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by node and pool
+        self._planned = PlannedMoves()
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
 
     def moves_offline(self, row: Vm) -> bool:
@@ -274,13 +273,15 @@ class _Planner:
 
     def place(self, row: _ListedVm, *, target: str = "") -> _Reason | None:
         """Reserve a node for a VM. Returns why the VM cannot move, what it waits for (without a code), or None."""
+        if node := self._planned.nodes.get(row.id):  # an earlier VM takes it along
+            return self._remark(row, node, is_return=bool(target))
         try:
-            request = migration_request(self._reader, row, target=target, moved=self._moved)
+            request = migration_request(self._reader, row, target=target, planned=self._planned)
             needs = space_needed(self._reader, row, target=request.node)
-            request, pools = with_space(self._reader, request, needs, self._disks)
+            request, pools = with_space(self._reader, request, needs, self._planned.space)
         except Problem as problem:
             return _Reason(code=problem.code, detail=problem.detail, message=problem.detail_message)
-        result = nodes.preview_placement(self._reader, request, pools, self._members(row), self._memory)
+        result = nodes.preview_placement(self._reader, request, pools, self._members(row), self._planned.memory)
         if not result.node:
             return _no_node(tuple(found for found in result.candidates if found.code != "elsewhere"))
         if reason := address_conflict(self._reader, row.id, result.node):
@@ -289,19 +290,25 @@ class _Planner:
             return _Reason(code="network-unavailable", detail="a network of the VM has no link on this node")
         if failure := recent_failure(self._reader, row.id):
             return _Reason(code=failure.problem_code, detail=failure.problem, retry_at=rfc3339(failure.retry_at_ms))
-        self._moved.append(row.id)
-        self._memory[result.node] += request.memory_bytes
-        self._disks[result.node] += needs
+        self._reserve(row, result.node, request.memory_bytes, needs)
+        for other in companions_of(self._reader, row):
+            self._reserve(other, result.node, other.memory_bytes, space_needed(self._reader, other, target=result.node))
+        return self._remark(row, result.node, is_return=bool(target))
+
+    def _reserve(self, row: Vm, node: str, memory_bytes: int, space: Counter[str]) -> None:
+        self._planned.add(row.id, node, memory_bytes, space)
         if row.anti_affinity:
-            self._group_members[row.project, row.anti_affinity, result.node] += (row.name,)
-        warning = self._place_snapshots(row, result.node)
-        return self._delay(row, result.node, is_return=bool(target)) or warning
+            self._group_members[row.project, row.anti_affinity, node] += (row.name,)
+
+    def _remark(self, row: _ListedVm, node: str, *, is_return: bool) -> _Reason | None:
+        warning = self._place_snapshots(row, node)
+        return self._delay(row, node, is_return=is_return) or warning
 
     def _place_snapshots(self, row: Vm, target: str) -> _Reason | None:
         """Reserve the space for the former disks of a VM. Returns a warning if snapshots will stay behind."""
-        files = plan_files(self._reader, row, target, taken=self._disks[target])
+        files = plan_files(self._reader, row, target, taken=self._planned.space[target])
         for file in files:
-            self._disks[target][file.pool] += file.size_bytes
+            self._planned.space[target][file.pool] += file.size_bytes
         count = count_staying(self._reader, row, target, {file.path for file in files})
         text = phrase("it moves without {count} of its snapshots; to revert to one, move it back", count=count)
         return _caused_by("snapshot-elsewhere", text) if count else None

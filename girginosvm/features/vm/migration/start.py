@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
+from functools import partial
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import Message, event_text, message
@@ -37,6 +38,7 @@ from girginosvm.features.vm.migration.planning.checks import (
     require_running,
     require_settled,
 )
+from girginosvm.features.vm.migration.planning.companions import companions_of, taking_along
 from girginosvm.features.vm.migration.planning.space import bytes_beside_first_disk, copied_disks, new_pools, space_for
 from girginosvm.features.vm.migration.planning.target_choice import group_members, place, reserved_memory, urgent_target
 from girginosvm.features.vm.snapshot.parts import bytes_by_disk
@@ -66,9 +68,23 @@ def start_migration(
 
     Without ``target`` the cluster chooses the node. Memory and space are reserved there. ``uses_reserve`` is for a
     move in place of a failover: a replicated VM may then take all memory that its standby node keeps for failovers,
-    and may go there although one of its networks has no link, since it cannot stay.
+    and may go there although one of its networks has no link, since it cannot stay. Any other move takes the VMs along
+    that a hard rule keeps together with this one.
     """
     row = get_vm(tx, vm, allow_deleting=False)
+    companions = [] if uses_reserve else companions_of(tx, row)
+    start = partial(_start_one, detect_zeroes=detect_zeroes, bandwidth_mib_s=bandwidth_mib_s, uses_reserve=uses_reserve)
+    started = start(tx, row, target, pool)
+    for other in companions:
+        with taking_along(row, other):
+            start(tx, other, started.node, "")
+    return started
+
+
+def _start_one(
+    tx: Tx, row: Vm, target: str, pool: str, *, detect_zeroes: bool, bandwidth_mib_s: int, uses_reserve: bool
+) -> OperationStarted:
+    vm = row.id
     require_not_migrating(tx, row)
     is_handover, is_offline = can_hand_over(tx, row), moves_offline(tx, row)
     if is_offline:
@@ -112,7 +128,7 @@ def _book_target(tx: Tx, row: Vm, named: str, pool: str, *, live: bool, uses_res
     named = named or urgent_target(tx, row, uses_reserve=uses_reserve)
     reserved, members = reserved_memory(tx, row, named, uses_reserve=uses_reserve), group_members(tx, row)
     placement = place(
-        tx, row, members, reserved=reserved, target=named, pool=pool, live=live, keeps_uplinks=not uses_reserve
+        tx, row, members, "failover" if uses_reserve else "move", reserved=reserved, target=named, pool=pool, live=live
     )
     pinnings.book(tx, row.id, placement.node, pinnings.demand_of(tx, row))
     require_no_leftover(tx, row, row.node, placement.node)

@@ -26,6 +26,8 @@ from girginosvm.features.network.network import service as networks
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.space import bytes_on_file_system, with_space
 from girginosvm.features.vm.order.addresses import assign_missing
+from girginosvm.features.vm.placement_rule.selection import NewVm
+from girginosvm.features.vm.placement_rule.service import with_rules_for_new
 from girginosvm.features.vm.snapshot import clone_targets, legacy, service, systems, volumes
 from girginosvm.features.vm.snapshot.changed_disks import later_disks
 from girginosvm.features.vm.snapshot.commands import supports_snapshots
@@ -183,6 +185,8 @@ class CloneVm(Command, frozen=True, kw_only=True):
             excluded=networks.nodes_without(tx, (nic.network for nic in nics_of(tx, self.vm))) if moves else {},
         )
         request = with_requirements(tx, request, get_options(tx, self.vm), pinnings.demand_of(tx, source))
+        labels = NewVm(source.project, msgspec.json.decode(source.tags), get_options(tx, self.vm).plan)
+        request = with_rules_for_new(tx, request, labels)
         request = with_processor(tx, request, processors.get_settings(tx, self.vm))
         save_placement(tx, clone, source.node, 1, nodes.place(tx, *with_space(tx, request, needs), {}).candidates)
         if moves and self.pool:

@@ -63,6 +63,7 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
         str, field("Node to place the VM on; empty: the cluster chooses one.", resource="node", max_length=63)
     ] = ""
     location: Annotated[str, field("Tag of the nodes to run on; empty: any location of the plan.", max_length=40)] = ""
+    tags: Annotated[str, field("Its tags, separated by commas, for placement rules.", max_length=1400, flag="tag")] = ""
     anti_affinity: Annotated[str, field("Anti-affinity group: its VMs run on different nodes.", max_length=63)] = ""
     anti_affinity_soft: Annotated[
         bool, field("Allow several VMs of the group on one node if no other node is suitable.")
@@ -71,7 +72,8 @@ class PreviewPlacement(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> PlacementPreview:
         image = images.get_ready_image(reader, self.image)
         pool = storage.pool_capacity(reader, self.pool)
-        create = CreateVm(name="", **msgspec.structs.asdict(self))
+        tags = tuple(self.tags.replace(",", " ").split())
+        create = CreateVm(name="", **msgspec.structs.asdict(self) | {"tags": tags})
         request = placement_request(reader, create, new_hardware(reader, create, image), pool.name)
         members = group_members_by_node(reader, self.project, self.anti_affinity, with_copies=True)
         result = nodes.preview_placement(reader, request, pool.nodes, members)

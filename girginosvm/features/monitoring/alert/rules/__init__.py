@@ -19,6 +19,7 @@ from girginosvm.features.monitoring.alert.rules import (
     load,
     nodes,
     packages,
+    placement,
     portal,
     quotas,
     racks,
@@ -32,7 +33,7 @@ from girginosvm.features.monitoring.alert.rules.rule import Rule
 from girginosvm.state.records import Database
 
 _MODULES: Final = (
-    *(nodes, databases, racks, findings, storage, shared_pools, vms, drills, packages),
+    *(nodes, databases, racks, findings, storage, shared_pools, vms, drills, packages, placement),
     *(updates, licences, portal, backups, backup_gaps, destinations, second_sites, channels, quotas, load),
 )
 RULES: Final = {rule.name: rule for module in _MODULES for rule in module.RULES}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 
 import msgspec
 
@@ -27,8 +27,11 @@ from girginosvm.features.vm.migration.handover import (
 )
 from girginosvm.features.vm.migration.planning.addresses import vms_with_same_address
 from girginosvm.features.vm.migration.planning.checks import only_target, require_movable
+from girginosvm.features.vm.migration.planning.companions import PlannedMoves, with_companions
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.order.locations import within_location_of
+from girginosvm.features.vm.placement_rule.book import Purpose
+from girginosvm.features.vm.placement_rule.service import with_rules
 from girginosvm.features.vm.snapshot.service import snapshot_bytes
 from girginosvm.features.vm.vm.capacity import booked_size
 from girginosvm.features.vm.vm.options import get_options
@@ -41,12 +44,20 @@ from girginosvm.state.versions import since
 
 
 def placement_request(
-    db: Reader | Tx, row: Vm, *, target: str = "", pool: str = "", live: bool = True
+    db: Reader | Tx,
+    row: Vm,
+    purpose: Purpose,
+    *,
+    target: str = "",
+    pool: str = "",
+    live: bool = True,
+    planned: Mapping[str, str] | None = None,
 ) -> PlacementRequest:
     """Return what a VM needs on another node.
 
     Raises Conflict ``migration-unsupported`` if it cannot move. ``live`` says that its guest has to continue there, and
-    does not only boot. ``with_space`` divides its disks among their pools.
+    does not only boot. ``with_space`` divides its disks among their pools. ``planned`` has the nodes to which other
+    VMs move before it.
     """
     require_movable(db, row, pool)
     disks = disks_of(db, row.id)
@@ -62,7 +73,7 @@ def placement_request(
         avoided=nodes_with_older_qemu(db, row.node) if live else frozenset(),
         excluded=networks.nodes_without(db, (nic.network.id for nic in interfaces_of(db, row.id))),
     )
-    request = within_location_of(db, request, row.id)
+    request = with_rules(db, within_location_of(db, request, row.id), row.id, purpose, planned)
     request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
     guest = processors.guest_processor(db, row) if live else None
     return with_processor(db, request, processors.get_settings(db, row.id), guest)
@@ -115,19 +126,42 @@ def migration_request(
     target: str = "",
     pool: str = "",
     uses_reserve: bool = False,
-    moved: Collection[str] = (),
+    planned: PlannedMoves | None = None,
 ) -> PlacementRequest:
-    """Return what a migration of the VM would ask of placement now, after that of the VMs in ``moved``.
+    """Return what a migration of the VM would ask of placement now, after the ``planned`` ones.
 
     Raises the reason if it cannot move at all.
     """
+    planned = planned or PlannedMoves()
+    request = _own_request(reader, row, planned.nodes, planned, target=target, pool=pool, uses_reserve=uses_reserve)
+    return request if uses_reserve else _with_companions(reader, row, request, planned)
+
+
+def _with_companions(db: Reader | Tx, row: Vm, request: PlacementRequest, planned: PlannedMoves) -> PlacementRequest:
+    def needs_of(other: Vm, moved: list[str]) -> tuple[PlacementRequest, dict[str, GroupMembers]]:
+        return _own_request(db, other, moved, planned, target=request.node), group_members(db, other)
+
+    return with_companions(db, row, request, needs_of, planned)
+
+
+def _own_request(
+    reader: Reader | Tx,
+    row: Vm,
+    moved: Collection[str],
+    planned: PlannedMoves,
+    *,
+    target: str,
+    pool: str = "",
+    uses_reserve: bool = False,
+) -> PlacementRequest:
     target = (
         only_target(reader, row, target=target, pool=pool)
         or target
         or urgent_target(reader, row, uses_reserve=uses_reserve)
     )
     is_off = can_hand_over(reader, row) or moves_offline(reader, row)
-    request = placement_request(reader, row, target=target, pool=pool, live=not is_off)
+    purpose: Purpose = "failover" if uses_reserve else "move"
+    request = placement_request(reader, row, purpose, target=target, pool=pool, live=not is_off, planned=planned.nodes)
     if not uses_reserve:
         request = _with_free_addresses(reader, row, _with_uplinks(reader, row, request))
     return msgspec.structs.replace(
@@ -163,16 +197,18 @@ def place(
     tx: Tx,
     row: Vm,
     members: dict[str, GroupMembers],
+    purpose: Purpose,
     *,
     reserved: dict[str, int] | None,
     target: str = "",
     pool: str = "",
     live: bool = True,
-    keeps_uplinks: bool = False,
 ) -> PlacementResult:
     """Find the other nodes that can take the VM with its disks. Raises the reason when there is none."""
-    request = placement_request(tx, row, target=target, pool=pool, live=live)
-    if keeps_uplinks:
+    request = placement_request(tx, row, purpose, target=target, pool=pool, live=live)
+    if purpose == "move":
         request = _with_free_addresses(tx, row, _with_uplinks(tx, row, request))
+        if not target:  # on a named node, the start of each companion checks its own needs
+            request = _with_companions(tx, row, request, PlannedMoves())
     request, pools = with_space(tx, request, space_needed(tx, row, target=target, pool=pool))
     return nodes.place(tx, msgspec.structs.replace(request, reserved=reserved), pools, members)

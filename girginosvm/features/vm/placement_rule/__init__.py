@@ -1,0 +1,1 @@
+"""Rules that keep VMs together, apart, on certain nodes or off them."""

@@ -9,6 +9,7 @@ const ENTRIES = {
   machines: { icon: "machines", key: "m", narrow: true },
   nodes: { icon: "nodes", key: "n", narrow: true },
   cluster: { icon: "cluster", key: "c" },
+  placement: { icon: "grid", key: "l" },
   racks: { icon: "racks", key: "r" },
   network: { icon: "network", key: "w", gap: true },
   storage: { icon: "storage", key: "s" },

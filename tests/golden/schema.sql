@@ -876,6 +876,15 @@ CREATE TABLE pin_violation (
 CREATE TABLE placement (
   vm TEXT PRIMARY KEY, node TEXT NOT NULL, generation INTEGER NOT NULL, reasons TEXT NOT NULL, at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE placement_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE placement_member (rule TEXT NOT NULL, vm TEXT NOT NULL, PRIMARY KEY (rule, vm)) STRICT, WITHOUT ROWID;
+CREATE INDEX placement_member_vm ON placement_member (vm);
+CREATE TABLE placement_node (rule TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (rule, node)) STRICT, WITHOUT ROWID;
+CREATE TABLE placement_rule (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE COLLATE NOCASE, kind TEXT NOT NULL,
+  is_soft INTEGER NOT NULL, is_enabled INTEGER NOT NULL, vms TEXT NOT NULL, tags TEXT NOT NULL, projects TEXT NOT NULL,
+  plans TEXT NOT NULL, node_tags TEXT NOT NULL
+) STRICT;
 CREATE TRIGGER offer_plan_deleted AFTER DELETE ON plan BEGIN
   DELETE FROM offer WHERE kind = 'plan' AND object = old.name;
 END;
@@ -1552,6 +1561,12 @@ END;
 CREATE TRIGGER pinning_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_pinning WHERE vm = old.id;
 END;
+CREATE TRIGGER placement_vm_added AFTER INSERT ON vm WHEN EXISTS (SELECT 1 FROM placement_rule) BEGIN
+  INSERT INTO placement_check VALUES (new.id) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER placement_vm_changed AFTER UPDATE OF project, tags ON vm WHEN EXISTS (SELECT 1 FROM placement_rule) BEGIN
+  INSERT INTO placement_check VALUES (new.id) ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER replaced_copies_orphaned AFTER DELETE ON vm BEGIN
   UPDATE replica_replaced SET waits = 0 WHERE vm = old.id;
 END;
@@ -1994,6 +2009,9 @@ CREATE TRIGGER list_vm_option_changed AFTER UPDATE OF vm, options ON vm_option B
 END;
 CREATE TRIGGER list_vm_option_deleted AFTER DELETE ON vm_option BEGIN
   INSERT INTO vm_list_change VALUES ('vm', old.vm, '') ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER placement_options_stored AFTER INSERT ON vm_option WHEN EXISTS (SELECT 1 FROM placement_rule) BEGIN
+  INSERT INTO placement_check VALUES (new.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER usage_vm_option_added AFTER INSERT ON vm_option WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;

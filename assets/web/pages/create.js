@@ -317,6 +317,7 @@ const PLACEMENT_FIELDS = [
   "network",
   "project",
   "node",
+  "tags",
   "anti_affinity",
   "anti_affinity_soft",
 ];

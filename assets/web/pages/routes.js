@@ -49,6 +49,7 @@ const projects = lazyPage("customers/projects.js", "projectsPage");
 const portal = lazyPage("customers/portal.js", "portalPage");
 const mail = lazyPage("customers/mail.js", "mailPage");
 const maintenance = lazyPage("customers/maintenance.js", "maintenancePage");
+const placementRules = lazyPage("placement/placement_rules.js", "placementRulesPage");
 const sites = lazyPage("racks/sites.js", "sitesPage");
 const site = lazyPage("racks/sites.js", "sitePage");
 const rack = lazyPage("racks/rack.js", "rackPage");
@@ -106,6 +107,7 @@ const ROUTES = {
     if (form === "selftest") return selftest();
     return ["join", "witness"].includes(form) ? join(form === "witness") : cluster();
   },
+  placement: () => placementRules(),
   racks: ([id, part]) => (Object.hasOwn(RACK_PAGES, id) ? RACK_PAGES[id](part) : id ? rack(id, part) : sites()),
   network(rest) {
     if (rest[0] === "groups") return rest[1] ? securityGroup(rest[1]) : securityGroups();

@@ -65,5 +65,5 @@ class HeldRules:
 
 def _last_override(cluster):
     """Users can suspend a rule within a step, and start a VM from its last copy wherever that is."""
-    kinds = "'placement-rule.changed', 'vm.promoted', 'node.tags'"
+    kinds = "'placement-rule.changed', 'vm.promoted', 'node.tagged'"
     return cluster.engine.rows(f"SELECT count(*) AS n FROM event WHERE kind IN ({kinds})")[0]["n"]

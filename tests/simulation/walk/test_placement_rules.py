@@ -8,7 +8,10 @@ from tests.simulation.walk.test_shared_pools import failed
 
 
 def on_three_nodes(sequence):
-    return lambda: run_sequence(sequence, node_count=3)
+    def test():
+        run_sequence(sequence, node_count=3)
+
+    return test
 
 
 async def create(run, name, **fields):
@@ -33,7 +36,7 @@ def standbys(run):
 
 
 def outcomes(run, node):
-    return {vm.vm: vm for vm in run.cluster.query("DrillOutage", node=node).items}
+    return {vm.vm: vm for vm in run.cluster.query("DrillOutage", node=node).outcomes}
 
 
 @on_three_nodes

@@ -71,14 +71,16 @@ class CephCluster(LabCluster):
 class CephVm:
     """Creates a protected VM on h1, whose guest counts on its disk. Without ``linux`` the guest is one boot sector."""
 
-    def __init__(self, cluster: CephCluster, *, linux: bool = False) -> None:
+    def __init__(
+        self, cluster: CephCluster, *, linux: bool = False, name: str = "counter", address: str = ADDRESS
+    ) -> None:
         self.cluster = cluster
         if not linux:
             image = build_cached("counter.qcow2", (GUEST,), build_guest)
-            cluster.nodes["h1"]("image", "upload", "counter", "--file", str(image))
-        guest = {"image": "tiny" if linux else "counter", "memory_mb": 128, "user_data": COUNTING_SCRIPT}
-        place = {"node": "h1", "pool": "ceph", "network": "lab", "address": ADDRESS}
-        self.id = cluster.run("/v1/vms", name="counter", **guest, **place)["vm"]
+            cluster.nodes["h1"]("image", "upload", name, "--file", str(image))
+        guest = {"image": "tiny" if linux else name, "memory_mb": 128, "user_data": COUNTING_SCRIPT}
+        place = {"node": "h1", "pool": "ceph", "network": "lab", "address": address}
+        self.id = cluster.run("/v1/vms", name=name, **guest, **place)["vm"]
         self.wait_for_write("h1")
         cluster.run(f"/v1/vms/{self.id}/replicas")
         cluster.api.call("POST", "/v1/ha/arm", {})

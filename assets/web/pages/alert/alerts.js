@@ -30,6 +30,7 @@ function addressOf({ resource, object, node, rule }) {
   if (resource === "disk") return to("storage", "health", node || object.split("/")[0]);
   if (resource === "customer") return to("customers", object);
   if (resource === "project") return to("customers", "projects");
+  if (resource === "placement-rule") return to("placement");
   if (resource === "rack") return to("racks", object);
   if (resource === "backup-policy") return to("backups", "policies");
   if (resource === "destination" && object.includes("/")) return to("backups", "site");

@@ -8,8 +8,8 @@ const MAX_NAMES = 12;
 const OUTCOME_KINDS = { "stays-off": "fault", hangs: "fault", restarts: "ok", "loses-standby": "attn" };
 
 function outcomeText(vm) {
-  if (vm.outcome === "restarts") return restartText(vm);
   const texts = vm.messages.map(translateMessage);
+  if (vm.outcome === "restarts") return [restartText(vm), ...texts.filter(Boolean).map((text) => `(${text})`)].join(" ");
   return t(`outcome.${vm.outcome}`, { reasons: texts.includes(null) ? vm.detail : texts.join("; ") });
 }
 

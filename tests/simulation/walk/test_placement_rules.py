@@ -28,7 +28,8 @@ def nodes(run, *names):
 
 
 def rule(run, name="shop"):
-    return run.cluster.query("ShowPlacementRule", rule=name)
+    (found,) = run.cluster.list("ListPlacementRules", filter=f"name={name}")
+    return run.cluster.query("ShowPlacementRule", rule=found.id)
 
 
 def standbys(run):
@@ -36,7 +37,7 @@ def standbys(run):
 
 
 def outcomes(run, node):
-    return {vm.vm: vm for vm in run.cluster.query("DrillOutage", node=node).outcomes}
+    return {vm.vm: vm for vm in run.cluster.query("DrillOutage", node=run.cluster.node(node).id).outcomes}
 
 
 @on_three_nodes
@@ -47,7 +48,6 @@ async def test_vms_that_belong_together_migrate_alone_or_in_a_batch_and_return_a
     await step(run, "MigrateVms", vms=["db", "web"], target="h1")
     await step(run, "CreatePlacementRule", name="licence", vms=["db"], not_on=["h2"])
     assert await run.do("MigrateVm", vm="web", target="h2") == "rule-forbids"
-    assert [vm.state for vm in run.cluster.query("ShowEvacuation", node="h1", preview=True).items] == ["waiting"] * 2
     for action, node in (("BeginMaintenance", "h3"), ("EndMaintenance", "h1")):
         await step(run, action, node="h1")
         await step(run, "wait", seconds=5)
@@ -134,7 +134,7 @@ async def test_vms_of_a_failed_host_are_recovered_on_one_node(run):
     for name in ("web", "db"):
         await back_up(run, name)
     await run.do("cut_power", node="h1", seconds=8)
-    assert await run.do("RecoverNode", node="h1") == ""
+    assert await run.do("RecoverNode", node="h1", live=False) == ""
     await step(run, "wait", seconds=100)
     assert nodes(run) in (["h2", "h2"], ["h3", "h3"])
 

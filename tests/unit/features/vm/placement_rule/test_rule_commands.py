@@ -7,6 +7,7 @@ from girginosvm.features.cluster.node.commands import CordonNode, SetFailureDoma
 from girginosvm.features.monitoring.alert.rules import RULES
 from girginosvm.features.monitoring.alert.rules.rule import Situation
 from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.hardware.plan_commands import AddPlan
 from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
 from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.vm.migration.previews.targets import ListMigrationTargets
@@ -72,6 +73,7 @@ def test_apart_prefers_another_failure_domain_and_ends_with_the_nodes(engine):
 
 
 def test_tag_and_project_narrow_each_other_and_follow_changes_of_the_vm(engine):
+    create_vm(engine, "untagged", project="shop")
     add(engine, projects=("shop",), on=("n2",))
     web, _ = pair(engine)
     assert listed(engine) == [("rule", "unused", 0)]
@@ -82,7 +84,8 @@ def test_tag_and_project_narrow_each_other_and_follow_changes_of_the_vm(engine):
 
 
 def test_plan_selects_new_vms(engine):
-    plan = engine.rows("SELECT name FROM plan ORDER BY memory_mb, name")[0]["name"]
+    plan = "small"
+    engine.run(AddPlan(name=plan, vcpu=1, memory_mb=1024))
     add(engine, tags=None, plans=(plan,), on=("n3",))
     assert (placed(engine, 1, plan=plan), listed(engine)) == (["n3"], [("rule", "holds", 1)])
 
@@ -119,7 +122,7 @@ def test_opposite_rules_are_refused_also_before_they_have_vms(engine, first, sec
 
 
 def test_contradictions_by_way_of_a_third_vm_or_rule_are_refused(engine):
-    (a, b), c = pair(engine), run_vm(engine, "cache")
+    (a, b), c = pair(engine), run_vm(engine, "cache", node="n2")
     add(engine, "ab", vms=(a, b), together=True)
     add(engine, "ac", vms=(a, c), apart=True)
     with pytest.raises(Problem, match="ac keeps them apart"):
@@ -134,7 +137,7 @@ def test_vms_that_fit_on_no_node_together_are_refused_also_by_a_new_tag(engine):
     add(engine, together=True)
     placed(engine, 1, memory_mb=10_240)
     with pytest.raises(Problem, match="need 20 GiB of memory"):
-        engine.run(ChangeVm(vm=run_vm(engine, "big", memory_mb=10_240), tags=APP))
+        engine.run(ChangeVm(vm=run_vm(engine, "big", node="n2", memory_mb=10_240), tags=APP))
 
 
 def test_anti_affinity_group_is_listed_and_contradicts_together(engine):

@@ -151,3 +151,35 @@ async def test_switch_drill_takes_the_other_vm_along_and_brings_both_back(run):
     await step(run, "wait", seconds=60)
     moves = run.cluster.list("ListOperations", filter="kind=vm.migrate")
     assert (nodes(run), len(moves), failed(run)) == (["h1", "h1"], 4, [])
+
+
+@pytest.mark.soak
+@on_three_nodes
+async def test_replicated_vms_that_a_failover_has_separated_meet_again_on_their_former_node(run):
+    await create(run, "db", node="h1")
+    await step(run, "ArmHa")
+    for name, target in (("web", "h2"), ("db", "h3")):
+        await step(run, "PrepareVm", vm=name, target=target)
+    await step(run, "CreatePlacementRule", name="shop", vms=["web", "db"], together=True)
+    await step(run, "wait", seconds=15)
+    await step(run, "cause_failover", vm="web")
+    assert nodes(run) == ["h2", "h3"]
+    await step(run, "FailBack", node="h1")
+    await step(run, "wait", seconds=60)
+    assert nodes(run) == ["h1", "h1"]
+
+
+@pytest.mark.soak
+@on_three_nodes
+async def test_vm_that_another_one_would_keep_off_is_not_shown_as_protected_and_gets_another_standby_node(run):
+    await step(run, "add_shared_pools")
+    await step(run, "ArmHa")
+    for name in ("a", "b"):
+        await create(run, name, node="h1", pool="ceph")
+        await step(run, "PrepareVm", vm=name, target="h2")
+    await step(run, "SetPriority", vm="b", priority=10)
+    await step(run, "wait", seconds=15)
+    assert await run.do("CreatePlacementRule", name="shop", vms=["a", "b"], apart=True) == ""
+    assert [each.vm for each in run.cluster.list("ListProtections") if each.state == "protected"] == ["b"]
+    await step(run, "wait", seconds=60)
+    assert standbys(run) == ["h3", "h2"]

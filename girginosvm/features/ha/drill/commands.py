@@ -13,6 +13,7 @@ from girginosvm.features.ha.drill import proof_service as proofs
 from girginosvm.features.ha.drill.plan import due_comparison, is_obsolete, may_move
 from girginosvm.features.ha.drill.proof_records import Result, find_run
 from girginosvm.features.vm.migration.evacuation import return_later
+from girginosvm.features.vm.migration.planning.companions import companions_of
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.features.vm.schedule.attached_actions import Depth
 from girginosvm.features.vm.vm.service import get_vm
@@ -91,8 +92,10 @@ class MoveForDrill(Command, frozen=True, kw_only=True):
         run = find_run(tx, self.vm, self.drill)
         if run is None or run.home != self.node or not may_move(tx, run):
             return {"accepted": False}
+        companions = companions_of(tx, get_vm(tx, self.vm))
         start_migration(tx, self.vm, target=run.standby)
-        return_later(tx, self.vm, run.home)
+        for vm in (self.vm, *(other.id for other in companions)):
+            return_later(tx, vm, run.home)
         proofs.record_move(tx, run)
         return {"accepted": True}
 

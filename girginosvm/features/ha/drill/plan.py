@@ -17,6 +17,7 @@ from girginosvm.features.replication.shared_disks.records import has_only_fenced
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.automatic.plan import have_free_slot
 from girginosvm.features.vm.migration.evacuation_status import is_return_refused
+from girginosvm.features.vm.migration.planning.companions import has_busy_companion
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -126,7 +127,8 @@ def may_move(db: Reader | Tx, run: DrillRun) -> bool:
     """Return whether a `switch` can begin its migration now. That would cancel a backup."""
     if run.depth != "switch" or run.moved_index or is_obsolete(db, run) or _stays_away(db, run):
         return False
-    return have_free_slot(db, run.home, run.standby) and not activity.is_busy(db, run.vm, *activity.ALL_WORK)
+    is_busy = activity.is_busy(db, run.vm, *activity.ALL_WORK) or has_busy_companion(db, run.vm)
+    return have_free_slot(db, run.home, run.standby) and not is_busy
 
 
 def _stays_away(db: Reader | Tx, run: DrillRun) -> bool:

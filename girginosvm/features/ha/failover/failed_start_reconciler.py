@@ -40,7 +40,7 @@ class FailedStartReconciler:
                 vm,
                 MoveAfterFailedStart(vm=vm, node=node, generation=generation),
                 Urgency.URGENT,
-                is_possible=partial(can_move_to_standby, vm=vm),
+                is_possible=partial(can_move_to_standby, vm=vm, uses_reserve=True),
                 needs_slot=False,
             )
             for (vm, generation), since_ms in self._failing_since_ms.items()

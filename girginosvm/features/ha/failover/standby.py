@@ -21,7 +21,7 @@ from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.vm.migration.planning.target_choice import place
 from girginosvm.features.vm.placement_rule.loading import book_for
-from girginosvm.features.vm.placement_rule.service import failover_obstacle
+from girginosvm.features.vm.placement_rule.service import book_for_failover, failover_obstacle
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm, disks_of
 from girginosvm.features.vm.vm.requirements import missing_firmware
@@ -34,14 +34,18 @@ from girginosvm.state.versions import since
 _UNAVAILABLE_POOL: Final = "SELECT problem FROM pool_found WHERE pool = ? AND node = ? AND capacity_bytes = 0"
 
 
-def choose_standby(tx: Tx, vm: Vm, *, target: str, live: bool, avoid: Collection[str] = ()) -> str:
+def choose_standby(
+    tx: Tx, vm: Vm, *, target: str, live: bool, avoid: Collection[str] = (), failed: Collection[str] = ()
+) -> str:
     """Choose the node for the second copy, and book the VM's dedicated cores there. Raises the reason if there is none.
 
-    ``live`` says that the guest must be able to migrate to it. A node of ``avoid`` is chosen only if no other one fits.
+    ``live`` says that the guest must be able to migrate to it. A node of ``failed`` is chosen only if no other one
+    fits, and one of ``avoid`` only if no other one suits the placement rules as well.
     """
     members = group_members_by_node(tx, vm.project, vm.anti_affinity)
     result = place(tx, vm, members, "standby", reserved=reserve.kept_from_copy(tx, vm.node), target=target, live=live)
-    suitable = best_by_rules(tx, vm, [candidate.node for candidate in result.candidates if not candidate.code])
+    suitable = [candidate.node for candidate in result.candidates if not candidate.code]
+    suitable = best_by_rules(tx, vm, [node for node in suitable if node not in failed] or suitable)
     standby = best_standby(tx, vm, [node for node in suitable if node not in avoid] or suitable)
     pinnings.book(tx, vm.id, standby, pinnings.demand_of(tx, vm))
     return standby
@@ -125,5 +129,5 @@ def _check_needs(db: Reader | Tx, vm: Vm, standby: str) -> Iterator[PlacementMes
         if not images.local_file(db, iso, standby):
             yield PlacementMessage("iso-missing", {"image": images.get_image(db, iso).name})
     members = group_members_by_node(db, vm.project, vm.anti_affinity, without_vm=vm.id).get(standby, GroupMembers())
-    yield failover_obstacle(book_for(db, (vm.id,)), vm.id, standby)
+    yield failover_obstacle(book_for_failover(db, vm.id, standby), vm.id, standby)
     yield group_conflict(vm.anti_affinity, members, required=not vm.anti_affinity_soft)

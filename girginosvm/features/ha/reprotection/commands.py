@@ -50,7 +50,7 @@ class ReplaceLostCopy(Command, frozen=True, kw_only=True):
         row = get_vm(tx, self.vm)
         replacement.require_usable_source(tx, row)
         try:
-            second = _choose_node(tx, row, avoid=[*busy, *self.failed_nodes, *replacement.replaced_nodes(tx, row.id)])
+            second = _choose_node(tx, row, [*busy, *replacement.replaced_nodes(tx, row.id)], self.failed_nodes)
         except Problem as problem:
             _record_hold(tx, row, problem)
             return {"node": ""}
@@ -88,12 +88,12 @@ class GiveUpNewCopy(Command, frozen=True, kw_only=True):
         return {"accepted": replacement.give_up_new_copy(tx, self.vm, "replica-not-ready", reason)}
 
 
-def _choose_node(tx: Tx, row: Vm, *, avoid: list[str]) -> str:
+def _choose_node(tx: Tx, row: Vm, avoid: list[str], failed: tuple[str, ...]) -> str:
     """Prefer a node to which the guest can migrate. One on which it can only boot is better than none."""
     try:
-        return choose_standby(tx, row, target="", live=True, avoid=avoid)
+        return choose_standby(tx, row, target="", live=True, avoid=avoid, failed=failed)
     except Problem:
-        return choose_standby(tx, row, target="", live=False, avoid=avoid)
+        return choose_standby(tx, row, target="", live=False, avoid=avoid, failed=failed)
 
 
 def _record_hold(tx: Tx, row: Vm, problem: Problem) -> None:

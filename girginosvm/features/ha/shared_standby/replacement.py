@@ -33,6 +33,8 @@ from girginosvm.state.tx import Tx
 
 # An ISO image is fetched only by the node that has become the standby node, and a lost pool is a cause of its own.
 _PASSING_NEEDS: Final = ("placed.iso-missing", "placed.pool-faulty")
+# For so many nodes it is checked whether they suit all VMs that belong together, which takes many queries for each.
+_MAX_COMMON_CANDIDATES: Final = 8
 # A VM that is to return to its standby node, as in a drill, keeps that node also within its own failure domain.
 _NEEDS: Final = f"""SELECT * FROM (SELECT vm.id AS vm, ifnull(r.node, '') AS standby, ifnull(h.priority, 0) AS priority,
   CASE WHEN r.node IS NULL OR r.node IN (SELECT value FROM json_each(?3)) THEN 'lost'
@@ -148,16 +150,29 @@ def _improvements(
     together = {other for rule in book.rules_of(vm.id) if rule.kind == "together" for other in rule.vms} - {vm.id}
     partners = [each for other in sorted(together) if (each := book.members[other]).node == vm.node and each.standby]
     if partners:
-        return _common_standby(db, [vm, *partners], suitable, silent)
+        return _common_standby(db, book, [vm, *partners], suitable, silent)
     weights = {node: each.weight_of_rules for node, each in book.objections(vm.id, "standby").items()}
     limit = weights.get(need.standby, 0) + (need.cause == "domain")
     return [node for node in suitable if weights.get(node, 0) < limit]
 
 
-def _common_standby(db: Reader | Tx, vms: list[Member], suitable: list[str], silent: Collection[str]) -> list[str]:
-    """Return the standby node of one of these VMs that all others can get, too: that of the most, if several can."""
-    counts = Counter(vm.standby for vm in vms)
-    for node in sorted(counts, key=lambda node: (-counts[node], node)):
+def _common_standby(
+    db: Reader | Tx, book: RuleBook, vms: list[Member], suitable: list[str], silent: Collection[str]
+) -> list[str]:
+    """Return the best node that all these VMs of one node can have as their standby node, unless the first has it.
+
+    It breaks the fewest rules about nodes, is in another failure domain, and is that of the most of them already.
+    """
+    counts, domains = (
+        Counter(vm.standby for vm in vms),
+        db.mapping("SELECT node, domain FROM node_domain ORDER BY node"),
+    )
+
+    def rank(node: str) -> tuple[int, bool, int, str]:
+        broken = sum(rule.excludes(node) for vm in vms for rule in book.rules_of(vm.id))
+        return broken, node in domains and domains[node] == domains.get(vms[0].node), -counts[node], node
+
+    for node in sorted([vms[0].standby, *suitable], key=rank)[:_MAX_COMMON_CANDIDATES]:
         others = [vm for vm in vms if vm.standby != node]
         memory_bytes = sum(vm.memory_bytes for vm in others)
         needs = ((Need(vm=vm.id, standby=vm.standby, cause="rule"), memory_bytes - vm.memory_bytes) for vm in others)

@@ -18,7 +18,7 @@ from girginosvm.features.shared.host_turns import keeps_stopped_vms
 from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
 from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
-from girginosvm.features.vm.migration.planning.companions import companions_of, without_companions
+from girginosvm.features.vm.migration.planning.companions import companions_of, has_busy_companion, without_companions
 from girginosvm.features.vm.migration.planning.target_choice import has_target, standby_of
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.features.vm.vm.records import Vm
@@ -68,7 +68,8 @@ def can_move_to_standby(reader: Reader, vm: str, *, uses_reserve: bool = False, 
     """Return whether the standby node of a VM, or else ``target``, could take it now."""
     row = get_vm(reader, vm)
     is_address_taken = address_conflict(reader, vm, target or standby_of(reader, row))
-    return not is_address_taken and has_target(reader, row, target=target, uses_reserve=uses_reserve)
+    waits = not uses_reserve and has_busy_companion(reader, vm)
+    return not (is_address_taken or waits) and has_target(reader, row, target=target, uses_reserve=uses_reserve)
 
 
 @action(
@@ -164,8 +165,7 @@ def _can_return(reader: Reader, row: Vm, node: str) -> bool:
     """
     sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND connection = 'connected'"
     is_ready = not replicas.uses_replicas(reader, row.id) or reader.one(sql, (row.id, row.node)) is not None
-    is_ready &= not any(activity.is_busy(reader, other.id, *activity.ALL_WORK) for other in companions_of(reader, row))
-    return is_ready and has_target(reader, row, target=node)
+    return is_ready and not has_busy_companion(reader, row.id) and has_target(reader, row, target=node)
 
 
 def _movable_vms(reader: Reader, condition: str, *params: str) -> list[Vm]:

@@ -104,11 +104,12 @@ class RuleBook:
 
     def unit(self, vm: str) -> list[str]:
         """Return a VM, followed by all that hard rules keep together with it, also by way of a third one."""
-        unit = [vm]
+        unit, seen = [vm], {vm}  # of VMs and rules
         for each in unit:
             for rule in self.rules_of(each):
-                if rule.kind == "together" and not rule.is_soft:
-                    unit.extend([other for other in rule.vms if other not in unit])
+                if rule.kind == "together" and not rule.is_soft and rule.id not in seen:
+                    unit.extend(other for other in rule.vms if other not in seen)
+                    seen.update(rule.vms, (rule.id,))
         return unit
 
     def companions(self, vm: str) -> list[str]:
@@ -185,6 +186,8 @@ class RuleBook:
             wanted |= {other.standby for other in beside} - {"", vm.standby}
         if vm.node:  # the others have to leave a closed node, too
             wanted -= {vm.node, *self._closed}
+        if wanted and purpose == "move" and vm.is_replicated:  # they may be able to meet only on a third node
+            wanted |= {vm.standby}.intersection(*((each.node, each.standby) for each in others if each.is_replicated))
         if wanted:
             return [node for node in self.nodes if node not in wanted and not (beside and node == vm.node)]
         # It is the first to go, so the node has to suit those that follow.

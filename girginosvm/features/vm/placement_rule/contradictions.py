@@ -23,6 +23,9 @@ def contradict(first: Rule, second: Rule, nodes: Iterable[str]) -> bool:
 
 def find_reasons(book: RuleBook, rule: Rule, memory: Mapping[str, int]) -> Iterator[Message]:
     """Yield why a rule of the book cannot hold. ``memory`` has the bytes that each node has for VMs in all."""
+    if rule.kind == "together" and not rule.is_soft and rule.vms and (reason := too_many_together(book, rule.vms[0])):
+        yield reason
+        return
     yield from _opposites(book, rule)
     if rule.is_soft:
         return
@@ -43,6 +46,13 @@ def find_reasons(book: RuleBook, rule: Rule, memory: Mapping[str, int]) -> Itera
                 count=len(each.vms),
                 rule=each.name,
             )
+
+
+def too_many_together(book: RuleBook, vm: str) -> Message | None:
+    """Return the reason if hard rules keep more VMs together with this one than can migrate at a time."""
+    if (count := len(book.unit(vm))) <= MAX_TOGETHER:
+        return None
+    return phrase("at most {limit} VMs can be kept together, not {count}", limit=MAX_TOGETHER, count=count)
 
 
 def names_of(book: RuleBook, vms: Iterable[str]) -> str:
@@ -87,8 +97,6 @@ def _unit_reasons(
     book: RuleBook, unit: tuple[str, ...], nodes: list[str], memory: Mapping[str, int]
 ) -> Iterator[Message]:
     members, names = [book.members[vm] for vm in unit], names_of(book, unit)
-    if len(unit) > MAX_TOGETHER:
-        yield phrase("at most {limit} VMs can be kept together, not {count}", limit=MAX_TOGETHER, count=len(unit))
     needed, largest = sum(each.memory_bytes for each in members), max(memory[node] for node in nodes)
     if needed > largest:
         yield phrase(

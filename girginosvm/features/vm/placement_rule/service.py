@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import Final
 
 import msgspec
 
+from girginosvm.core.errors import Conflict
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement_types import PlacementRequest
 from girginosvm.features.vm.placement_rule.book import Objection, Purpose, RuleBook
-from girginosvm.features.vm.placement_rule.loading import book_for, book_for_new
+from girginosvm.features.vm.placement_rule.contradictions import too_many_together
+from girginosvm.features.vm.placement_rule.loading import book_for, book_for_new, book_with, load_rule
 from girginosvm.features.vm.placement_rule.selection import NewVm
 from girginosvm.state.records import Database
+
+_STRICT_RULES: Final = """SELECT rule FROM placement_member JOIN placement_rule ON id = rule
+WHERE vm = ? AND NOT is_soft AND kind <> 'together' ORDER BY rule"""
+_FAILS_OVER_FIRST: Final = """SELECT 1 FROM vm a JOIN vm b USING (node)
+LEFT JOIN ha_vm ha ON ha.vm = a.id LEFT JOIN ha_vm hb ON hb.vm = b.id
+WHERE a.id = ? AND b.id = ? AND a.power = 'on' AND NOT ifnull(ha.paused, 0) AND node NOT IN (SELECT node FROM node_away)
+  AND (-ifnull(ha.priority, 0), a.id) < (-ifnull(hb.priority, 0), b.id)"""
 
 
 def with_rules(
@@ -25,7 +35,10 @@ def with_rules_for_new(
     db: Database, request: PlacementRequest, vm: NewVm, purpose: Purpose = "move"
 ) -> PlacementRequest:
     """Return the request for a VM that is created, cloned, imported or restored, with what the rules say."""
-    return _with_objections(request, book_for_new(db, vm).objections(vm.id, purpose))
+    book = book_for_new(db, vm)
+    if purpose == "move" and (reason := too_many_together(book, vm.id)):
+        raise Conflict("rule-impossible", reason, hint="girginosvm placement rule list")
+    return _with_objections(request, book.objections(vm.id, purpose))
 
 
 def book_after(db: Database, vm: str, planned: Mapping[str, str] | None = None) -> RuleBook:
@@ -34,6 +47,15 @@ def book_after(db: Database, vm: str, planned: Mapping[str, str] | None = None) 
     for other in book.members:
         if planned and other in planned:
             book.move(other, planned[other])
+    return book
+
+
+def book_for_failover(db: Database, vm: str, standby: str) -> RuleBook:
+    """Return the rules that can keep a VM off. Before a failure, the VMs that would fail over first count as moved."""
+    book = book_with(db, [load_rule(db, rule, (vm,)) for rule in db.column(_STRICT_RULES, (vm,))])
+    for other in list(book.members.values()):
+        if other.standby == standby and db.one(_FAILS_OVER_FIRST, (other.id, vm)):
+            book.move(other.id, standby)
     return book
 
 

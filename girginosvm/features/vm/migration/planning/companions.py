@@ -14,7 +14,9 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement_types import GroupMembers, PlacementRequest
 from girginosvm.features.cluster.operation.responses import OperationStarted
+from girginosvm.features.shared import activity
 from girginosvm.features.storage.pool.space import with_space
+from girginosvm.features.vm.migration.handover import can_hand_over, moves_offline
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.placement_rule.loading import book_for
 from girginosvm.features.vm.vm.records import Vm, find_observed
@@ -38,9 +40,14 @@ class PlannedMoves(msgspec.Struct, frozen=True):
 
 
 def companions_of(db: Reader | Tx, row: Vm) -> list[Vm]:
-    """Return the VMs that move along with this one."""
-    others = (get_vm(db, vm) for vm in book_for(db, (row.id,)).companions(row.id))
-    return [other for other in others if other.node == row.node]
+    """Return the VMs that move along with this one. Some of them may still be on their way to its node."""
+    book = book_for(db, (row.id,))
+    return [get_vm(db, vm) for vm in book.companions(row.id) if book.members[vm].node == row.node]
+
+
+def has_busy_companion(db: Reader | Tx, vm: str) -> bool:
+    """Return whether a move that can wait would disturb work on a companion of the VM, such as its backup."""
+    return any(activity.is_busy(db, other, *activity.ALL_WORK) for other in book_for(db, (vm,)).companions(vm))
 
 
 def without_companions(db: Reader | Tx, rows: Iterable[Vm]) -> list[Vm]:
@@ -97,8 +104,7 @@ def with_companions(
     memory, space = request.memory_bytes, Counter(space_needed(db, row, target=request.node))
     for other in companions:
         with taking_along(row, other):
-            if (found := find_observed(db, other.id)) and found.state == "paused":
-                raise Conflict("vm-off", phrase("cannot migrate VM {name}: it is not running", name=other.name))
+            _require_able_to_leave(db, other, row.node)
             needs, members = needs_of(other, moved)
         disks = space_needed(db, other, target=needs.node)
         taken_space = {node: space + planned.space.get(node, Counter()) for node in all_nodes}
@@ -108,6 +114,14 @@ def with_companions(
             excluded.setdefault(each.node, ("rule-forbids", _refusal(other, each.code)))
         memory, space, moved = memory + needs.memory_bytes, space + Counter(disks), [*moved, other.id]
     return msgspec.structs.replace(request, excluded=excluded)
+
+
+def _require_able_to_leave(db: Reader | Tx, row: Vm, node: str) -> None:
+    if row.node != node:
+        raise Unavailable("vm-busy", phrase("VM {name} or its disks are being moved", name=row.name), retry_after_s=5)
+    found = find_observed(db, row.id)
+    if not ((found and found.state == "running") or can_hand_over(db, row) or moves_offline(db, row)):
+        raise Conflict("vm-off", phrase("cannot migrate VM {name}: it is not running", name=row.name))
 
 
 def _refusal(other: Vm, code: str) -> PlacementMessage:

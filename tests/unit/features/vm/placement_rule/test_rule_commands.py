@@ -11,6 +11,7 @@ from girginosvm.features.vm.hardware.plan_commands import AddPlan
 from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
 from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
 from girginosvm.features.vm.migration.previews.targets import ListMigrationTargets
+from girginosvm.features.vm.migration.reports import CompleteMigration, ReportTargetReady
 from girginosvm.features.vm.placement_rule.commands import ChangePlacementRule, CreatePlacementRule, DeletePlacementRule
 from girginosvm.features.vm.placement_rule.queries import ListPlacementRules
 from tests.support.feature_engine import NODE
@@ -198,3 +199,27 @@ def test_preview_of_an_evacuation_foresees_the_rules(engine):
     assert codes() == ["", ""]
     report_vm(engine, db, "paused")
     assert codes() == ["rule-forbids", "vm-paused"]
+    report_vm(engine, db, "crashed")
+    assert codes() == ["rule-forbids", "vm-off"]
+
+
+def test_seventeenth_vm_is_not_kept_together_with_the_others(engine):
+    rule = add(engine, together=True)["id"]
+    placed(engine, 16, memory_mb=128, disk_gb=1)
+    with pytest.raises(Problem, match="at most 16"):
+        create_vm(engine, "last", tags=APP)
+    create_vm(engine, "last")
+    with pytest.raises(Problem, match="at most 16"):
+        engine.run(ChangePlacementRule(rule=rule, tags=(), projects=("default",)))
+
+
+def test_vm_does_not_move_on_before_the_other_one_has_arrived(engine):
+    web, _ = pair(engine)
+    add(engine, together=True)
+    engine.run(MigrateVm(vm=web, target="n2"))
+    engine.run(ReportTargetReady(vm=web, node="n2", generation=1, port=49152), node="n2")
+    engine.run(CompleteMigration(vm=web, node=NODE, generation=1))
+    report_vm(engine, web)
+    for target in ("", "n3"):
+        with pytest.raises(Problem, match="VM db or its disks are being moved"):
+            engine.run(MigrateVm(vm=web, target=target))

@@ -26,6 +26,9 @@
 --include-module=pysyncobj
 --include-module=zstandard.backend_c
 
+# fido2.server reads this list when it is imported
+--include-package-data=fido2:public_suffix_list.dat
+
 # C accelerators that are left out when Python has them as .so files: json without _json loads 20 times slower
 --include-module=_json
 --include-module=_bisect

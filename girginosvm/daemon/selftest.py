@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import json
 import os
 import pkgutil
 import re
@@ -27,6 +28,7 @@ import girginosvm
 from girginosvm.core.parsing.options import StoreOnceNotEmpty
 from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon import selftest_host, selftest_node
+from girginosvm.daemon.passkeys import webauthn
 from girginosvm.http.certificates.tls import CertificateStore
 
 # The packages of requirements/run.in, and C accelerators whose absence Python does not report.
@@ -41,6 +43,7 @@ THIRD_PARTY: Final = (
     "asyncssh",
     "bcrypt",
     "cryptography.x509",
+    "fido2.server",
     "joserfc.jwt",
     "libvirt",
     "libvirtaio",
@@ -112,6 +115,24 @@ def _use_argon2() -> None:
     hasher.verify(hasher.hash("a"), "a")
 
 
+def _use_fido2() -> None:
+    """Verify the signature of a new passkey. That needs the library's data file, and its classes' type hints."""
+    from cryptography.hazmat.primitives.asymmetric import ec
+    from cryptography.hazmat.primitives.hashes import SHA256
+    from fido2 import cbor, cose, utils
+    from fido2.webauthn import AuthenticatorData, CollectedClientData
+
+    key, encode = ec.generate_private_key(ec.SECP256R1()), webauthn.encode
+    client = CollectedClientData.create("webauthn.get", bytes(16), "https://localhost")
+    data = AuthenticatorData.create(utils.sha256(b"localhost"), AuthenticatorData.FLAG.UP, 1)
+    signature = key.sign(data + client.hash, ec.ECDSA(SHA256()))
+    response = {"clientDataJSON": encode(client), "authenticatorData": encode(data), "signature": encode(signature)}
+    answer = webauthn.parse(json.dumps({"id": "AA", "rawId": "AA", "response": response}))
+    public_key = encode(cbor.encode(cose.CoseKey.for_name("ES256").from_cryptography_key(key.public_key())))
+    if webauthn.verify_signature(answer, "localhost", public_key) is None:
+        raise ValueError("a correct signature was refused")
+
+
 def _use_tls(directory: Path) -> None:
     """Connect a client with a server in this process, which has a new certificate."""
     certificates = CertificateStore(directory)
@@ -167,6 +188,7 @@ def _run_checks(directory: Path, modules: list[str]) -> int:
         ("modules", partial(_import_modules, modules)),
         ("database (SQLite)", _use_sqlite),
         ("password hashing", _use_argon2),
+        ("passkeys", _use_fido2),
         ("TLS", partial(_use_tls, directory / "tls")),
         ("network (netlink)", _use_netlink),
         ("libvirt", _use_libvirt),

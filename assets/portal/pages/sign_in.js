@@ -1,14 +1,17 @@
-// The pages before the portal: sign-in by password or link, the code of the second factor, and setting that up.
+// The pages before the portal: sign-in by password, link or passkey, the second factor, and setting that up.
 import { brandMark, supportLine } from "../brand.js";
 import { h } from "../components/dom.js";
 import { choices, fieldProblem, form, passwordField, submitButton, textField } from "../components/form.js";
+import { errorBox } from "../components/forms/modal.js";
 import { languageAndTheme } from "../components/frame/appearance.js";
 import { button } from "../components/parts.js";
 import { statusNote } from "../components/status_note.js";
 import { currentUser, get, loadUser, send, signOut } from "../http.js";
 import { t } from "../i18n.js";
 import { showProblem } from "../operations.js";
+import { passkeysIn, sign } from "../passkeys.js";
 import { to } from "../router.js";
+import { addDialog, NO_PASSKEYS } from "./account/passkeys.js";
 import { checkRepetition, newPasswordFields } from "./account/password.js";
 import { appCodeField, secondFactorSteps } from "./account/second_factor.js";
 
@@ -44,6 +47,20 @@ function entrance() {
   return { element, show };
 }
 
+/** A button that calls `use()`, and the box that shows what that throws. */
+function passkeyButton(use, style = "") {
+  const error = errorBox();
+  async function run() {
+    if (control.ariaBusy) return;
+    control.ariaBusy = "true";
+    error.clear();
+    await use().catch(error.show);
+    control.ariaBusy = null;
+  }
+  const control = button(t("sign-in.passkey"), run, style);
+  return [control, error.box];
+}
+
 /** `enter()` is called when a user has signed in. `notice`: why the page is shown. */
 export function signInPage(enter, notice) {
   const { element, show } = entrance();
@@ -58,7 +75,8 @@ export function signInPage(enter, notice) {
       if (vm) history.replaceState(null, "", to("vms", vm));
       enter();
     } catch (problem) {
-      if (problem.code === "code-required") askCode(path, values, false);
+      if (problem.code === "code-required" && problem.faults.length) askPasskey(path, values, passkeysIn(problem));
+      else if (problem.code === "code-required") askCode(path, values, false);
       else if (problem.code === "customer-required") askCustomer(path, values, problem.faults);
       else if (problem.code === "link-invalid") askPassword(t(`link.${link.kind}.invalid`));
       else throw problem;
@@ -77,6 +95,7 @@ export function signInPage(enter, notice) {
         passwordField(t("password"), "password", "current"),
         submitButton(t("sign-in")),
       ),
+      ...passkeyButton(async () => attempt("/v1/auth/passkeys/login", { assertion: await sign([], true) })),
       button(t("sign-in.forgot"), () => askAddress().catch(showProblem), "quiet"),
     );
   }
@@ -94,6 +113,15 @@ export function signInPage(enter, notice) {
       available && form(request, emailField, submitButton(t("reset.do"))),
       backButton(),
     );
+  }
+
+  function askPasskey(path, values, passkeys) {
+    const [control, error] = passkeyButton(async () => attempt(path, { ...values, assertion: await sign(passkeys, false) }), "primary");
+    const codeField = textField(t("factor.any-code"), "code", { autocomplete: "one-time-code" });
+    const codeForm = form(({ code }) => attempt(path, { ...values, code }), codeField, submitButton(t("sign-in")));
+    const useCode = button(t("sign-in.use-code"), () => show(t("sign-in.code"), codeForm, backButton()), "quiet");
+    show(t("identity.title"), control, error, useCode, backButton());
+    control.focus();
   }
 
   function askCode(path, values, isRecovery) {
@@ -138,6 +166,7 @@ export function signInPage(enter, notice) {
 export function requiredFactorPage(enter) {
   const { element, show } = entrance();
   const leave = button(t("sign-out"), () => signOut().catch(showProblem), "quiet");
-  show(t("factor.set-up.title"), h("p", {}, t("factor.required")), secondFactorSteps(() => enter()), leave);
+  const passkey = button(t("passkey.instead"), () => addDialog(NO_PASSKEYS, () => loadUser().then(() => enter(), showProblem)));
+  show(t("factor.set-up.title"), h("p", {}, t("factor.required")), secondFactorSteps(NO_PASSKEYS, () => enter(), passkey), leave);
   return element;
 }

@@ -9,6 +9,7 @@ import { toast } from "../components/toast.js";
 import { beginSession, currentUser, get, send } from "../http.js";
 import { number, t } from "../i18n.js";
 import { caSection } from "./access/cluster_ca.js";
+import { passkeysSection } from "./access/passkeys.js";
 import { factorButtons, factorText } from "./access/second_factor.js";
 import { defaultModelSection } from "./node/processors.js";
 import { retentionSection } from "./retention.js";
@@ -94,6 +95,12 @@ const sessionsSection = (sessions, reload) =>
     ),
   );
 
+/** The answer of whoami, with the list of `passkeys` for a user who can have some. */
+async function loadAccount() {
+  const account = await get("/v1/auth/whoami");
+  return account.uses_password ? { ...account, passkeys: await get("/v1/auth/passkeys") } : account;
+}
+
 function generalSections() {
   const element = h("div", { class: "stack" });
   const clusterSections = [defaultModelSection(), retentionSection(), caSection()];
@@ -101,12 +108,12 @@ function generalSections() {
   let sessions = [];
   function load() {
     const ignore = () => {}; // the status banner shows that the connection is lost
-    get("/v1/auth/whoami").then((answer) => draw(answer, sessions), ignore);
+    loadAccount().then((answer) => draw(answer, sessions), ignore);
     get("/v1/auth/sessions").then(({ items }) => draw(account, items), ignore);
   }
   function draw(newAccount, newSessions) {
     [account, sessions] = [newAccount, newSessions];
-    element.replaceChildren(accountSection(account, load), ...clusterSections);
+    element.replaceChildren(accountSection(account, load), account?.passkeys ? passkeysSection(account.passkeys, load) : "", ...clusterSections);
     if (sessions.length) element.append(sessionsSection(sessions, load));
   }
   draw(account, sessions);

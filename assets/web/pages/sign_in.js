@@ -1,4 +1,5 @@
-// The sign-in page. After name and password it may ask for a code, for a new password, and for a second factor.
+// The sign-in page. It takes a passkey, or name and password. Then it may ask for a code or a passkey, for a new
+// password, and for the set-up of a second factor.
 import { h, svg } from "../components/dom.js";
 import { errorBox } from "../components/forms/dialog.js";
 import { beginSession, get, send, sendAs } from "../http.js";
@@ -36,7 +37,8 @@ export function signInPage(corner) {
     h("code", {}, FIRST_PASSWORD_FILE),
   );
   const button = h("button", { type: "submit", class: "btn primary" }, t("sign-in"));
-  const providerButtons = h("div", { class: "providers" });
+  const passkeyButton = h("button", { type: "button", class: "btn", onclick: usePasskey }, t("sign-in.passkey"));
+  const providerButtons = h("div", { class: "providers" }, passkeyButton);
   const preferences = h("div", { class: "preferences" }, corner);
   const form = h(
     "form",
@@ -55,9 +57,12 @@ export function signInPage(corner) {
   );
   // A session that needs a further step before it begins. It is kept, since a code opens only one.
   let opened = null;
+  // The problem `code-required`, once the password is known to be correct. It lists the passkeys of the user.
+  let needsFactor = null;
 
   function startAgain() {
-    opened = null;
+    opened = needsFactor = null;
+    passkeyButton.hidden = false;
     code.value = "";
     codeStep.hidden = newPasswordStep.hidden = true;
   }
@@ -65,6 +70,7 @@ export function signInPage(corner) {
   function ask(step) {
     error.clear();
     step.hidden = false;
+    passkeyButton.hidden = step !== codeStep || !needsFactor.faults.length;
     firstSignIn.hidden = true;
     step.querySelector("input").focus();
   }
@@ -74,11 +80,12 @@ export function signInPage(corner) {
     control.focus();
   }
 
-  async function proceed() {
+  async function proceed(assertion) {
     opened ??= await send("POST", "/v1/auth/login", {
       email: name.value.trim(),
       password: password.value,
       ...(code.value && { code: code.value }),
+      assertion,
     });
     codeStep.hidden = true;
     if (opened.must_change_password) {
@@ -96,8 +103,28 @@ export function signInPage(corner) {
     preferences.remove(); // another language would draw the page again, and lose the recovery codes
   }
 
+  async function usePasskey() {
+    passkeyButton.disabled = true;
+    error.clear();
+    try {
+      const { passkeysIn, sign } = await import("../passkeys.js");
+      if (needsFactor) await proceed(await sign(passkeysIn(needsFactor), false));
+      else beginSession(await send("POST", "/v1/auth/passkeys/login", { assertion: await sign([], true) }));
+    } catch (problem) {
+      error.show(problem);
+    }
+    passkeyButton.disabled = false;
+  }
+
+  function askFactor(problem) {
+    needsFactor = problem;
+    codeStep.firstChild.textContent = t(problem.faults.length ? "sign-in.passkey.say" : "sign-in.code.say");
+    ask(codeStep);
+    if (problem.faults.length) passkeyButton.focus();
+  }
+
   function showProblem(problem) {
-    if (problem.code === "code-required") return ask(codeStep);
+    if (problem.code === "code-required") return askFactor(problem);
     if (opened && problem.status === 401) startAgain();
     if (!newPasswordStep.hidden) return refuse(newPassword, problem);
     const wrong = codeStep.hidden || problem.code === "sign-in-failed" ? password : code;

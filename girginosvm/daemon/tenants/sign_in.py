@@ -14,23 +14,36 @@ from girginosvm.core.parsing.text import lowercase_email
 from girginosvm.core.tenant_actions import TenantAgentRequest
 from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.daemon.passkeys.checker import PasskeyChecker
 from girginosvm.daemon.secrets import HashingLimiter
 from girginosvm.daemon.tenants.backend import TenantHandler, no_leader
 from girginosvm.daemon.tenants.call import AgentAccess, Call
+from girginosvm.daemon.tenants.passkeys import TenantPasskeys
 from girginosvm.daemon.tenants.sign_in_limits import SignInLimits
 from girginosvm.features.access.auth import passwords
 from girginosvm.features.access.auth.second_factor import recovery_codes, totp
 from girginosvm.features.access.auth.sign_in_attempts import lockout_error, normalize_source
 from girginosvm.features.access.auth.tokens import digest
 from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.access.passkey import errors as passkey_errors
+from girginosvm.features.access.passkey.records import passkeys_of
 from girginosvm.features.access.portal import service as portal
-from girginosvm.features.tenants.tenant import password_hashes, records, routes, session_routes, session_use
+from girginosvm.features.tenants.tenant import (
+    passkey_routes,
+    password_hashes,
+    records,
+    routes,
+    session_routes,
+    session_use,
+)
 from girginosvm.features.tenants.tenant import second_factor_commands as factors
 from girginosvm.features.tenants.tenant import session_commands as sessions
 from girginosvm.features.tenants.tenant.handlers import new_secret
+from girginosvm.features.tenants.tenant.passkey_commands import UseTenantPasskey
 from girginosvm.features.tenants.tenant.queries import describe_identity
 from girginosvm.features.tenants.tenant.records import TenantUser
 from girginosvm.features.tenants.tenant.responses import TenantAppSecret, TenantRecoveryCodes
+from girginosvm.features.tenants.tenant.service import check_unlocked
 from girginosvm.http.tenants.backend import TenantResult
 from girginosvm.state.reader import Reader
 
@@ -52,6 +65,9 @@ class TenantSignIn:
         self._is_isolated = is_isolated
         self._hashing_limiter = HashingLimiter(max_concurrent=1, max_waiting=8)
         self._limits = SignInLimits(agent.context.clock)
+        self._passkeys = PasskeyChecker(
+            "portal", agent.read, agent.executor.mac, agent.context.log_clock, random_source
+        )
 
     def handlers(self) -> dict[type[TenantAgentRequest], TenantHandler]:
         """Return the handler of each request that this class answers."""
@@ -64,6 +80,8 @@ class TenantSignIn:
             routes.ConfirmOwnSecondFactor: self._confirm_second_factor,
             routes.RemoveOwnSecondFactor: self._remove_second_factor,
             session_routes.ConfirmOwnIdentity: self._confirm_identity,
+            passkey_routes.SignInWithPasskey: self._sign_in_with_passkey,
+            **TenantPasskeys(self._passkeys, self._confirm_like_sign_in, self._random_source).handlers(),
         }
 
     # Sessions
@@ -81,7 +99,8 @@ class TenantSignIn:
             detail = phrase("you are a user of several customers; choose one: {names}", names=", ".join(names))
             raise Conflict("customer-required", detail, errors=tuple(field_error("/customer", name) for name in names))
         user = by_customer[names[0]]
-        return await self._open_session(call, user, request.code, checked=digest(user.password_hash))
+        factor = await self._check_factor(call, user, request)
+        return await self._open_session(call, user, checked=digest(user.password_hash), **factor)
 
     async def _users_with(self, email: str, password: str, address: str) -> list[TenantUser]:
         """Return the users who have this e-mail address and password. Raises Unauthenticated if there is none."""
@@ -120,20 +139,29 @@ class TenantSignIn:
             passwords.check(request.password, user.email)
             self._limits.count_password_use(user.customer, user.email)
             password_hash = await self._hash(call, user, request.password)
+        factor = await self._check_factor(call, user, request)
         return await self._open_session(
-            call, user, request.code, vm=link.opens_vm, link_hash=link_hash, password_hash=password_hash
+            call, user, vm=link.opens_vm, link_hash=link_hash, password_hash=password_hash, **factor
         )
 
-    async def _open_session(
-        self, call: Call, user: TenantUser, typed_code: str, vm: str = "", **proof: Any
-    ) -> TenantResult:
-        tenant = msgspec.structs.replace(
-            call.tenant, customer=user.customer, user=user.id, name=user.email, role=user.role
-        )
-        secret, code = new_secret(_SESSION_PREFIX), await self._check_code(tenant, typed_code)
-        await self._report(
-            tenant, sessions.OpenTenantSession(user=user.id, secret_hash=digest(secret), code=code, **proof)
-        )
+    async def _sign_in_with_passkey(self, call: Call, request: passkey_routes.SignInWithPasskey) -> TenantResult:
+        if await self._is_isolated():
+            raise no_leader()
+        user, passkey = await self._use_passkey(call, request.assertion, None, is_alone=True)
+        return await self._open_session(call, user, passkey=passkey)
+
+    async def _check_factor(
+        self, call: Call, user: TenantUser, request: routes.SignIn | routes.UseLink
+    ) -> dict[str, Any]:
+        """Return the field of ``OpenTenantSession`` for the second factor that came with a password or a link."""
+        if request.assertion:
+            _, passkey = await self._use_passkey(call, request.assertion, user.id, is_alone=False)
+            return {"passkey": passkey}
+        return {"code": await self._check_code(_as_user(call.tenant, user), request.code)}
+
+    async def _open_session(self, call: Call, user: TenantUser, vm: str = "", **proof: Any) -> TenantResult:
+        tenant, secret = _as_user(call.tenant, user), new_secret(_SESSION_PREFIX)
+        await self._report(tenant, sessions.OpenTenantSession(user=user.id, secret_hash=digest(secret), **proof))
         return TenantResult(await call.read(lambda reader: describe_identity(reader, tenant, vm=vm)), session=secret)
 
     async def _sign_out(self, call: Call, _: routes.SignOut) -> TenantResult:
@@ -145,7 +173,9 @@ class TenantSignIn:
 
     async def _confirm_identity(self, call: Call, request: session_routes.ConfirmOwnIdentity) -> None:
         tenant, code = call.tenant, factors.NO_CODE
-        if request.code.strip() and not request.password:
+        if request.assertion:
+            await self._use_passkey(call, request.assertion, tenant.user, is_alone=False)
+        elif request.code.strip() and not request.password:
             code = await self._check_code(tenant, request.code)
             if code == factors.NO_CODE:  # the user has no second factor
                 raise factors.wrong_code()
@@ -153,15 +183,36 @@ class TenantSignIn:
             self._limits.take_back_password_use(user.customer, user.email)
         else:  # or else an empty password would make the last confirmation last longer
             raise session_use.needs_new_link()
+        await self._record_confirmation(call, code)
+
+    async def _confirm_like_sign_in(self, call: Call, request: passkey_routes.ConfirmedRequest) -> None:
+        """Raise a problem unless the request has the user's password and second factor, or a passkey for both."""
+        tenant = call.tenant
+        user = await call.read(lambda reader: records.get_user(reader, tenant.customer, tenant.user))
+        if not await call.read(lambda reader: records.has_second_factor(reader, user.id)):
+            await self._require_password(call, request.password)
+            return
+        if not (request.assertion or request.code.strip()):
+            raise passkey_errors.needs_second_factor()
+        is_alone = bool(user.password_hash and request.assertion and not request.password)
+        if user.password_hash and not is_alone:
+            await self._require_password(call, request.password)
+        if request.assertion:
+            await self._use_passkey(call, request.assertion, user.id, is_alone=is_alone)
+        else:
+            await self._record_confirmation(call, await self._check_code(tenant, request.code))
+
+    async def _record_confirmation(self, call: Call, code: factors.CheckedCode) -> None:
+        tenant = call.tenant
         await call.propose(
             session_use.RecordTenantSessionUse(
                 customer=tenant.customer, user=tenant.user, session=tenant.credential_id, is_confirmed=True, code=code
             )
         )
 
-    async def _report(self, tenant: Tenant, command: Command) -> None:
+    async def _report(self, tenant: Tenant, command: Command) -> Any:
         """Propose a command for a tenant who has no session yet. Its events name the tenant."""
-        await self._agent.executor.execute(command, tenant.actor.through_node())
+        return (await self._agent.executor.execute(command, tenant.actor.through_node())).value
 
     def _now_ms(self, reader: Reader) -> int:
         return self._context.log_clock.now_ms(reader.log_time_ms)
@@ -203,13 +254,37 @@ class TenantSignIn:
 
     # The second factor
 
+    async def _use_passkey(
+        self, call: Call, assertion: str, owner: str | None, *, is_alone: bool
+    ) -> tuple[TenantUser, str]:
+        """Use a signature up, and return the user and the ID of the passkey. With ``owner``, it must be that user's."""
+        passkey, signature = await self._passkeys.check_signature(assertion, owner, is_alone=is_alone)
+        user = await call.read(lambda reader: records.find_user_by_id(reader, passkey.user))
+        if user is None:
+            raise passkey_errors.not_accepted()
+        check_unlocked(user)
+        command = UseTenantPasskey(customer=user.customer, user=user.id, signature=signature)
+        if not (await self._report(_as_user(call.tenant, user), command))["accepted"]:
+            raise passkey_errors.counter_failed()
+        return user, passkey.id
+
+    async def _check_recovery_code(self, tenant: Tenant, typed: str) -> factors.CheckedCode:
+        """Check the code of a user who has no app. Attempts are not counted, since it cannot be guessed."""
+        code_hash = recovery_codes.digest(typed)
+        if code_hash not in await self._agent.read(lambda reader: records.recovery_hashes(reader, tenant.user)):
+            raise passkey_errors.wrong_recovery_code()
+        return factors.CheckedCode(recovery_hash=code_hash)
+
     async def _check_code(self, tenant: Tenant, typed: str) -> factors.CheckedCode:
         """Count an attempt, and return what the command needs to use the code up, or to refuse it."""
         factor, now_ms = await self._agent.read(
             lambda reader: (records.confirmed_second_factor(reader, tenant.user), self._now_ms(reader))
         )
+        passkeys = await self._agent.read(lambda reader: passkeys_of(reader, tenant.user))
+        if passkeys and not typed.strip():
+            raise passkey_errors.passkey_or_code_required(passkeys, has_app=factor is not None)
         if factor is None:
-            return factors.NO_CODE
+            return await self._check_recovery_code(tenant, typed) if passkeys else factors.NO_CODE
         if not typed.strip():
             raise Unauthenticated("code-required", phrase("enter the code of your app, or a recovery code"))
         factors.check_attempts(factor, now_ms)  # a locked user causes no log entry
@@ -222,7 +297,10 @@ class TenantSignIn:
         return totp.matching_step(secret, typed, wall_ms=wall_ms, last_step=factor.last_step)
 
     async def _begin_second_factor(self, call: Call, request: routes.BeginOwnSecondFactor) -> TenantAppSecret:
-        user, secret = await self._require_password(call, request.password), totp.new_secret(self._random_source)
+        user = await call.read(lambda reader: records.get_user(reader, call.tenant.customer, call.tenant.user))
+        await call.read(lambda reader: factors.require_no_app(reader, user))
+        await self._confirm_like_sign_in(call, request)
+        secret = totp.new_secret(self._random_source)
         await call.propose(factors.RecordTenantSecret(customer=user.customer, user=user.id, secret=secret))
         issuer = await call.read(lambda reader: _issuer(reader, user.customer))
         uri = totp.otpauth_uri(secret, account=user.email, issuer=issuer)
@@ -257,6 +335,10 @@ class TenantSignIn:
             raise factors.wrong_code()
         code = await self._check_code(call.tenant, request.code)
         await call.propose(factors.RemoveTenantSecret(customer=user.customer, user=user.id, code=code))
+
+
+def _as_user(visitor: Tenant, user: TenantUser) -> Tenant:
+    return msgspec.structs.replace(visitor, customer=user.customer, user=user.id, name=user.email, role=user.role)
 
 
 def _load_candidates(reader: Reader, email: str, address: str) -> tuple[list[TenantUser], list[TenantUser]]:

@@ -7,14 +7,19 @@ import { loadUser, send } from "../../http.js";
 import { t } from "../../i18n.js";
 import { refreshAll } from "../../live.js";
 import { change, showProblem } from "../../operations.js";
+import { withProof } from "../../passkeys.js";
+import { proofFields } from "./passkeys.js";
 import { currentPasswordField } from "./password.js";
 
 /** The field for the code of an authenticator app. */
 export const appCodeField = () =>
   textField(t("factor.code"), "code", { inputmode: "numeric", autocomplete: "one-time-code" }, t("factor.code.say"));
 
-/** An element that leads through password, QR code and recovery codes, and then calls `done()`. */
-export function secondFactorSteps(done) {
+/**
+ * An element that leads through password, QR code and recovery codes, and then calls `done()`. `list`: the answer about
+ * the user's passkeys. `alternative` stands below the first step.
+ */
+export function secondFactorSteps(list, done, alternative = "") {
   const element = h("div", { class: "steps" });
   function show(...content) {
     element.replaceChildren(...content);
@@ -22,7 +27,7 @@ export function secondFactorSteps(done) {
   }
 
   async function begin(values) {
-    const { secret, uri, qr } = await send("POST", "/v1/auth/totp", values);
+    const { secret, uri, qr } = await send("POST", "/v1/auth/totp", await withProof(values, list));
     show(
       h("p", {}, t("factor.scan")),
       h("img", { class: "qr", src: qr, alt: t("factor.qr") }),
@@ -42,20 +47,20 @@ export function secondFactorSteps(done) {
     );
   }
 
-  show(h("p", {}, t("factor.needs-app")), form(begin, currentPasswordField("password"), submitButton(t("continue"))));
+  show(h("p", {}, t("factor.needs-app")), form(begin, proofFields(list), submitButton(t("continue"))), alternative);
   return element;
 }
 
-export function setUpDialog() {
-  const box = dialog(t("factor.set-up.title"), secondFactorSteps(() => box.close()), [button(t("close"), () => box.close())]);
+export function setUpDialog(list) {
+  const box = dialog(t("factor.set-up.title"), secondFactorSteps(list, () => box.close()), [button(t("close"), () => box.close())]);
   box.addEventListener("close", refreshAll);
 }
 
-export const removeDialog = () =>
+export const removeDialog = (hasPasskeys) =>
   formDialog({
-    title: t("factor.remove.title"),
-    loses: t("factor.remove.loses"),
+    title: t(hasPasskeys ? "factor.app.remove.title" : "factor.remove.title"),
+    loses: t(hasPasskeys ? "factor.app.remove.loses" : "factor.remove.loses"),
     fields: [currentPasswordField("password"), textField(t("factor.any-code"), "code", { autocomplete: "one-time-code" })],
     submit: t("remove.do"),
-    action: (values) => change("POST", "/v1/auth/totp/disable", values, t("factor.removed")),
+    action: (values) => change("POST", "/v1/auth/totp/disable", values, t(hasPasskeys ? "factor.app.removed" : "factor.removed")),
   });

@@ -5,6 +5,7 @@ import { errorBox } from "../../components/forms/modal.js";
 import { copy } from "../../components/secret_dialog.js";
 import { sendAs } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
+import { addPasskey } from "../../passkeys.js";
 
 await loadTexts("access");
 
@@ -30,10 +31,10 @@ function showStep(old, title, body, action) {
   const step = h("form", { class: "enrolment", "aria-labelledby": "h-in", onsubmit: submit }, heading, error.box, body);
   async function submit(event) {
     event.preventDefault();
-    const button = step.querySelector("[type=submit]");
+    const [button, values] = [event.submitter, new FormData(step, event.submitter)];
     button.disabled = true;
     try {
-      await action(new FormData(step));
+      await action(values);
     } catch (problem) {
       error.show(problem);
       step.querySelector("input")?.select();
@@ -50,14 +51,18 @@ function showStep(old, title, body, action) {
  * once the recovery codes are saved.
  */
 export async function enrol(form, token, password, done) {
-  const secret = await sendAs(token, "/v1/auth/totp", { password });
+  const post = (path, body) => sendAs(token, path, body);
+  const secret = await post("/v1/auth/totp", { password });
+  const passkey = h("button", { type: "submit", class: "btn", name: "passkey", value: "1" }, t("passkey.instead"));
   const cancel = h("button", { type: "button", class: "btn quiet", onclick: () => location.reload() }, t("cancel"));
-  const body = [h("p", {}, t("factor.required")), scanStep(secret), submitButton(t("factor.turn-on")), cancel];
+  const body = [h("p", {}, t("factor.required")), scanStep(secret), submitButton(t("factor.turn-on")), passkey, cancel];
   const scan = showStep(form, t("factor.set-up.title"), body, async (values) => {
-    const answer = await sendAs(token, "/v1/auth/totp/confirm", { code: values.get("code") });
+    const answer = await (values.has("passkey")
+      ? addPasskey({ name: t("passkey.first-name"), password }, post)
+      : post("/v1/auth/totp/confirm", { code: values.get("code") }));
     const codes = answer.recovery_codes.join("\n");
     const saving = [
-      h("p", {}, t("factor.keep-codes")),
+      h("p", {}, t("passkey.keep-codes")),
       h("pre", { class: "secret" }, codes),
       h("button", { type: "button", class: "btn", onclick: () => copy(codes) }, icon("copy"), t("copy")),
       submitButton(t("factor.kept")),

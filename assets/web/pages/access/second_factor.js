@@ -1,6 +1,5 @@
 // Second factors in the settings: the user's own, and the reset of another user's.
 import { h } from "../../components/dom.js";
-import { confirm } from "../../components/forms/dialog.js";
 import { labelled, smallButton, textInput } from "../../components/forms/fields.js";
 import { keyedDialog } from "../../components/forms/keyed_dialog.js";
 import { secretDialog } from "../../components/secret_dialog.js";
@@ -9,37 +8,28 @@ import { writeButton } from "../../components/write_buttons.js";
 import { send } from "../../http.js";
 import { number, t } from "../../i18n.js";
 import { scanStep } from "./enrolment.js";
+import { ask, askWithProof } from "./passkeys.js";
 
-/** A dialog that sends its one field to `path`. `next(answer)` is called when it has closed. */
-function askAndSend(path, next, options) {
-  let answer = null;
-  const { box } = confirm({
-    ...options,
-    action: async (form) => (answer = await send("POST", path, Object.fromEntries(form))),
-    afterwards: () => next(answer),
-  });
-  box.querySelector("input").focus({ preventScroll: true });
-}
+const post = (path) => (values) => send("POST", path, values);
 
 const showCodes = (changed) => (answer) => {
   changed();
-  secretDialog(t("factor.codes"), t("factor.keep-codes"), answer.recovery_codes.join("\n"));
+  secretDialog(t("factor.codes"), t("passkey.keep-codes"), answer.recovery_codes.join("\n"));
 };
 
-/** Lead the user through setting up their own second factor. */
-export function setUp(changed) {
+/** Lead the user through setting up an app. `list`: the answer about their passkeys, if they have any. */
+export function setUp(changed, list = { items: [], origins: [] }) {
   const title = t("factor.set-up.title");
   const scan = (secret) =>
-    askAndSend("/v1/auth/totp/confirm", showCodes(changed), {
+    ask(post("/v1/auth/totp/confirm"), showCodes(changed), {
       title,
       button: t("factor.turn-on"),
       body: scanStep(secret),
     });
-  const password = textInput("password", { type: "password", autocomplete: "current-password" });
-  askAndSend("/v1/auth/totp", scan, {
+  askWithProof(list, post("/v1/auth/totp"), scan, {
     title,
     button: t("factor.next"),
-    body: [h("p", {}, t("factor.needs-app")), labelled(t("password.current"), password)],
+    body: h("p", {}, t("factor.needs-app")),
   });
 }
 
@@ -52,15 +42,20 @@ const codeDialog = (key) => ({
   ],
 });
 
-const replaceCodes = (changed) =>
-  askAndSend("/v1/auth/totp/recovery-codes", showCodes(changed), codeDialog("factor-codes"));
+function replaceCodes(changed, list) {
+  const dialog = codeDialog("factor-codes");
+  if (!list.items.length) return ask(post("/v1/auth/totp/recovery-codes"), showCodes(changed), dialog);
+  askWithProof(list, post("/v1/auth/passkeys/recovery-codes"), showCodes(changed), { ...dialog, body: dialog.body[0] });
+}
 
-function turnOff(changed) {
+const offKey = (list) => (list.items.length ? "app-off" : "factor-off");
+
+function turnOff(changed, list) {
   const done = () => {
-    toast(t("factor-off.said"));
+    toast(t(`${offKey(list)}.said`));
     changed();
   };
-  askAndSend("/v1/auth/totp/disable", done, { ...codeDialog("factor-off"), danger: true });
+  ask(post("/v1/auth/totp/disable"), done, { ...codeDialog(offKey(list)), danger: true });
 }
 
 /** The state of the second factor of `account`, the answer of whoami. */
@@ -72,9 +67,10 @@ export function factorText(account) {
 /** The buttons for the second factor of `account`. `changed()` is called after each change. */
 export function factorButtons(account, changed) {
   if (!account.uses_password) return [];
-  const button = (key, open) => writeButton(smallButton(t(key), () => open(changed)));
+  const list = account.passkeys;
+  const button = (key, open) => writeButton(smallButton(t(key), () => open(changed, list)));
   if (!account.second_factor) return [button("factor.set-up", setUp)];
-  return [button("factor-codes", replaceCodes), button("factor-off", turnOff)];
+  return [button("factor-codes", replaceCodes), list.has_app ? button(offKey(list), turnOff) : button("factor.add-app", setUp)];
 }
 
 /** Ask whether to remove the second factor of another user. */

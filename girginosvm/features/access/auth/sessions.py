@@ -17,6 +17,10 @@ from girginosvm.features.access.auth import legacy, responses, sign_in_attempts,
 from girginosvm.features.access.auth.commands import Password
 from girginosvm.features.access.auth.records import Account, Session, find_account_by_id, find_session
 from girginosvm.features.access.auth.second_factor import service as second_factors
+from girginosvm.features.access.passkey.errors import passkey_or_code_required
+from girginosvm.features.access.passkey.fields import Assertion
+from girginosvm.features.access.passkey.records import passkeys_of
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -108,16 +112,18 @@ def _record_success(tx: Tx, account: Account, address: str) -> int:
     return sign_in_attempts.record_success(tx, account.id, account.email, address)
 
 
-def code_required() -> Unauthenticated:
-    """Return the error for a correct password that came without the code of the second factor."""
+def code_required(db: Database, user: str) -> Unauthenticated:
+    """Return the error for a correct password that came without the second factor."""
+    if passkeys := passkeys_of(db, user):
+        return passkey_or_code_required(passkeys, has_app=second_factors.find_confirmed(db, user) is not None)
     return Unauthenticated("code-required", phrase("this user has a second factor: send its code with the password"))
 
 
 def check_factor(tx: Tx, account: Account, factor_id: str) -> None:
     """Raise Unauthenticated ``code-required`` if the user has a second factor other than the one that was checked."""
-    factor = second_factors.find_confirmed(tx, account.id)
-    if factor is not None and factor.id != factor_id:
-        raise code_required()
+    factors = second_factors.factor_ids(tx, account.id)
+    if factors and factor_id not in factors:
+        raise code_required(tx, account.id)
 
 
 def create_session(tx: Tx, account: Account, token_hash: str, address: str, failed_attempts: int) -> Answer:
@@ -179,7 +185,7 @@ class ReplacePassword(Command, frozen=True, kw_only=True):
         return {"expires_at_ms": continued.expires_at_ms}
 
     def _session_to_continue(self, tx: Tx) -> Session | None:
-        if second_factors.find_confirmed(tx, self.user) is None:
+        if not second_factors.factor_ids(tx, self.user):
             return None
         session = find_session(tx, self.session)
         if session is None or session.user != self.user:  # for example a read-only one
@@ -266,12 +272,13 @@ class CloseSession(Command, frozen=True, kw_only=True):
 class Login(AgentRequest, frozen=True, kw_only=True):
     """Creates a session, by default of eight hours. Send its token in the `Authorization` header of all further
     requests. If the password is correct and the user has a second factor, the answer without `code` is 401
-    `code-required`."""
+    `code-required`. A passkey works only in a browser."""
 
     email: Annotated[str, field("E-mail address, or the name in an LDAP directory.", max_length=254)]
     password: Annotated[str, field("Password.", max_length=256, secret="hash")]
     code: Annotated[str, field("Code from the authenticator app, or a recovery code.", max_length=100)] = ""
     provider: Annotated[str, field("LDAP provider to ask; default: it follows from the name.", max_length=63)] = ""
+    assertion: Assertion = ""
 
 
 @action("POST /v1/auth/refresh", permission="self.refresh", summary="Renew this session", response=responses.Session)

@@ -14,13 +14,14 @@ from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 
-# Their texts name only the customer, its users, their tokens and the address of a sign-in.
+# Their texts name only the customer, its users, their tokens and passkeys, and the address of a sign-in.
 _KINDS: Final = tuple(
     f"tenant.{name}"
     for name in (
         *("added", "invited", "role-set", "removed", "locked", "unlocked", "link-created", "signed-in", "signed-out"),
         *("password-set", "second-factor-added", "second-factor-removed", "codes-locked"),
-        *("token-created", "token-removed"),
+        *("token-created", "token-removed", "codes-replaced"),
+        *("passkey-added", "passkey-used", "passkey-refused", "passkey-renamed", "passkey-removed"),
     )
 )
 _OF_CUSTOMER: Final = f"""SELECT *, log_index * 1000000 + n AS position FROM event INDEXED BY event_subject

@@ -22,7 +22,8 @@ _OWNER_BY_KIND: Final = {
     "session": _OWNER.format(
         table="tenant_session",
         columns="'session' AS credential, u.email AS name, u.role, c.require_second_factor AND NOT EXISTS "
-        "(SELECT 1 FROM tenant_second_factor WHERE user = u.id AND is_confirmed) AS must_enable_second_factor",
+        "(SELECT 1 FROM tenant_second_factor WHERE user = u.id AND is_confirmed) "
+        "AND NOT EXISTS (SELECT 1 FROM passkey WHERE user = u.id) AS must_enable_second_factor",
     ),
     "token": _OWNER.format(
         table="tenant_token",

@@ -48,6 +48,11 @@ SAFE_CODES: Final = frozenset(
         # Users and tokens
         "invitation-own",
         "last-owner",
+        "passkey-address",
+        "passkey-exists",
+        "passkey-limit",
+        "passkey-missing",
+        "passkey-refused",
         "password-same",
         "password-weak",
         "password-wrong",

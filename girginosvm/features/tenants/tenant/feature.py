@@ -5,6 +5,7 @@ from typing import Any, Final
 from girginosvm.core.holdings import LEFT_OUT, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.tenants.tenant import (
+    passkey_commands,
     queries,
     requests,
     routes,
@@ -45,6 +46,11 @@ MANIFEST: Final = Feature(
         second_factor_commands.RecordTenantSecret,
         second_factor_commands.ConfirmTenantSecret,
         second_factor_commands.RemoveTenantSecret,
+        passkey_commands.RecordTenantPasskey,
+        passkey_commands.UseTenantPasskey,
+        passkey_commands.RenameTenantPasskey,
+        passkey_commands.RemoveTenantPasskey,
+        passkey_commands.RecordTenantCodes,
     ),
     tenant_api=routes.TENANT_API,
     schema=schema.CHANGES,
@@ -73,5 +79,13 @@ MANIFEST: Final = Feature(
         "tenant.second-factor-added": "{email} of customer {customer} set up a second factor",
         "tenant.second-factor-removed": "the second factor of {email} of customer {customer} was removed",
         "tenant.codes-locked": "{email} of customer {customer} reached the limit of {count} attempts to enter a code",
+        "tenant.codes-replaced": "{email} of customer {customer} got new recovery codes",
+        "tenant.passkey-added": "{email} of customer {customer} added the passkey {name}",
+        "tenant.passkey-used": "{email} of customer {customer} used the passkey {name}",
+        "tenant.passkey-refused": (
+            "the passkey {name} of {email} of customer {customer} was refused for its counter; it may have been copied"
+        ),
+        "tenant.passkey-renamed": "{email} of customer {customer} renamed the passkey {former} to {name}",
+        "tenant.passkey-removed": "{email} of customer {customer} deleted the passkey {name}",
     },
 )

@@ -11,7 +11,12 @@ from girginosvm.features.access.customer.fields import CustomerRef
 from girginosvm.features.access.customer.service import get_customer
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.tenant.fields import UserRef
-from girginosvm.features.tenants.tenant.records import TenantUser, confirmed_second_factor, find_user, get_user
+from girginosvm.features.tenants.tenant.records import (
+    TenantUser,
+    find_user,
+    get_user,
+    has_second_factor,
+)
 from girginosvm.features.tenants.tenant.responses import TenantIdentity, TenantInfo, TenantList, TenantToken
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
@@ -20,7 +25,8 @@ _USERS: Final = (
     "SELECT *, CASE WHEN is_locked THEN 'locked' WHEN password_hash <> '' THEN 'active' "
     "WHEN EXISTS (SELECT 1 FROM tenant_link WHERE user = u.id "
     "AND kind = 'invitation' AND expires_at_ms > ?) THEN 'invited' ELSE 'no-password' END AS state, "
-    "EXISTS (SELECT 1 FROM tenant_second_factor WHERE user = u.id AND is_confirmed) AS second_factor "
+    "EXISTS (SELECT 1 FROM tenant_second_factor WHERE user = u.id AND is_confirmed) "
+    "OR EXISTS (SELECT 1 FROM passkey WHERE user = u.id) AS second_factor "
     "FROM tenant_user u WHERE customer = ?"
 )
 _COLUMNS: Final = {name: name for name in ("id", "email", "role", "state", "second_factor")}
@@ -97,7 +103,7 @@ def describe_identity(reader: Reader, tenant: Tenant, *, vm: str = "") -> Tenant
     user = find_user(reader, tenant.customer, tenant.user)
     if user is None:
         raise invalid_token()
-    customer, has_factor = get_customer(reader, user.customer), confirmed_second_factor(reader, user.id) is not None
+    customer, has_factor = get_customer(reader, user.customer), has_second_factor(reader, user.id)
     return TenantIdentity(
         id=user.id,
         email=user.email,

@@ -8,6 +8,7 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.parsing.text import lowercase_email
 from girginosvm.core.tenants import TenantRole
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.passkey.records import passkeys_of
 from girginosvm.state.records import Database, Record
 
 LinkKind = Literal["sign-in", "invitation"]
@@ -82,6 +83,16 @@ def find_second_factor(db: Database, user: str) -> SecondFactor | None:
 
 
 def confirmed_second_factor(db: Database, user: str) -> SecondFactor | None:
-    """Return the second factor that the user has to give, or None."""
+    """Return the app whose codes the user can sign in with, or None."""
     factor = find_second_factor(db, user)
     return factor if factor and factor.is_confirmed else None
+
+
+def has_second_factor(db: Database, user: str) -> bool:
+    """Return whether a user has an app or a passkey, so that a password or a link alone does not sign in."""
+    return bool(confirmed_second_factor(db, user) or passkeys_of(db, user))
+
+
+def recovery_hashes(db: Database, user: str) -> list[str]:
+    """Return the hashes of the recovery codes that a user has left."""
+    return db.column("SELECT code_hash FROM tenant_recovery_code WHERE user = ? ORDER BY code_hash", (user,))

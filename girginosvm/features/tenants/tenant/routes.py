@@ -21,7 +21,8 @@ from girginosvm.core.tenant_actions import (
 from girginosvm.core.tenants import Tenant, TenantRole
 from girginosvm.features.access.auth.commands import Email
 from girginosvm.features.access.auth.token_commands import Days
-from girginosvm.features.tenants.tenant import queries, responses, session_routes
+from girginosvm.features.access.passkey.fields import Assertion
+from girginosvm.features.tenants.tenant import passkey_routes, queries, responses, session_routes
 from girginosvm.features.tenants.tenant.fields import Code, CurrentPassword, NewPassword, RoleName
 from girginosvm.features.tenants.tenant.records import find_user
 from girginosvm.features.tenants.tenant.responses import InvitedTenant, TenantIdentity
@@ -63,6 +64,7 @@ class SignIn(TenantAgentRequest, frozen=True, kw_only=True):
     email: Annotated[str, field("E-mail address.", max_length=254)]
     password: Annotated[str, field("Password.", max_length=256)]
     code: Code = ""
+    assertion: Assertion = ""
     customer: Annotated[str, field("Needed only if address and password fit several customers.", max_length=63)] = ""
 
 
@@ -73,6 +75,7 @@ class UseLink(TenantAgentRequest, frozen=True, kw_only=True):
     secret: Annotated[str, field("The last part of the link.", max_length=100)]
     password: NewPassword = ""
     code: Code = ""
+    assertion: Assertion = ""
 
 
 @tenant_action("POST /v1/auth/logout", role=_ANY_ROLE, summary="Sign out")
@@ -104,10 +107,11 @@ class ChangeOwnPassword(_WithPassword, frozen=True, kw_only=True):
 @tenant_action(
     "POST /v1/auth/totp", role=_ANY_ROLE, summary="Begin to set up a second factor", response=responses.TenantAppSecret
 )
-class BeginOwnSecondFactor(_WithPassword, frozen=True, kw_only=True):
-    """Nothing changes for you until you confirm it with a code."""
+class BeginOwnSecondFactor(passkey_routes.ConfirmedRequest, frozen=True, kw_only=True):
+    """Nothing changes for you until you confirm it with a code. If you have a passkey, give it or a recovery code."""
 
-    password: CurrentPassword = ""
+    def extra_cost(self) -> int:
+        return PASSWORD_COST  # also without a password, for the QR code
 
 
 @tenant_action(
@@ -124,7 +128,7 @@ class ConfirmOwnSecondFactor(_OwnSignIn, frozen=True, kw_only=True):
 
 @tenant_action("POST /v1/auth/totp/disable", role=_ANY_ROLE, summary="Remove your second factor")
 class RemoveOwnSecondFactor(_WithPassword, frozen=True, kw_only=True):
-    """Its recovery codes end, too."""
+    """Your passkeys stay. If you have none, your recovery codes end, too."""
 
     password: CurrentPassword = ""
     code: Code
@@ -248,6 +252,12 @@ TENANT_API: Final = TenantApi(
         CreateOwnToken,
         RemoveOwnToken,
         *session_routes.ACTIONS,
+        *passkey_routes.ACTIONS,
     ),
-    resolvers={"user": _resolve_user, "token": _resolve_token, "session": session_routes.resolve_session},
+    resolvers={
+        "user": _resolve_user,
+        "token": _resolve_token,
+        "session": session_routes.resolve_session,
+        "passkey": passkey_routes.resolve_passkey,
+    },
 )

@@ -17,10 +17,13 @@ from girginosvm.features.tenants.tenant import service
 from girginosvm.features.tenants.tenant.fields import Id
 from girginosvm.features.tenants.tenant.records import (
     SecondFactor,
+    TenantUser,
     confirmed_second_factor,
     find_second_factor,
     get_user,
+    has_second_factor,
 )
+from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 _Answer = dict[str, str]
@@ -48,13 +51,19 @@ def check_attempts(factor: SecondFactor, now_ms: int) -> None:
         raise lockout_error(factor.last_attempt_at_ms + LOCKOUT_MS - now_ms)
 
 
+def require_no_app(db: Database, user: TenantUser) -> None:
+    """Raise Conflict ``second-factor-exists`` if the user has an authenticator app."""
+    if confirmed_second_factor(db, user.id):
+        raise Conflict("second-factor-exists", phrase("{email} has a second factor already", email=user.email))
+
+
 def use_code(tx: Tx, user: str, code: CheckedCode) -> None:
     """Use up the code of a user who has a second factor. Raises Forbidden ``code-wrong`` unless it is a new one."""
-    factor = confirmed_second_factor(tx, user)
-    if factor is None:
+    if not has_second_factor(tx, user):
         return
+    app = confirmed_second_factor(tx, user)
     sql = "DELETE FROM tenant_recovery_code WHERE user = ? AND code_hash = ?"
-    if code.step <= factor.last_step and not tx.execute(sql, (user, code.recovery_hash)):
+    if (app is None or code.step <= app.last_step) and not tx.execute(sql, (user, code.recovery_hash)):
         raise wrong_code()
     tx.execute(
         "UPDATE tenant_second_factor SET last_step = max(last_step, ?), attempts = 0 WHERE user = ?", (code.step, user)
@@ -108,8 +117,7 @@ class RecordTenantSecret(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> _Answer:
         service.check_sender(tx, self.customer, is_about_sign_in=True)
         user = get_user(tx, self.customer, self.user)
-        if confirmed_second_factor(tx, user.id):
-            raise Conflict("second-factor-exists", phrase("{email} has a second factor already", email=user.email))
+        require_no_app(tx, user)
         tx.execute("INSERT OR REPLACE INTO tenant_second_factor VALUES (?, ?, 0, 0, 0, 0)", (user.id, self.secret))
         return {}
 
@@ -139,9 +147,8 @@ class ConfirmTenantSecret(Command, frozen=True, kw_only=True):
             raise wrong_code()
         sql = "UPDATE tenant_second_factor SET is_confirmed = 1, last_step = ? WHERE user = ?"
         tx.execute(sql, (self.step, user.id))
-        for code_hash in self.recovery_hashes:
-            tx.insert("tenant_recovery_code", user=user.id, code_hash=code_hash)
-        tx.execute("DELETE FROM tenant_session WHERE user = ? AND id <> ?", (user.id, self.session))
+        service.replace_recovery_codes(tx, user.id, self.recovery_hashes)
+        service.end_other_sessions(tx, user.id, self.session)
         service.log_event(tx, "tenant.second-factor-added", user)
         return {}
 
@@ -165,6 +172,6 @@ class RemoveTenantSecret(Command, frozen=True, kw_only=True):
         service.check_sender(tx, self.customer, is_about_sign_in=True)
         user = get_user(tx, self.customer, self.user)
         use_code(tx, user.id, self.code)
-        service.delete_second_factor(tx, user.id)
+        service.delete_app(tx, user.id)
         service.log_event(tx, "tenant.second-factor-removed", user)
         return {}

@@ -10,8 +10,9 @@ from girginosvm.core.tenants import customer_of
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import get_customer
+from girginosvm.features.access.passkey import service as passkeys
 from girginosvm.features.tenants.tenant.credentials import read_only_error
-from girginosvm.features.tenants.tenant.records import LinkKind, TenantUser, find_user, get_user
+from girginosvm.features.tenants.tenant.records import LinkKind, TenantUser, find_user, get_user, has_second_factor
 from girginosvm.state.tx import Tx
 
 MAX_USERS: Final = 50
@@ -118,10 +119,34 @@ def end_access(tx: Tx, user: str, *, keeps_invitation: bool = False) -> None:
     tx.execute("DELETE FROM tenant_link WHERE user = ? AND NOT (? AND kind = 'invitation')", (user, keeps_invitation))
 
 
-def delete_second_factor(tx: Tx, user: str) -> None:
-    """Delete a user's second factor with its recovery codes."""
-    tx.execute("DELETE FROM tenant_second_factor WHERE user = ?", (user,))
+def end_other_sessions(tx: Tx, user: str, session: str) -> None:
+    """End all sessions of a user but this one."""
+    tx.execute("DELETE FROM tenant_session WHERE user = ? AND id <> ?", (user, session))
+
+
+def replace_recovery_codes(tx: Tx, user: str, hashes: tuple[str, ...]) -> None:
+    """Give a user the recovery codes with these hashes, in place of the old ones."""
     tx.execute("DELETE FROM tenant_recovery_code WHERE user = ?", (user,))
+    for code_hash in hashes:
+        tx.insert("tenant_recovery_code", user=user, code_hash=code_hash)
+
+
+def delete_needless_codes(tx: Tx, user: str) -> None:
+    """Delete the recovery codes of a user who has no second factor left."""
+    if not has_second_factor(tx, user):
+        replace_recovery_codes(tx, user, ())
+
+
+def delete_app(tx: Tx, user: str) -> None:
+    """Delete the secret of a user's app. The recovery codes stay if the user has a passkey."""
+    tx.execute("DELETE FROM tenant_second_factor WHERE user = ?", (user,))
+    delete_needless_codes(tx, user)
+
+
+def delete_second_factor(tx: Tx, user: str) -> None:
+    """Delete the passkeys, the secret of the app and the recovery codes of a user."""
+    passkeys.delete_all(tx, user)
+    delete_app(tx, user)
 
 
 def delete_user(tx: Tx, user: str) -> None:

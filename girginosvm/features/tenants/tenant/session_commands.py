@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Forbidden, NotFound, ResourceExhausted, Unauthenticated
-from girginosvm.core.fields import Name, NameOrId
+from girginosvm.core.fields import Name, NameOrId, field
 from girginosvm.core.tenants import TenantRole
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth.sessions import Hash
 from girginosvm.features.access.auth.sign_in_settings import session_ms
 from girginosvm.features.access.auth.token_commands import Days
 from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.passkey import service as passkeys
 from girginosvm.features.tenants.tenant import service
 from girginosvm.features.tenants.tenant.fields import Id, OptionalHash, PasswordHash, RoleName
 from girginosvm.features.tenants.tenant.records import TenantUser, find_link, find_user_by_id, get_user
@@ -64,12 +65,12 @@ def _create_session(tx: Tx, user: TenantUser, secret_hash: str) -> None:
     summary="Create a tenant's session",
     audit="sign a tenant in",
     response=_Answer,
-    levels=(3,),
+    levels=(3, 4),
 )
 class OpenTenantSession(Command, frozen=True, kw_only=True):
     """The user has given a link, or the password whose hash has the SHA-256 ``checked``. Either must still be valid.
 
-    ``password_hash`` is what the user has chosen with an invitation.
+    ``password_hash`` is what the user has chosen with an invitation. A passkey replaces the code, or all of these.
     """
 
     user: Id
@@ -78,6 +79,7 @@ class OpenTenantSession(Command, frozen=True, kw_only=True):
     link_hash: OptionalHash = ""
     password_hash: PasswordHash = ""
     code: EnteredCode = NO_CODE
+    passkey: Annotated[str, field("ID of the passkey whose signature was accepted.", max_length=64, since=2)] = ""
 
     def apply(self, tx: Tx) -> _Answer:
         user = find_user_by_id(tx, self.user)
@@ -86,16 +88,24 @@ class OpenTenantSession(Command, frozen=True, kw_only=True):
             if user is None or link is None or link.user != user.id:
                 raise invalid_link()
             tx.execute("DELETE FROM tenant_link WHERE secret_hash = ?", (self.link_hash,))
-        elif user is None or not user.password_hash or self.checked != digest(user.password_hash):
+        elif user is None or not self._is_password_valid_or_replaced(user):
             raise sign_in_failed()
         service.check_unlocked(user)
-        use_code(tx, user.id, self.code)
+        if self.passkey:
+            passkeys.require(tx, user.id, self.passkey)
+        else:
+            use_code(tx, user.id, self.code)
         if self.password_hash:
             service.set_password(tx, user, self.password_hash)
         _create_session(tx, user, self.secret_hash)
         tx.execute("UPDATE tenant_user SET signed_in_at_ms = ? WHERE id = ?", (tx.log_time_ms, user.id))
         service.log_event(tx, "tenant.signed-in", user, address=tx.actor.address)
         return {}
+
+    def _is_password_valid_or_replaced(self, user: TenantUser) -> bool:
+        if not self.checked:
+            return bool(self.passkey)
+        return bool(user.password_hash) and self.checked == digest(user.password_hash)
 
 
 @action(

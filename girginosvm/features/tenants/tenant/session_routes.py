@@ -14,6 +14,7 @@ from girginosvm.core.tenant_actions import (
     tenant_action,
 )
 from girginosvm.core.tenants import Tenant, TenantRole
+from girginosvm.features.access.passkey.fields import Assertion
 from girginosvm.features.tenants.tenant.account_events import list_account_events
 from girginosvm.features.tenants.tenant.fields import Code, CurrentPassword
 from girginosvm.features.tenants.tenant.responses import AccountEvents, TenantSessions
@@ -25,13 +26,14 @@ _ANY_ROLE: Final = TenantRole.READER
 
 @tenant_action("POST /v1/auth/confirm", role=_ANY_ROLE, summary="Give your password or a code again")
 class ConfirmOwnIdentity(TenantAgentRequest, frozen=True, kw_only=True):
-    """The answer to `identity-unconfirmed`. One of the two is enough, and counts for five minutes in this session."""
+    """The answer to `identity-unconfirmed`. One field is enough, and counts for five minutes in this session."""
 
     needs_session: ClassVar[bool] = True
     is_about_sign_in: ClassVar[bool] = True
 
     password: Annotated[CurrentPassword, field("Your password.")] = ""
     code: Code = ""
+    assertion: Assertion = ""
 
     def extra_cost(self) -> int:
         return PASSWORD_COST if self.password else 0

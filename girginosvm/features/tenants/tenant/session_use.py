@@ -15,7 +15,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.features.tenants.tenant import service
 from girginosvm.features.tenants.tenant.fields import Id
-from girginosvm.features.tenants.tenant.records import confirmed_second_factor, get_user
+from girginosvm.features.tenants.tenant.records import get_user, has_second_factor
 from girginosvm.features.tenants.tenant.second_factor_commands import NO_CODE, EnteredCode, use_code
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
@@ -71,7 +71,7 @@ def require_confirmation(db: Database, tenant: Tenant, now_ms: int) -> None:
     session = find_session(db, tenant.credential_id)
     if (session and now_ms < session.confirmed_at_ms + CONFIRMATION_MS) or not has_strict_contracts(db):
         return
-    if get_user(db, tenant.customer, tenant.user).password_hash or confirmed_second_factor(db, tenant.user):
+    if get_user(db, tenant.customer, tenant.user).password_hash or has_second_factor(db, tenant.user):
         raise Forbidden("identity-unconfirmed", phrase("for this you have to enter your password or a code again"))
     raise needs_new_link()
 

@@ -18,7 +18,7 @@ from girginosvm.features.access.customer.fields import CustomerRef
 from girginosvm.features.access.customer.service import customer_of_vm, get_customer
 from girginosvm.features.tenants.tenant import service
 from girginosvm.features.tenants.tenant.fields import Id, OptionalHash, PasswordHash, RoleName, UserRef
-from girginosvm.features.tenants.tenant.records import TenantUser, find_second_factor, get_user
+from girginosvm.features.tenants.tenant.records import TenantUser, find_second_factor, get_user, has_second_factor
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -105,7 +105,7 @@ class RecordTenantChange(Command, frozen=True, kw_only=True):
             user = get_user(tx, self.customer, user.id)
         if self.password_hash:
             service.set_password(tx, user, self.password_hash)
-        if self.reset_second_factor and find_second_factor(tx, user.id):
+        if self.reset_second_factor and (find_second_factor(tx, user.id) or has_second_factor(tx, user.id)):
             service.delete_second_factor(tx, user.id)
             service.end_access(tx, user.id)
             service.log_event(tx, "tenant.second-factor-removed", user)

@@ -45,7 +45,7 @@ class BeginSecondFactor(Command, frozen=True, kw_only=True):
         account = get_user(tx, self.user)
         if service.find_confirmed(tx, account.id):
             raise already_enabled(account)
-        service.delete(tx, account.id)
+        service.delete_app(tx, account.id)
         tx.insert("second_factor", user=account.id, id=tx.new_id(), sealed_secret=self.secret)
         return {}
 
@@ -68,7 +68,7 @@ class UseCode(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, Any]:
         account, factor = _get_factor(tx, self.user, self.factor)
-        if tx.execute("DELETE FROM recovery_code WHERE user = ? AND code_hash = ?", (self.user, self.recovery_hash)):
+        if service.use_recovery_code(tx, self.user, self.recovery_hash):
             service.clear_failures(tx, self.user)
             _event(tx, "user.recovery-code-used", account, count=service.count_recovery_codes(tx, self.user))
             return {"accepted": True}
@@ -101,12 +101,10 @@ class StoreRecoveryCodes(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, Any]:
         account, factor = _get_factor(tx, self.user, self.factor)
-        tx.execute("DELETE FROM recovery_code WHERE user = ?", (self.user,))
-        for code_hash in sorted(set(self.hashes)):
-            tx.insert("recovery_code", user=self.user, code_hash=code_hash)
+        service.replace_recovery_codes(tx, self.user, self.hashes)
         if not factor.confirmed:
             tx.execute("UPDATE second_factor SET confirmed = 1 WHERE user = ?", (self.user,))
-            tx.execute("DELETE FROM session WHERE user = ? AND token_hash != ?", (self.user, self.session))
+            service.end_other_sessions(tx, self.user, self.session)
         _event(tx, "user.recovery-codes-replaced" if factor.confirmed else "user.totp-enabled", account)
         return {}
 
@@ -127,7 +125,7 @@ class RemoveSecondFactor(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> UserResult:
         account, _ = _get_factor(tx, self.user, self.factor)
-        service.delete(tx, self.user)
+        service.delete_app(tx, self.user)
         _event(tx, "user.totp-disabled", account)
         return UserResult(self.user)
 
@@ -145,8 +143,8 @@ class RemoveSecondFactor(Command, frozen=True, kw_only=True):
     examples=("girginosvm user totp reset ada@example.org",),
 )
 class ResetSecondFactor(Command, frozen=True, kw_only=True):
-    """Deletes the secret and the recovery codes, and ends the user's sessions. The password alone then signs in. Root
-    on a node can reset any user; administrators can reset everybody but themselves."""
+    """Deletes the secret of the app, the passkeys and the recovery codes, and ends the user's sessions. The password
+    alone then signs in. Root on a node can reset any user; administrators can reset everybody but themselves."""
 
     user: UserRef
 
@@ -159,7 +157,7 @@ class ResetSecondFactor(Command, frozen=True, kw_only=True):
                 phrase("you cannot reset your own second factor; with a code, user totp disable removes it"),
                 hint=phrase("ask another administrator, or run the command as root on a node"),
             )
-        if service.find(tx, account.id) is None:
+        if service.find(tx, account.id) is None and not service.factor_ids(tx, account.id):
             raise service.missing_error()
         service.delete(tx, account.id)
         tx.execute("DELETE FROM session WHERE user = ?", (account.id,))

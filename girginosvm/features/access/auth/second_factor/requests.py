@@ -11,6 +11,8 @@ from girginosvm.core.fields import field
 from girginosvm.features.access.auth.commands import UserRef, get_user
 from girginosvm.features.access.auth.responses import UserResult
 from girginosvm.features.access.auth.second_factor import service
+from girginosvm.features.access.passkey.fields import Assertion
+from girginosvm.features.access.passkey.records import passkeys_of
 from girginosvm.state.reader import Reader
 
 OtherUser = Annotated[str, field("For root on a node: e-mail address of the user.", max_length=254)]
@@ -33,12 +35,13 @@ class RecoveryCodes(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SecondFactorState(msgspec.Struct, frozen=True, kw_only=True):
-    """Whether a user has a second factor. ``wrong_codes``: since the last correct one."""
+    """``enabled``: the user has an authenticator app. ``wrong_codes``: since the last correct one."""
 
     email: str
     enabled: bool
     recovery_codes_left: int
     wrong_codes: int
+    passkeys: tuple[str, ...] = ()
 
 
 @action(
@@ -51,7 +54,7 @@ class SecondFactorState(msgspec.Struct, frozen=True, kw_only=True):
 class ShowSecondFactor(Query, frozen=True, kw_only=True):
     """The secret and the recovery codes are never shown again."""
 
-    etag_rows = (("second_factor", "user"), ("recovery_code", "user"))
+    etag_rows = (("second_factor", "user"), ("recovery_code", "user"), ("passkey", "user"))
     user: UserRef
 
     def fetch(self, reader: Reader) -> SecondFactorState:
@@ -61,6 +64,7 @@ class ShowSecondFactor(Query, frozen=True, kw_only=True):
             enabled=factor is not None,
             recovery_codes_left=service.count_recovery_codes(reader, self.user),
             wrong_codes=factor.failures if factor else 0,
+            passkeys=tuple(passkey.name for passkey in passkeys_of(reader, self.user)),
         )
 
 
@@ -74,10 +78,12 @@ class ShowSecondFactor(Query, frozen=True, kw_only=True):
 )
 class EnableTotp(AgentRequest, frozen=True, kw_only=True):
     """Shows a new secret for an authenticator app. Nothing changes until `user totp confirm` gets a code of the app.
-    Signed-in users give their password; root names the user."""
+    Signed-in users give their password, and a recovery code if they have a passkey; root names the user."""
 
     user: OtherUser = ""
     password: Annotated[str, field("Your password.", max_length=256, secret="hash")] = ""
+    code: Annotated[str, field("A recovery code, if you have a passkey.", max_length=100, secret="seal")] = ""
+    assertion: Assertion = ""
 
 
 @action(
@@ -117,8 +123,8 @@ class ReplaceRecoveryCodes(AgentRequest, frozen=True, kw_only=True):
     response=UserResult,
 )
 class DisableTotp(AgentRequest, frozen=True, kw_only=True):
-    """If your role requires a second factor, you then have to set up a new one. Without a code, see `user totp
-    reset`."""
+    """Your passkeys stay. If you have none and your role requires a second factor, you then have to set up a new
+    one. Without a code, see `user totp reset`."""
 
     user: OtherUser = ""
     code: Code

@@ -10,6 +10,8 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, Unauthenticated
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.passkey import service as passkeys
+from girginosvm.features.access.passkey.records import passkeys_of
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
@@ -36,9 +38,15 @@ def find(db: Database, user: str) -> SecondFactor | None:
 
 
 def find_confirmed(db: Database, user: str) -> SecondFactor | None:
-    """Return the second factor that a sign-in of this user needs, or None."""
+    """Return the app whose codes this user can sign in with, or None."""
     factor = find(db, user)
     return factor if factor and factor.confirmed else None
+
+
+def factor_ids(db: Database, user: str) -> list[str]:
+    """Return the IDs of a user's app and passkeys. A sign-in with the password needs one of them, if there is any."""
+    app = find_confirmed(db, user)
+    return ([app.id] if app else []) + [passkey.id for passkey in passkeys_of(db, user)]
 
 
 def missing_error() -> Conflict:
@@ -46,6 +54,14 @@ def missing_error() -> Conflict:
     return Conflict(
         "second-factor-missing", phrase("this user has no second factor"), hint="girginosvm user totp enable"
     )
+
+
+def missing_app_error(db: Database, user: str) -> Conflict:
+    """Return the error for a request about the authenticator app of a user who has none."""
+    if not passkeys_of(db, user):
+        return missing_error()
+    detail = phrase("this user has passkeys, and no authenticator app")
+    return Conflict("second-factor-missing", detail, hint="girginosvm user passkey --help")
 
 
 def must_set_up(db: Database, user: str) -> bool:
@@ -56,6 +72,7 @@ def must_set_up(db: Database, user: str) -> bool:
     sql = (
         "SELECT 1 FROM user JOIN second_factor_role USING (role) WHERE id = ?1 "
         "AND NOT EXISTS (SELECT 1 FROM second_factor WHERE user = ?1 AND confirmed) "
+        "AND NOT EXISTS (SELECT 1 FROM passkey WHERE user = ?1) "
         "AND NOT EXISTS (SELECT 1 FROM external_user WHERE user = ?1 AND login = '')"
     )
     return db.one(sql, (user,)) is not None
@@ -85,7 +102,36 @@ def clear_failures(tx: Tx, user: str) -> None:
     tx.execute("UPDATE second_factor SET failures = 0 WHERE user = ?", (user,))
 
 
-def delete(tx: Tx, user: str) -> None:
-    """Delete the second factor and the recovery codes of a user."""
+def use_recovery_code(tx: Tx, user: str, code_hash: str) -> bool:
+    """Use a recovery code up. Returns False if the user does not have it."""
+    return tx.execute("DELETE FROM recovery_code WHERE user = ? AND code_hash = ?", (user, code_hash)) > 0
+
+
+def replace_recovery_codes(tx: Tx, user: str, hashes: tuple[str, ...]) -> None:
+    """Give a user the recovery codes with these hashes, in place of the old ones."""
     tx.execute("DELETE FROM recovery_code WHERE user = ?", (user,))
+    for code_hash in sorted(set(hashes)):
+        tx.insert("recovery_code", user=user, code_hash=code_hash)
+
+
+def delete_needless_codes(tx: Tx, user: str) -> None:
+    """Delete the recovery codes of a user who has no second factor left."""
+    if not factor_ids(tx, user):
+        replace_recovery_codes(tx, user, ())
+
+
+def end_other_sessions(tx: Tx, user: str, token_hash: str) -> None:
+    """End all sessions of a user but the one with this token."""
+    tx.execute("DELETE FROM session WHERE user = ? AND token_hash != ?", (user, token_hash))
+
+
+def delete(tx: Tx, user: str) -> None:
+    """Delete the passkeys, the secret of the app and the recovery codes of a user."""
+    passkeys.delete_all(tx, user)
+    delete_app(tx, user)
+
+
+def delete_app(tx: Tx, user: str) -> None:
+    """Delete the secret of a user's app. The recovery codes stay if the user has a passkey."""
     tx.execute("DELETE FROM second_factor WHERE user = ?", (user,))
+    delete_needless_codes(tx, user)

@@ -38,8 +38,16 @@ def test_every_change_that_needs_a_session_needs_more_unless_it_gives_no_access(
         "ChangeOwnPassword",
         "ConfirmOwnIdentity",
         *(f"{verb}OwnSecondFactor" for verb in ("Begin", "Confirm", "Remove")),
+        *(f"{verb}OwnPasskey" for verb in ("Begin", "Add", "Remove")),
+        "ReplaceOwnCodes",
     }
-    assert names - with_own_proof == {"SignOut", "RemoveOwnToken", "SetOwnLanguage", "SetOwnCustomerLanguage"}
+    assert names - with_own_proof == {
+        "SignOut",
+        "RenameOwnPasskey",
+        "RemoveOwnToken",
+        "SetOwnLanguage",
+        "SetOwnCustomerLanguage",
+    }
 
 
 async def test_old_session_alone_changes_no_user_and_creates_no_token(portal):

@@ -1,0 +1,1 @@
+"""Checks the passkeys of operators and tenants."""

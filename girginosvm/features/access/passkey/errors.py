@@ -1,0 +1,57 @@
+"""The errors about passkeys that the log and the agent share. Tenants see them as they are."""
+
+from __future__ import annotations
+
+from girginosvm.core.errors import Forbidden, Unauthenticated, field_error
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.passkey.records import Passkey
+
+
+def not_accepted() -> Forbidden:
+    """Return the same error for an unknown passkey, a wrong signature and a locked operator."""
+    return Forbidden(
+        "passkey-refused",
+        phrase("this passkey is not accepted: it may have been deleted, or belong to another account"),
+        hint=phrase("use another passkey, or your password and a code"),
+    )
+
+
+def expired() -> Forbidden:
+    """Return the error for a challenge that is too old, was answered before, or was made for something else."""
+    return Forbidden("passkey-refused", phrase("the request for a passkey has expired or was used already; try again"))
+
+
+def needs_password() -> Forbidden:
+    """Return the error for a passkey whose device has not verified its user."""
+    detail = phrase("this passkey has not asked for a PIN or a fingerprint, so it works only with your password")
+    return Forbidden("passkey-refused", detail)
+
+
+def counter_failed() -> Forbidden:
+    """Return the error for a signature whose counter has not grown."""
+    return Forbidden(
+        "passkey-refused",
+        phrase("the counter of this passkey has not grown, so someone may have a copy of it"),
+        hint=phrase("sign in another way, and delete this passkey"),
+    )
+
+
+def needs_second_factor() -> Forbidden:
+    """Return the error for a user with a second factor who confirms a change without it."""
+    detail = phrase("confirm this change with a passkey, or with a code")
+    return Forbidden("code-wrong", detail, errors=(field_error("/code", detail),))
+
+
+def wrong_recovery_code() -> Forbidden:
+    """Return the error for the code of a user who has passkeys and no authenticator app."""
+    return Forbidden("code-wrong", phrase("this is not one of your recovery codes, or it was used already"))
+
+
+def passkey_or_code_required(passkeys: list[Passkey], *, has_app: bool) -> Unauthenticated:
+    """Return the error for a correct password or link. It lists the passkeys, for which a browser then asks."""
+    if has_app:
+        detail = phrase("this user has a second factor: use a passkey in a browser, or send a code")
+    else:
+        detail = phrase("this user has a second factor: use a passkey in a browser, or send a recovery code")
+    listed = tuple(field_error(f"/assertion/{each.host}", each.credential_id) for each in passkeys)
+    return Unauthenticated("code-required", detail, errors=listed)

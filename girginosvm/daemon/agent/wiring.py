@@ -269,6 +269,7 @@ def _build_auth(
         query_database=base.readers.read_inline,
         propose=propose,
         decrypt=keyring.decrypt,
+        mac=keyring.digest,
         clock=base.clock,
         random_source=base.random_source,
         hashing_limiter=hashing_limiter,

@@ -22,6 +22,9 @@ from girginosvm.daemon.api.sign_in.context import SignInContext, node_actor, req
 from girginosvm.daemon.api.sign_in.password_sign_in import PasswordSignIn
 from girginosvm.daemon.api.sign_in.providers import ProviderSignIn
 from girginosvm.daemon.api.sign_in.second_factor import SecondFactorRequests
+from girginosvm.daemon.passkeys.operator_factors import OperatorFactors
+from girginosvm.daemon.passkeys.operator_sign_in import PasskeySignIn
+from girginosvm.daemon.passkeys.operators import PasskeyRequests
 from girginosvm.daemon.secrets import HashingLimiter, already_shown
 from girginosvm.features.access.auth import (
     commands,
@@ -39,6 +42,7 @@ from girginosvm.features.access.auth.second_factor import requests as factor_req
 from girginosvm.features.access.auth.second_factor import service as second_factors
 from girginosvm.features.access.auth.tokens import digest
 from girginosvm.features.access.identity_provider import requests as provider_requests
+from girginosvm.features.access.passkey import requests as passkey_requests
 from girginosvm.http.backend import Caller, Result
 from girginosvm.state.reader import Reader
 
@@ -58,6 +62,8 @@ REQUESTS: Final = (
     provider_requests.ListSignInOptions,
     provider_requests.StartProviderSignIn,
     provider_requests.FinishProviderSignIn,
+    *passkey_requests.PUBLIC,
+    *passkey_requests.SIGNED_IN,
 )
 T = TypeVar("T")
 _API_TOKEN_BYTES: Final = 32
@@ -97,6 +103,7 @@ class AuthService:
         query_database: CachingReadFn,
         propose: Propose,
         decrypt: Callable[[str], str],
+        mac: Callable[[bytes], bytes],
         clock: Clock,
         random_source: RandomSource,
         hash_time_cost: int = 3,
@@ -116,9 +123,12 @@ class AuthService:
             random_source, hashing_limiter or HashingLimiter(), time_cost=hash_time_cost
         )
         codes = CodeChecker(context)
+        factors = OperatorFactors(context, codes, mac)
         self._providers = ProviderSignIn(context)
-        self._passwords = PasswordSignIn(context, self._password_verifier, codes, self._providers, is_isolated)
-        self._second_factors = SecondFactorRequests(context, codes, self._passwords)
+        self._passwords = PasswordSignIn(context, self._password_verifier, factors, self._providers, is_isolated)
+        self._passkey_sign_in = PasskeySignIn(context, factors, self._passwords, is_isolated)
+        self._passkeys = PasskeyRequests(context, factors.passkeys, self._passkey_sign_in)
+        self._second_factors = SecondFactorRequests(context, codes, self._passkey_sign_in)
         # Called with the e-mail address of a user who has changed the password.
         self.on_password_changed: Callable[[str], None] = lambda email: None
 
@@ -162,6 +172,10 @@ class AuthService:
         match request:
             case sessions.Login():
                 return await self._passwords.log_in(request, caller.address)
+            case passkey_requests.CreatePasskeyChallenge():
+                return await self._passkey_sign_in.challenge(request.origin)
+            case passkey_requests.PasskeyLogin():
+                return await self._passkey_sign_in.log_in(request.assertion, caller.address)
             case provider_requests.ListSignInOptions():
                 return await self._providers.list_options()
             case provider_requests.StartProviderSignIn():
@@ -171,6 +185,8 @@ class AuthService:
         if caller.actor is None:
             raise Unauthenticated("sign-in-needed", phrase("sign-in required: the request has no token"))
         access.authorize(caller.actor, request.action.permission)
+        if isinstance(request, passkey_requests.SIGNED_IN):
+            return await self._passkeys.handle(request, caller.actor, caller.token, reason)
         return await self._handle_authorized(request, caller, caller.actor, idempotency_key, reason)
 
     async def _handle_authorized(
@@ -344,7 +360,7 @@ def _identity(reader: Reader, actor: Actor, caller: Caller) -> responses.Identit
         role=actor.role.value,
         must_change_password=caller.must_change_password,
         must_enable_second_factor=caller.must_enable_second_factor,
-        second_factor=second_factors.find_confirmed(reader, actor.id) is not None,
+        second_factor=bool(second_factors.factor_ids(reader, actor.id)),
         recovery_codes_left=second_factors.count_recovery_codes(reader, actor.id),
         provider=external.provider if external else "",
         uses_password=external.uses_password if external else actor.kind == "session",

@@ -113,6 +113,7 @@ class Executor:
         self.viewpoint = viewpoint
         self._authorizing_rows = authorizing_rows
         self._keyring = keyring
+        self.mac = keyring.digest
         self._hash = hash_password
         self._hashing_limiter = hashing_limiter or HashingLimiter()
         self._clock = clock

@@ -11,9 +11,10 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api import read_only_sessions
 from girginosvm.daemon.api.password_verifier import PasswordVerifier
 from girginosvm.daemon.api.read_only_sessions import ReadOnlySessions
-from girginosvm.daemon.api.sign_in.codes import CodeChecker, wrong_code
+from girginosvm.daemon.api.sign_in.codes import wrong_code
 from girginosvm.daemon.api.sign_in.context import SignInContext, node_actor, sign_in_failed
 from girginosvm.daemon.api.sign_in.providers import ProviderSignIn
+from girginosvm.daemon.passkeys.operator_factors import OperatorFactors
 from girginosvm.features.access.auth import external_users, responses, service, sessions, tokens
 from girginosvm.features.access.auth.records import Account, find_account, find_account_by_id
 from girginosvm.features.access.auth.second_factor import service as second_factors
@@ -36,13 +37,13 @@ class PasswordSignIn:
         self,
         context: SignInContext,
         verifier: PasswordVerifier,
-        codes: CodeChecker,
+        factors: OperatorFactors,
         provider_sign_in: ProviderSignIn,
         is_isolated: Callable[[], Awaitable[bool]] | None,
     ) -> None:
         self._context = context
         self._verifier = verifier
-        self._codes = codes
+        self._factors = factors
         self._providers = provider_sign_in
         self._is_isolated = is_isolated
         self.read_only_sessions = ReadOnlySessions(context.clock)
@@ -59,8 +60,8 @@ class PasswordSignIn:
         if not await self._verifier.verify(account, request.password, address) or account is None or account.disabled:
             raise self._failed(account, address)
         if no_quorum is not None:
-            return await self._open_read_only_session(account, account.role, request.code, name, address, no_quorum)
-        return await self.open_session(account, address, await self._use_code(account, request.code, name, address))
+            return await self._open_read_only_session(account, account.role, request, name, address, no_quorum)
+        return await self.open_session(account, address, await self._use_factor(account, request, name, address))
 
     async def open_session(self, account: Account, address: str, factor: str = "") -> Result:
         """Open the session of a local user whose password, and code of the second factor ``factor``, were checked."""
@@ -93,8 +94,7 @@ class PasswordSignIn:
         account = find_account_by_id(reader, session.owner.id) if session else None
         if session is None or account is None or account.disabled or account.password_hash != session.password_hash:
             return None
-        factor = second_factors.find_confirmed(reader, account.id)
-        return session.owner if session.factor == (factor.id if factor else "") else None
+        return session.owner if session.factor in (second_factors.factor_ids(reader, account.id) or [""]) else None
 
     async def _log_in_by_directory(
         self, provider: Provider, name: str, request: sessions.Login, address: str
@@ -119,9 +119,9 @@ class PasswordSignIn:
             if account is None:  # a user is created by the log
                 raise no_quorum
             role = role_of(provider.settings, identity.groups)
-            return await self._open_read_only_session(account, role, request.code, attempted, address, no_quorum)
+            return await self._open_read_only_session(account, role, request, attempted, address, no_quorum)
         await self._providers.require_role(provider, identity, address)
-        factor = await self._use_code(account, request.code, attempted, address) if account else ""
+        factor = await self._use_factor(account, request, attempted, address) if account else ""
         return await self._providers.open_session(provider, identity, address, attempted=attempted, factor=factor)
 
     async def _check_attempt(self, name: str, address: str) -> None:
@@ -147,40 +147,52 @@ class PasswordSignIn:
     async def _withdraw_attempt(self, name: str, address: str) -> None:
         await self._context.propose(sessions.WithdrawSignInAttempt(email=name, address=address), node_actor(address))
 
-    async def _use_code(self, account: Account, code: str, attempted: str, address: str) -> str:
-        """Return the ID of the second factor once its code is accepted, or an empty text if the user has none."""
-        factor = await self._context.read(lambda reader: second_factors.find_confirmed(reader, account.id))
-        if factor is None:
+    async def _use_factor(self, account: Account, request: sessions.Login, attempted: str, address: str) -> str:
+        """Return the ID of the second factor once it is accepted, or an empty text if the user has none."""
+        if not await self._context.read(lambda reader: second_factors.factor_ids(reader, account.id)):
             return ""
-        if not code.strip():
+        if not (request.code.strip() or request.assertion):
             await self._withdraw_attempt(attempted, address)
-            raise sessions.code_required()
-        if not await self._codes.use(factor, code, node_actor(address, account.email)):
+            raise await self._context.read(lambda reader: sessions.code_required(reader, account.id))
+        actor = node_actor(address, account.email)
+        if not (factor := await self._factors.use(account.id, request.code, request.assertion, actor)):
             self._context.log.warning("sign-in.failed", account=account.email, address=address)
             raise Unauthenticated("code-wrong", wrong_code())
-        return factor.id
+        return factor
 
     async def _open_read_only_session(
-        self, account: Account, role: Role | None, code: str, attempted: str, address: str, no_quorum: NoQuorum
+        self,
+        account: Account,
+        role: Role | None,
+        request: sessions.Login,
+        attempted: str,
+        address: str,
+        no_quorum: NoQuorum,
     ) -> Result:
         context = self._context
         # Replacing a one-time password and setting up a second factor both need a leader.
         must_set_up = await context.read(lambda reader: second_factors.must_set_up(reader, account.id))
         if account.must_change or must_set_up or role is not account.role:
             raise no_quorum
-        factor = await context.read(lambda reader: second_factors.find_confirmed(reader, account.id))
-        if factor is not None and not code.strip():
-            raise sessions.code_required()
-        if factor is not None and not await self._codes.use_without_leader(factor, code):
+        has_factor = bool(await context.read(lambda reader: second_factors.factor_ids(reader, account.id)))
+        if has_factor and not (request.code.strip() or request.assertion):
+            raise await context.read(lambda reader: sessions.code_required(reader, account.id))
+        factor = await self._factors.use_without_leader(account.id, request.code, request.assertion)
+        if has_factor and not factor:
             context.log.warning("sign-in.failed", account=account.email, address=address)
             hint = phrase("recovery codes do not work while the cluster has no leader")
             raise Unauthenticated("code-wrong", wrong_code(), hint=hint)
+        self.read_only_sessions.clear_attempts(attempted, address)
+        return self.begin_read_only_session(account, factor, address)
+
+    def begin_read_only_session(self, account: Account, factor: str, address: str) -> Result:
+        """Open a session on this node alone, for a user who was checked with the second factor ``factor``, if any."""
+        context = self._context
         token = context.new_session_token()
         owner = tokens.TokenOwner(
             "session", account.id, account.email, Role.VIEWER, must_change=False, expires_at_ms=None
         )
-        self.read_only_sessions.clear_attempts(attempted, address)
-        self.read_only_sessions.open(digest(token), owner, account.password_hash, factor.id if factor else "")
+        self.read_only_sessions.open(digest(token), owner, account.password_hash, factor)
         context.log.warning("sign-in.read-only", account=account.email, address=address)
         value = responses.Session(
             token=token,

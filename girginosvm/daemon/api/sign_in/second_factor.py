@@ -7,7 +7,7 @@ from girginosvm.core.errors import Conflict, Forbidden, Invalid, NotFound, field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.sign_in.codes import CodeChecker, wrong_code
 from girginosvm.daemon.api.sign_in.context import SignInContext, require_session
-from girginosvm.daemon.api.sign_in.password_sign_in import PasswordSignIn
+from girginosvm.daemon.passkeys.operator_sign_in import PasskeySignIn
 from girginosvm.features.access.auth import external_users, queries
 from girginosvm.features.access.auth.commands import get_user
 from girginosvm.features.access.auth.records import Account
@@ -22,20 +22,16 @@ from girginosvm.state.reader import Reader
 class SecondFactorRequests:
     """A session alone changes nothing here: each request needs the password or a code."""
 
-    def __init__(self, context: SignInContext, codes: CodeChecker, passwords: PasswordSignIn) -> None:
+    def __init__(self, context: SignInContext, codes: CodeChecker, sign_in: PasskeySignIn) -> None:
         self._context = context
         self._codes = codes
-        self._passwords = passwords
+        self._sign_in = sign_in
 
     async def enable(self, request: requests.EnableTotp, actor: Actor) -> Result:
         """Store and return a new secret, which counts once it is confirmed."""
         context = self._context
         account = await context.read(lambda reader: _account_without_factor(reader, request.user, actor))
-        if actor.kind == "session":
-            if not request.password:
-                detail = phrase("your password is needed to set up a second factor")
-                raise Invalid("body-invalid", detail, errors=(field_error("/password", detail),))
-            await self._passwords.confirm_password(account, request.password, actor.address)
+        await self._sign_in.confirm(account, request, actor)
         secret = totp.new_secret(context.random_source)
         begun = await context.propose(commands.BeginSecondFactor(user=account.id, secret=secret), actor.through_node())
         issuer = f"girginosvm {await context.read(center_host)}".strip()
@@ -66,18 +62,18 @@ class SecondFactorRequests:
         return await self._context.propose(command, actor.through_node(), reason=reason)
 
     async def _use_code(self, user: str, code: str, actor: Actor, *, confirmed: bool) -> SecondFactor:
-        account = await self._context.read(lambda reader: _account(reader, user, actor))
+        account = await self._context.read(lambda reader: chosen_account(reader, user, actor))
         factor = await self._context.read(lambda reader: service.find(reader, account.id))
         if factor is not None and factor.confirmed and not confirmed:
             raise commands.already_enabled(account)
         if factor is None or factor.confirmed != confirmed:
-            raise service.missing_error()
+            raise await self._context.read(lambda reader: service.missing_app_error(reader, account.id))
         if not await self._codes.use(factor, code, actor.through_node()):
             raise Forbidden("code-wrong", wrong_code(), errors=(field_error("/code", wrong_code()),))
         return factor
 
 
-def _account(reader: Reader, user: str, actor: Actor) -> Account:
+def chosen_account(reader: Reader, user: str, actor: Actor) -> Account:
     """Return the account that root names, or else that of the session."""
     if actor.kind != "local":
         own = require_session(actor).id
@@ -93,10 +89,15 @@ def _account(reader: Reader, user: str, actor: Actor) -> Account:
 
 
 def _account_without_factor(reader: Reader, user: str, actor: Actor) -> Account:
-    account = _account(reader, user, actor)
+    account = chosen_account(reader, user, actor)
     if service.find_confirmed(reader, account.id):
         raise commands.already_enabled(account)
-    if (external := external_users.find_external_user(reader, account.id)) and not external.uses_password:
+    require_own_factors(reader, account.id)
+    return account
+
+
+def require_own_factors(reader: Reader, user: str) -> None:
+    """Raise Conflict ``user-external`` for a user of OpenID Connect, whose provider asks for any second factor."""
+    if (external := external_users.find_external_user(reader, user)) and not external.uses_password:
         detail = phrase("set up a second factor at the identity provider {provider}", provider=external.provider)
         raise Conflict("user-external", detail)
-    return account

@@ -22,7 +22,8 @@ from girginosvm.state.records import Record
 _USERS: Final = (
     "SELECT id, created_index, email, role, must_change, disabled, created_at_ms, (SELECT count(*) FROM session "
     "WHERE session.user = user.id AND expires_at_ms > {now:d}) AS sessions, "
-    "EXISTS (SELECT 1 FROM second_factor f WHERE f.user = user.id AND confirmed) AS second_factor, "
+    "EXISTS (SELECT 1 FROM second_factor f WHERE f.user = user.id AND confirmed) "
+    "OR EXISTS (SELECT 1 FROM passkey p WHERE p.user = user.id) AS second_factor, "
     "ifnull((SELECT provider FROM external_user e WHERE e.user = user.id), '') AS provider FROM user"
 )
 _TOKENS: Final = (

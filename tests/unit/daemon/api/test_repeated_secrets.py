@@ -44,6 +44,7 @@ async def create_token(node: LogNode, key: str, user: str = "p1", request: Creat
         query_database=node.readers.read_inline,
         propose=node.executor.execute,
         decrypt=str,
+        mac=bytes,
         clock=SystemClock(),
         random_source=SystemRandomSource(),
         hash_time_cost=1,

@@ -16,6 +16,7 @@ from girginosvm.core.clock import SystemRandomSource
 from girginosvm.core.errors import NoQuorum, Problem
 from girginosvm.core.logger import Logger
 from girginosvm.daemon.api.authentication import AuthService
+from girginosvm.daemon.secrets import Keyring
 from girginosvm.features.access.auth import commands, responses, sessions
 from girginosvm.features.access.auth.records import Account
 from girginosvm.http.backend import Caller, Result
@@ -34,16 +35,22 @@ class SignIn:
         self.proposed: list[str] = []
         self.log_output = io.StringIO()
         self.has_leader = True
+        self.is_isolated = False  # the node knows that it has no leader
         self.clock_offset_ms = 0  # error of the wall clock
         self.service = AuthService(
             query_database=self.read,
             propose=self.propose,
             decrypt=str,
+            mac=Keyring(bytes(32), random_source=SystemRandomSource()).digest,
+            is_isolated=self._is_isolated,
             clock=self,
             random_source=SystemRandomSource(),
             hash_time_cost=1,
             log=Logger(self.log_output),
         )
+
+    async def _is_isolated(self) -> bool:
+        return self.is_isolated
 
     def wall_ms(self) -> int:
         return self.monotonic_ms() + self.clock_offset_ms

@@ -26,6 +26,7 @@ def service(sign_in: SignIn, monkeypatch: pytest.MonkeyPatch) -> Iterator[AuthSe
         query_database=readers.read_inline,
         propose=sign_in.propose,
         decrypt=str,
+        mac=bytes,
         clock=sign_in,
         random_source=SystemRandomSource(),
         hash_time_cost=1,

@@ -175,6 +175,7 @@ const LISTS_BY_TABLE = {
   user: ["users", "restored"],
   session: ["users"],
   second_factor: ["users"],
+  passkey: ["users"],
   second_factor_role: [],
   identity_provider: [],
   token: ["tokens", "restored"],

@@ -62,8 +62,8 @@ _HINTS_BY_CODE: Final = {
     "destination-full": "girginosvm explain destination-full",
     "backup-damaged": "girginosvm explain backup-damaged",
     "repository-key-wrong": "add the key that the backups were made with: girginosvm backup key add --key-file FILE",
-    "code-required": "add --code with the code that your app shows now",
-    "code-wrong": "repeat the command with --code and the next code of your app",
+    "code-required": "add --code with the code that your app shows now, or with a recovery code",
+    "code-wrong": "repeat the command with --code and the next code of your app, or another recovery code",
 }
 
 
@@ -138,6 +138,8 @@ def error_from_response(status: int, body: Any) -> CliError:
     family = str(problem.get("family") or _FAMILY_BY_STATUS.get(status, "Bug"))
     detail = str(problem.get("detail") or problem.get("title") or f"the server answered {status}")
     errors = problem.get("faults") or problem.get("errors") or ()
+    if code == "code-required":  # these are the passkeys that a browser can ask for
+        errors = ()
     field_errors = tuple(
         (str(error.get("pointer", "")), str(error.get("detail", ""))) for error in errors if isinstance(error, dict)
     )

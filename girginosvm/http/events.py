@@ -53,7 +53,7 @@ class _ChangeEvent(msgspec.Struct, frozen=True):
 LoadEvents = Callable[[int], Awaitable[tuple[Any, ...]]]
 FilterEvents = Callable[[tuple[Any, ...], Role], tuple[Any, ...]]
 # A change of these tables may have ended the session of a subscriber.
-_ACCESS_TABLES: Final = frozenset({"user", "session", "token", "second_factor", "second_factor_role"})
+_ACCESS_TABLES: Final = frozenset({"user", "session", "token", "second_factor", "second_factor_role", "passkey"})
 
 
 def _unfiltered(events: tuple[Any, ...], role: Role) -> tuple[Any, ...]:

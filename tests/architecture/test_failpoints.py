@@ -52,7 +52,7 @@ IN_PROCESS = "waits for something in this process"
 READS_DATABASE = "reads the database, and changes nothing"
 PROPOSES = "ends in Client.propose, which has failpoints"
 INSTALLS = "daemon/installation: changes only a new host, where the next installation continues"
-SIGNS_IN = "daemon/api/sign_in: its steps are listed here themselves"
+SIGNS_IN = "daemon/api/sign_in and daemon/passkeys: their steps are listed here themselves"
 ASKS_PROVIDER = "asks an identity provider, and changes nothing"
 ASKS_RAFT = "asks the raft process, and changes nothing"
 ASKS_HOST = "daemon/diagnostics/own_host.py: observes the host, and changes nothing"
@@ -153,8 +153,23 @@ REASONS = {
     "self._second_factors.enable": SIGNS_IN,
     "self._second_factors.store_recovery_codes": SIGNS_IN,
     "self._second_factors.disable": SIGNS_IN,
+    "context.session_result": SIGNS_IN,
+    "self._checker.check_creation": SIGNS_IN,
+    "self._checker.check_signature": SIGNS_IN,
+    "self._checker.creation_options": SIGNS_IN,
+    "self._checker.host_at": SIGNS_IN,
+    "self._checker.request_options": SIGNS_IN,
+    "self._confirm": SIGNS_IN,
+    "self._factors.record": SIGNS_IN,
+    "self._factors.use": SIGNS_IN,
+    "self._factors.use_without_leader": SIGNS_IN,
+    "self._passkey_sign_in.challenge": SIGNS_IN,
+    "self._passkey_sign_in.log_in": SIGNS_IN,
+    "self._passkeys.check_signature": SIGNS_IN,
+    "self._read": READS_DATABASE,
+    "self._sign_in.confirm": SIGNS_IN,
+    "self.passkeys.check_signature": SIGNS_IN,
     "self._codes.use": SIGNS_IN,
-    "self._codes.use_without_leader": SIGNS_IN,
     "self._context.session_result": READS_DATABASE,
     "self.read": READS_DATABASE,
     "self._context.propose": PROPOSES,

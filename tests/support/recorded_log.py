@@ -40,6 +40,7 @@ from tests.support.recorded_membership import record_centers, record_members, re
 from tests.support.recorded_networks import record_hosting_networks
 from tests.support.recorded_offers import record_offers
 from tests.support.recorded_orders import record_orders
+from tests.support.recorded_passkeys import record_passkeys
 from tests.support.recorded_placement import record_migrations, record_nodes
 from tests.support.recorded_plans import record_plans
 from tests.support.recorded_pool_disks import record_pool_disks
@@ -110,6 +111,7 @@ def record_log(engine: Engine) -> None:
         record_centers,
         record_portal,
         record_tenants,
+        record_passkeys,
         record_recovery,
         record_center_backups,
         record_updates,

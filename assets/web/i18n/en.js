@@ -36,6 +36,8 @@ export default {
   "sign-in.any-name": "E-mail or user name",
   "sign-in.code": "Code",
   "sign-in.code.say": "Enter the code from your authenticator app, or a recovery code.",
+  "sign-in.passkey": "Use a passkey",
+  "sign-in.passkey.say": "Use your passkey, or enter a recovery code. If you have an authenticator app, its code works, too.",
   "sign-in.with": "Sign in with {label}",
   "sign-in.not-begun": "This sign-in did not begin in this tab. Sign in again.",
   "sign-in.refused": "The identity provider has not signed you in: {error}",

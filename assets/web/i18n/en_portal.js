@@ -16,6 +16,7 @@ export default {
   "portal.warning": "Warning",
   "portal.warning.no-center": "The portal runs on centers, and the cluster has none. Promote one on the Cluster page.",
   "portal.warning.shared-name": "Its URL or certificate has the host name of the panel. Give it its own name, since browsers send the cookies of operators to every port of a host.",
+  "portal.warning.old-passkeys": "Some passkeys belong to an earlier name of the portal, and do not work. Their users need a code, or a reset of their second factor.",
   "portal.warning.other-name": "The certificate is not valid for the public URL.",
   "portal.warning.self-signed": "Browsers warn about the self-signed certificate.",
   "portal.centers": "Centers",

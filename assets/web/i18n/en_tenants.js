@@ -37,7 +37,7 @@ export default {
   "tenant-password.said": "The password of {email} was set.",
   "tenant-reset": "Reset second factor…",
   "tenant-reset.title": "Reset the second factor of {email}?",
-  "tenant-reset.say": "The password alone then signs the user in, so make sure who is asking. The user's sessions, API tokens and consoles end.",
+  "tenant-reset.say": "App and passkeys stop working. The password alone then signs the user in, so make sure who is asking. The user's sessions, API tokens and consoles end.",
   "tenant-reset.do": "Reset second factor",
   "tenant-reset.said": "The second factor of {email} was reset.",
   "tenant-lock": "Lock…",

@@ -36,6 +36,8 @@ export default {
   "sign-in.any-name": "E-posta veya kullanıcı adı",
   "sign-in.code": "Kod",
   "sign-in.code.say": "Doğrulama uygulamanızdaki kodu ya da bir kurtarma kodunu girin.",
+  "sign-in.passkey": "Geçiş anahtarı kullan",
+  "sign-in.passkey.say": "Geçiş anahtarınızı kullanın ya da bir kurtarma kodu girin. Doğrulama uygulamanız varsa onun kodu da geçerlidir.",
   "sign-in.with": "{label} ile oturum aç",
   "sign-in.not-begun": "Bu giriş bu sekmede başlatılmadı. Yeniden oturum açın.",
   "sign-in.refused": "Kimlik sağlayıcısı oturumunuzu açmadı: {error}",

@@ -37,7 +37,7 @@ export default {
   "tenant-password.said": "{email} kullanıcısının parolası belirlendi.",
   "tenant-reset": "İkinci faktörü sıfırla…",
   "tenant-reset.title": "{email} kullanıcısının ikinci faktörü sıfırlansın mı?",
-  "tenant-reset.say": "Ardından oturum açmak için parola yeterli olur; bu yüzden isteyenin kimliğini doğrulayın. Kullanıcının oturumları, API token'ları ve konsolları sona erer.",
+  "tenant-reset.say": "Uygulama ve geçiş anahtarları geçersiz olur. Ardından oturum açmak için parola yeterli olur; bu yüzden isteyenin kimliğini doğrulayın. Kullanıcının oturumları, API token'ları ve konsolları sona erer.",
   "tenant-reset.do": "İkinci faktörü sıfırla",
   "tenant-reset.said": "{email} kullanıcısının ikinci faktörü sıfırlandı.",
   "tenant-lock": "Kilitle…",

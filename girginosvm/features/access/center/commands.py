@@ -15,6 +15,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth import service as auth
 from girginosvm.features.access.center import service
+from girginosvm.features.access.passkey.origins import count_unusable
 from girginosvm.features.cluster.membership.records import find_member
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.state.records import Record
@@ -114,7 +115,7 @@ class PromoteCenter(Command, frozen=True, kw_only=True):
             self.node,
             event_text("center.promoted", name=name, url=self.public_url, bind=self.bind),
         )
-        return {"node": name, "bind": self.bind, "public_url": self.public_url}
+        return {"node": name, "bind": self.bind, "public_url": self.public_url, **_unusable_passkeys(tx)}
 
     @since(version=2)
     def _forget_report(self, tx: Tx) -> None:
@@ -152,7 +153,7 @@ class DemoteCenter(Command, frozen=True, kw_only=True):
             )
         tx.execute("DELETE FROM center WHERE node = ?", (self.node,))
         tx.event("center.demoted", "center", self.node, event_text("center.demoted", name=name))
-        return {"node": name}
+        return {"node": name, **_unusable_passkeys(tx)}
 
 
 @action(
@@ -177,6 +178,11 @@ class ReportCenter(Command, frozen=True, kw_only=True):
         if self.bind or self.problem:
             tx.insert("center_found", node=self.node, bind=self.bind, problem=self.problem, at_ms=tx.log_time_ms)
         return {"node": self.node}
+
+
+def _unusable_passkeys(tx: Tx) -> dict[str, str]:
+    count = count_unusable(tx, "panel")
+    return {"unusable_passkeys": str(count)} if count else {}
 
 
 def _select_name(tx: Tx, node: str) -> str:

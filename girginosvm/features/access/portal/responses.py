@@ -37,7 +37,8 @@ class PortalCenter(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PortalWarning(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that is wrong with the settings. ``code``: no-center, shared-name, other-name, self-signed."""
+    """Something that is wrong with the settings. ``code``: no-center, shared-name, other-name, self-signed,
+    old-passkeys."""
 
     code: str
     detail: str

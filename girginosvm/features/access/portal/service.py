@@ -6,6 +6,7 @@ from typing import Final
 
 from girginosvm.features.access.center import certificates as center_certificates
 from girginosvm.features.access.center.service import host_of
+from girginosvm.features.access.passkey.origins import count_unusable
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
@@ -98,6 +99,7 @@ def list_warnings(reader: Reader | Tx) -> list[str]:
         "shared-name": shares_name,
         "other-name": certificate is not None and not certificate.covers(url),
         "self-signed": certificate is None and not reader.value("SELECT trusted_proxies FROM portal"),
+        "old-passkeys": count_unusable(reader, "portal") > 0,
     }
     return [code for code, applies in found.items() if applies]
 
@@ -107,5 +109,7 @@ WARNINGS: Final = {
     "shared-name": "the portal's URL or certificate has the host name of the panel; give it a name of its own, since "
     "browsers send the cookies of operators to every port of a host",
     "other-name": "the certificate is not valid for the public URL: girginosvm portal certificate set",
+    "old-passkeys": "some passkeys belong to an earlier name of the portal, and do not work; their users need a code, "
+    "or: girginosvm customer user set CUSTOMER USER --reset-second-factor",
     "self-signed": "browsers warn about the self-signed certificate: girginosvm portal certificate set",
 }

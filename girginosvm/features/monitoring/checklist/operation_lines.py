@@ -20,7 +20,8 @@ ORDER BY log_index DESC, n DESC LIMIT 1"""
 # Users of OpenID Connect have no login name here, and give their second factor to their provider.
 _WITHOUT_FACTOR: Final = """SELECT count(*) AS count,
   count(*) FILTER (WHERE id IN (SELECT user FROM external_user WHERE login = '')) AS at_provider
-FROM user WHERE role = 'admin' AND NOT disabled AND id NOT IN (SELECT user FROM second_factor WHERE confirmed)"""
+FROM user WHERE role = 'admin' AND NOT disabled AND id NOT IN (SELECT user FROM second_factor WHERE confirmed)
+  AND NOT EXISTS (SELECT 1 FROM passkey WHERE passkey.user = user.id)"""
 
 
 def alerts_line(reader: Reader) -> ChecklistLine:

@@ -258,5 +258,5 @@ def test_every_list_command_has_default_columns() -> None:
     lists |= {"customer quota", "module list", "quota set", "quota show", "backup site list", "backup site status"}
     lists |= {"net test", "node disks", "cluster encryption status"}
     lists |= {"alert rule list", "backup list", "image mirror list", "node network", "vm address list", "vm local"}
-    lists |= {"quota default set", "quota default show", "image distribution list", "ssh-key list"}
+    lists |= {"quota default set", "quota default show", "image distribution list", "ssh-key list", "user passkey list"}
     assert lists | {"cpu-model list", "ha outages", "vm disk list", "vm snapshot list", "vm top"} == set(output.COLUMNS)

@@ -17,8 +17,9 @@ from girginosvm.core.tenant_actions import TenantRequest
 from girginosvm.daemon.api.executor import fields_with
 from girginosvm.features.registry import REGISTRY
 from girginosvm.http.tenants.app import create_tenant_app
+from tests.support.passkeys import RECOVERY_CODE, give_passkey
 from tests.support.self_service import SSH_KEY, Hosting
-from tests.support.tenant_api import Answer, TenantClient
+from tests.support.tenant_api import ORIGIN, Answer, TenantClient
 
 ROUTES = {f"{kind.action.method} {kind.action.path}": kind for kind in REGISTRY.tenant_actions}
 # For each route a request of acme. A value with "$" names an object, by its kind in ``Hosting.own``.
@@ -91,10 +92,18 @@ CASES: dict[str, dict[str, Any]] = {
     "GET /v1/maintenance": {},
     "GET /v1/auth/whoami": {},
     "POST /v1/auth/password": {"new": "a new long password"},
-    "POST /v1/auth/totp": {},
+    "POST /v1/auth/totp": {"code": RECOVERY_CODE},
     "POST /v1/auth/totp/confirm": {"code": "000000"},
     "POST /v1/auth/totp/disable": {"code": "000000"},
     "POST /v1/auth/confirm": {"code": "000000"},
+    "POST /v1/auth/passkeys/challenge": {"origin": "https://elsewhere.example"},
+    "POST /v1/auth/passkeys/login": {"assertion": "{}"},
+    "POST /v1/auth/passkeys/options": {"origin": ORIGIN, "name": "new", "code": RECOVERY_CODE},
+    "POST /v1/auth/passkeys": {"attestation": "{}", "name": "new"},
+    "GET /v1/auth/passkeys": {},
+    "PATCH /v1/auth/passkeys/{passkey}": {"passkey": "$passkey", "name": "new"},
+    "DELETE /v1/auth/passkeys/{passkey}": {"passkey": "$passkey", "code": RECOVERY_CODE},
+    "POST /v1/auth/passkeys/recovery-codes": {"code": RECOVERY_CODE},
     "GET /v1/sessions": {},
     "DELETE /v1/sessions/{session}": {"session": "$session"},
     "GET /v1/account-events": {},
@@ -110,6 +119,7 @@ CASES: dict[str, dict[str, Any]] = {
 # Fields that name no existing object. Tests below cover the names of new objects, cursors, filters and rules.
 PLAIN_FIELDS = {
     "month",
+    *("assertion", "attestation", "origin"),  # test_tenant_passkeys.py tries those of other users
     "language",
     *("count", "location", "nic", "port", "protocol", "public_key", "vm_port"),
     *("cidr", "code", "confirm", "current", "cursor", "days", "default_in", "default_out", "email", "fields", "filter"),
@@ -125,6 +135,9 @@ REFUSED = {
     "POST /v1/auth/confirm": "code-wrong",
     "POST /v1/auth/link": "link-invalid",
     "POST /v1/auth/login": "sign-in-failed",
+    "POST /v1/auth/passkeys": "body-invalid",
+    "POST /v1/auth/passkeys/challenge": "passkey-address",
+    "POST /v1/auth/passkeys/login": "body-invalid",
     "POST /v1/auth/reset": "provider-only",
     "POST /v1/auth/totp/confirm": "second-factor-missing",
     "POST /v1/auth/totp/disable": "second-factor-missing",
@@ -140,6 +153,8 @@ CHANGES = sorted(route for route in CASES if not route.startswith("GET "))
 @pytest.fixture
 def hosting(new_hosting: Hosting) -> Hosting:
     new_hosting.add_forwards_and_keys()
+    new_hosting.own["passkey"] = give_passkey(new_hosting.engine, new_hosting.acme, new_hosting.ada.user, "own")
+    new_hosting.foreign["passkey"] = give_passkey(new_hosting.engine, new_hosting.beta, new_hosting.bob.user, "beta")
     return new_hosting
 
 

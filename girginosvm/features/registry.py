@@ -118,6 +118,7 @@ FEATURES: Final = (
     "network.encryption.feature",
     "transfer.host_import.feature",
     "vm.placement_rule.feature",
+    "access.passkey.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

@@ -146,7 +146,16 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "ha flaps": ("vm", "node", "failovers", "held_until", "resets", "resets_held_until"),
     "ha probes": ("vm", "node", "probe", "state", "watchdog", "resets", "reset_at", "held_until"),
     "drbd status": ("vm", "node", "role", "disk", "connection", "synced_percent", "changed_bytes", "problem"),
-    "user passkey list": ("name", "host", "usable", "last_used_at", "counter_failed_at", "created_at", "id"),
+    "user passkey list": (
+        "name",
+        "host",
+        "usable",
+        "needs_password",
+        "last_used_at",
+        "counter_failed_at",
+        "created_at",
+        "id",
+    ),
     "user list": ("email", "role", "disabled", "must_change_password", "second_factor", "sessions", "created_at", "id"),
 }
 # Nested lists of texts that do not fit into a table: the columns before the text, the text, and the line below it.

@@ -5,6 +5,8 @@ import { dateTime, loadTexts, t } from "./i18n.js";
 await loadTexts("passkeys");
 
 const BINARY_FIELDS = ["clientDataJSON", "attestationObject", "authenticatorData", "signature", "userHandle"];
+// Options are valid for five minutes. The rest is left for the prompt of the browser.
+const REUSE_OPTIONS_MS = 270_000;
 
 const decode = (text) => Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (c) => c.charCodeAt(0));
 const encode = (buffer) =>
@@ -50,15 +52,32 @@ export const hasFactor = (list) => list.has_app || list.items.length > 0;
 export const withProof = async (values, list) =>
   values.code || !canSign(list) ? values : { ...values, assertion: await sign(list.items, !values.password) };
 
-/** Create a passkey and store it. `values`: its name, and the proof of who the user is. */
-export async function addPasskey(values, postAs = post) {
-  const { public_key: options } = await postAs("/v1/auth/passkeys/options", { ...values, origin: location.origin });
-  const attestation = await askBrowser("create", {
+const askForOptions = async (values, postAs) =>
+  (await postAs("/v1/auth/passkeys/options", { ...values, origin: location.origin })).public_key;
+
+const create = (options) =>
+  askBrowser("create", {
     ...options,
     user: { ...options.user, id: decode(options.user.id) },
     excludeCredentials: options.excludeCredentials.map(({ id }) => descriptor(id)),
   });
-  return postAs("/v1/auth/passkeys", { name: values.name, attestation });
+
+/** Create a user's first passkey and store it. `values`: its name, and the password. */
+export const addPasskey = async (values, postAs) =>
+  postAs("/v1/auth/passkeys", { name: values.name, attestation: await create(await askForOptions(values, postAs)) });
+
+/** The action of one dialog that adds a passkey. After a cancelled prompt it needs no new proof, which may cost a code. */
+export function addAction(list) {
+  let [options, reuseUntil] = [null, 0];
+  return async (values) => {
+    if (Date.now() >= reuseUntil) {
+      options = await askForOptions(await withProof(values, list), post);
+      reuseUntil = Date.now() + REUSE_OPTIONS_MS;
+    }
+    const attestation = await create(options);
+    reuseUntil = 0;
+    return post("/v1/auth/passkeys", { name: values.name, attestation });
+  };
 }
 
 /** Why no passkey can be added at this address, or an empty text. */
@@ -74,9 +93,10 @@ export const passkeyDetails = (passkey) => [
 ];
 
 /** What is wrong with a passkey, or an empty text. */
-export function passkeyWarning({ usable, counter_failed_at: failedAt }) {
+export function passkeyWarning({ usable, needs_password: needsPassword, counter_failed_at: failedAt }) {
   if (failedAt) return t("passkey.copied", { time: dateTime(failedAt) });
-  return usable ? "" : t("passkey.unusable");
+  if (!usable) return t("passkey.unusable");
+  return needsPassword ? t("passkey.needs-password") : "";
 }
 
 /** What the deletion of one passkey of `list` leads to. */

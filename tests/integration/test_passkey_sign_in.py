@@ -92,4 +92,6 @@ def test_passkey_works_at_a_node_that_joins_then_without_a_quorum_and_after_a_re
         second.wait_until(lambda: alone(second, sign(second, device)).get("role") == "viewer", "a read-only session")
         restore(second, archive)
         publish(second)
+        assert "or a restore" in alone(second, sign(second, device))["detail"]
+        log_in(second, EMAIL, PASSWORD, assertion=sign(second, device))
         assert alone(second, sign(second, device))["role"] == "operator"

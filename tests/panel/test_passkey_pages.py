@@ -22,6 +22,12 @@ pytestmark = pytest.mark.web
 MODERN = {"protocol": "ctap2", "hasResidentKey": True, "hasUserVerification": True, "isUserVerified": True}
 WITHOUT_PIN = {"protocol": "u2f"}
 USE, USE_TURKISH = "Use a passkey", "Geçiş anahtarı kullan"
+CANCEL_ONCE = """() => {
+  navigator.credentials.create = async () => {
+    delete navigator.credentials.create;
+    throw new DOMException("", "NotAllowedError");
+  };
+}"""
 
 
 def name_center(node, host):
@@ -166,6 +172,23 @@ def test_key_without_a_pin_is_the_required_second_factor_of_a_tenant(node, brows
     assert faults_of(page, "passkey-list") == []
 
 
+def test_pages_explain_that_a_passkey_needs_a_new_password_once(node, browse):
+    user = new_operator(node, "efe")
+    page = enter(browse(f"{node.center}/#/settings"), **user)
+    press(page, "Add passkey")
+    send_dialog(page, name="Laptop", password=PASSWORD)
+    codes = keep_codes(page)
+    sign_out(page)
+    expect(page.get_by_role("button", name=USE)).to_be_visible()
+    call(node, "POST", f"/v1/users/{user['username']}/password", password=PASSWORD, must_change=False)
+    page.goto(f"{node.center}/#/settings")
+    press(page, USE)
+    expect_error(page, "sign in once with your password")
+    expect(enter(page, **user).locator("[name=code]")).to_be_visible()
+    expect(enter(page, code=codes[0]).locator(".entry-line")).to_contain_text("Only a second factor")
+    assert check(page, "passkey-after-reset") == []
+
+
 def test_pages_explain_an_ip_address_and_a_changed_name(node, browse, request):
     request.addfinalizer(lambda: name_center(node, "localhost"))
     page, user = browse(f"https://127.0.0.1:{node.center_port}"), new_operator(node, "can")
@@ -182,6 +205,9 @@ def test_pages_explain_an_ip_address_and_a_changed_name(node, browse, request):
     press(page, USE)
     expect_error(page, "works only at localhost")
     press(enter(page, code=codes[0]), "Add passkey")
-    submit(page, name="New", password=PASSWORD, code=codes[1])
+    page.evaluate(CANCEL_ONCE)
+    send_dialog(page, name="New", password=PASSWORD, code=codes[1])
+    expect_error(page, "was cancelled")
+    submit(page)
     expect(page.locator(".entry-line")).to_contain_text(["It no longer works", "For new.localhost"])
     assert check(page, "passkey-old-name") == []

@@ -8,6 +8,7 @@ export default {
   "passkey.used": "Last used {time}",
   "passkey.unused": "Not used yet",
   "passkey.unusable": "It no longer works, since this host name is not in use. Add a new one.",
+  "passkey.needs-password": "Only a second factor until you next sign in with it, because of a password reset or a restore. Delete it if it is lost or not yours.",
   "passkey.copied": "Refused on {time}, since it may have been copied. Delete it.",
   "passkey.name": "Name, such as that of the device",
   "passkey.recovery-code": "Recovery code",

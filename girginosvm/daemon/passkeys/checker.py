@@ -72,6 +72,8 @@ class PasskeyChecker:
             raise errors.not_accepted()
         if is_alone and not signed.is_user_verified:
             raise errors.needs_password()
+        if is_alone and passkey.needs_password:
+            raise errors.needs_password_once()
         now_ms = await self._now_ms()
         is_reported = now_ms < passkey.counter_failed_at_ms + _COUNTER_EVENT_PAUSE_MS
         if (is_local or is_reported) and not passkey.accepts_count(signed.sign_count):

@@ -21,11 +21,14 @@ class OperatorFactors:
         self._codes = codes
         self.passkeys = PasskeyChecker("panel", context.read, mac, context.log_clock, context.random_source)
 
-    async def use(self, user: str, code: str, assertion: str, actor: Actor) -> str:
-        """Return the ID of the factor that the log has accepted, or an empty text for a wrong code of the app."""
+    async def use(self, user: str, code: str, assertion: str, actor: Actor, checked: str = "") -> str:
+        """Return the ID of the factor that the log has accepted, or an empty text for a wrong code of the app.
+
+        ``checked`` is the SHA-256 of the hash of the password with which the user signs in.
+        """
         if assertion:
             _, signature = await self.passkeys.check_signature(assertion, user, is_alone=False)
-            await self.record(user, signature, actor)
+            await self.record(user, signature, actor, checked)
             return signature.passkey
         if app := await self._context.read(lambda reader: service.find_confirmed(reader, user)):
             return app.id if await self._codes.use(app, code, actor) else ""
@@ -39,9 +42,10 @@ class OperatorFactors:
         app = await self._context.read(lambda reader: service.find_confirmed(reader, user))
         return app.id if app and await self._codes.use_without_leader(app, code) else ""
 
-    async def record(self, user: str, signature: CheckedSignature, actor: Actor) -> None:
+    async def record(self, user: str, signature: CheckedSignature, actor: Actor, checked: str = "") -> None:
         """Use a signature up. Raises Forbidden ``passkey-refused`` unless the log accepts it."""
-        if not (await self._context.propose(UsePasskey(user=user, signature=signature), actor)).value["accepted"]:
+        command = UsePasskey(user=user, signature=signature, checked=checked)
+        if not (await self._context.propose(command, actor)).value["accepted"]:
             raise errors.counter_failed()
 
     async def _use_recovery_code(self, user: str, code_hash: str, actor: Actor) -> str:

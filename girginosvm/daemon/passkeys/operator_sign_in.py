@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from typing import Final
 
 from girginosvm.core.access import Actor
-from girginosvm.core.errors import Forbidden, Invalid, field_error
+from girginosvm.core.errors import Forbidden, Invalid, Unavailable, field_error
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.sign_in.codes import wrong_code
 from girginosvm.daemon.api.sign_in.context import SignInContext, node_actor
@@ -22,9 +23,12 @@ from girginosvm.features.access.passkey.requests import ConfirmedRequest
 from girginosvm.http.backend import Result
 from girginosvm.state.reader import Reader
 
+MAX_SIGN_INS: Final = 10  # of one user in a minute, at one node
+_MINUTE_MS: Final = 60_000
+
 
 class PasskeySignIn:
-    """A signature cannot be guessed, so these attempts are neither counted nor stopped by wrong passwords.
+    """A signature cannot be guessed, so only correct ones are limited, and wrong passwords do not stop them.
 
     ``is_isolated`` tells whether this node has no leader now.
     """
@@ -41,6 +45,7 @@ class PasskeySignIn:
         self._checker = factors.passkeys
         self._passwords = passwords
         self._is_isolated = is_isolated
+        self._recent: list[tuple[str, int]] = []  # user and time of the last minute's sign-ins
 
     async def challenge(self, origin: str) -> Result:
         """Return a challenge for a browser at this origin."""
@@ -51,6 +56,7 @@ class PasskeySignIn:
         context, is_local = self._context, await self._has_no_leader()
         passkey, signature = await self._checker.check_signature(assertion, None, is_alone=True, is_local=is_local)
         account = await context.read(lambda reader: _account_that_needs_no_password(reader, passkey.user))
+        self._count_sign_in(account.id)
         if is_local:
             return self._passwords.begin_read_only_session(account, passkey.id, address)
         actor, token = node_actor(address, account.email), context.new_session_token()
@@ -80,6 +86,14 @@ class PasskeySignIn:
             raise errors.needs_second_factor()
         if not await self._factors.use(user, code, assertion, actor.through_node()):
             raise Forbidden("code-wrong", wrong_code(), errors=(field_error("/code", wrong_code()),))
+
+    def _count_sign_in(self, user: str) -> None:
+        """Raise Unavailable ``too-many`` for a user who would fill the log with sign-ins."""
+        now_ms = self._context.clock.monotonic_ms()
+        self._recent = [(each, at_ms) for each, at_ms in self._recent if now_ms - at_ms < _MINUTE_MS]
+        if sum(each == user for each, _ in self._recent) >= MAX_SIGN_INS:
+            raise Unavailable("too-many", phrase("too many requests; wait a moment"), retry_after_s=_MINUTE_MS // 1000)
+        self._recent.append((user, now_ms))
 
     async def _has_no_leader(self) -> bool:
         return self._is_isolated is not None and await self._is_isolated()

@@ -179,10 +179,8 @@ class TenantSignIn:
             code = await self._check_code(tenant, request.code)
             if code == factors.NO_CODE:  # the user has no second factor
                 raise factors.wrong_code()
-        elif (user := await self._require_password(call, request.password)).password_hash:
-            self._limits.take_back_password_use(user.customer, user.email)
-        else:  # or else an empty password would make the last confirmation last longer
-            raise session_use.needs_new_link()
+        elif not (await self._confirm_password(call, request.password)).password_hash:
+            raise session_use.needs_new_link()  # or else an empty password would make the last confirmation last longer
         await self._record_confirmation(call, code)
 
     async def _confirm_like_sign_in(self, call: Call, request: passkey_routes.ConfirmedRequest) -> None:
@@ -190,13 +188,13 @@ class TenantSignIn:
         tenant = call.tenant
         user = await call.read(lambda reader: records.get_user(reader, tenant.customer, tenant.user))
         if not await call.read(lambda reader: records.has_second_factor(reader, user.id)):
-            await self._require_password(call, request.password)
+            await self._confirm_password(call, request.password)
             return
         if not (request.assertion or request.code.strip()):
             raise passkey_errors.needs_second_factor()
         is_alone = bool(user.password_hash and request.assertion and not request.password)
         if user.password_hash and not is_alone:
-            await self._require_password(call, request.password)
+            await self._confirm_password(call, request.password)
         if request.assertion:
             await self._use_passkey(call, request.assertion, user.id, is_alone=is_alone)
         else:
@@ -231,6 +229,12 @@ class TenantSignIn:
             )
         )
         return TenantResult(await call.read(lambda reader: describe_identity(reader, call.tenant)), session=secret)
+
+    async def _confirm_password(self, call: Call, password: str) -> TenantUser:
+        """Return the current user, who has given the password again. Only a wrong one counts towards a lockout."""
+        user = await self._require_password(call, password)
+        self._limits.take_back_password_use(user.customer, user.email)
+        return user
 
     async def _require_password(self, call: Call, password: str) -> TenantUser:
         """Return the current user. Raises Forbidden ``password-wrong`` if the user has another password.

@@ -8,7 +8,7 @@ import { send } from "../../http.js";
 import { t } from "../../i18n.js";
 import { refreshAll } from "../../live.js";
 import { change } from "../../operations.js";
-import { addPasskey, canSign, deletionText, hasFactor, obstacleText, passkeyDetails, passkeyWarning, withProof } from "../../passkeys.js";
+import { addAction, canSign, deletionText, hasFactor, obstacleText, passkeyDetails, passkeyWarning, withProof } from "../../passkeys.js";
 import { currentPasswordField } from "./password.js";
 
 /** The list of a user who has no second factor. */
@@ -33,7 +33,7 @@ export const addDialog = (list, done) =>
     text: t(hasFactor(list) ? "passkey.add.say" : "passkey.add.first"),
     fields: [nameField(), proofFields(list)],
     submit: t("passkey.add.do"),
-    action: async (values) => addPasskey(await withProof(values, list)),
+    action: addAction(list),
     afterwards({ name, recovery_codes: codes }) {
       if (codes.length) return showCodes(codes).addEventListener("close", () => done());
       toast(t("passkey.added", { name }));

@@ -9,7 +9,7 @@ import { writeButton } from "../../components/write_buttons.js";
 import { send } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
 import {
-  addPasskey,
+  addAction,
   canSign,
   deletionText,
   hasFactor,
@@ -34,15 +34,18 @@ export function ask(action, next, options) {
   box.querySelector("input").focus({ preventScroll: true });
 }
 
-/** The same for a change that needs again what a sign-in needs. */
-export function askWithProof(list, action, next, options) {
+function proofFields(list) {
   const codeLabel = t(list.has_app ? "factor.any-code" : "passkey.recovery-code");
-  const body = [
-    options.body,
+  return [
     labelled(t("password.current"), textInput("password", { type: "password", autocomplete: "current-password" })),
     hasFactor(list) && labelled(codeLabel, textInput("code", { autocomplete: "one-time-code" })),
     canSign(list) && h("p", { class: "muted small pad" }, t("passkey.proof")),
   ];
+}
+
+/** Like `ask`, for a change that needs again what a sign-in needs. */
+export function askWithProof(list, action, next, options) {
+  const body = [options.body, ...proofFields(list)];
   ask(async (values) => action(await withProof(values, list)), next, { ...options, body });
 }
 
@@ -52,10 +55,10 @@ function add(list, changed) {
     if (codes.length) secretDialog(t("factor.codes"), t("passkey.keep-codes"), codes.join("\n"));
     else toast(t("passkey.added", { name }));
   }
-  askWithProof(list, addPasskey, done, {
+  ask(addAction(list), done, {
     title: t("passkey.add.title"),
     button: t("passkey.add.do"),
-    body: [h("p", {}, t(hasFactor(list) ? "passkey.add.say" : "passkey.add.first")), nameField()],
+    body: [h("p", {}, t(hasFactor(list) ? "passkey.add.say" : "passkey.add.first")), nameField(), ...proofFields(list)],
   });
 }
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from girginosvm.core.access import Role
-from girginosvm.core.errors import Forbidden, NoQuorum, Unauthenticated
+from girginosvm.core.errors import Conflict, Forbidden, Invalid, NoQuorum, Unauthenticated
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api import read_only_sessions
 from girginosvm.daemon.api.password_verifier import PasswordVerifier
@@ -154,11 +155,20 @@ class PasswordSignIn:
         if not (request.code.strip() or request.assertion):
             await self._withdraw_attempt(attempted, address)
             raise await self._context.read(lambda reader: sessions.code_required(reader, account.id))
-        actor = node_actor(address, account.email)
-        if not (factor := await self._factors.use(account.id, request.code, request.assertion, actor)):
-            self._context.log.warning("sign-in.failed", account=account.email, address=address)
-            raise Unauthenticated("code-wrong", wrong_code())
+        actor, checked = node_actor(address, account.email), digest(account.password_hash)
+        with self._logging_refusal(account, address):
+            if not (factor := await self._factors.use(account.id, request.code, request.assertion, actor, checked)):
+                raise Unauthenticated("code-wrong", wrong_code())
         return factor
+
+    @contextmanager
+    def _logging_refusal(self, account: Account, address: str) -> Iterator[None]:
+        """Log a failed sign-in if the second factor is refused. An outage is no refusal."""
+        try:
+            yield
+        except (Conflict, Forbidden, Invalid, Unauthenticated):
+            self._context.log.warning("sign-in.failed", account=account.email, address=address)
+            raise
 
     async def _open_read_only_session(
         self,
@@ -177,11 +187,11 @@ class PasswordSignIn:
         has_factor = bool(await context.read(lambda reader: second_factors.factor_ids(reader, account.id)))
         if has_factor and not (request.code.strip() or request.assertion):
             raise await context.read(lambda reader: sessions.code_required(reader, account.id))
-        factor = await self._factors.use_without_leader(account.id, request.code, request.assertion)
-        if has_factor and not factor:
-            context.log.warning("sign-in.failed", account=account.email, address=address)
-            hint = phrase("recovery codes do not work while the cluster has no leader")
-            raise Unauthenticated("code-wrong", wrong_code(), hint=hint)
+        with self._logging_refusal(account, address):
+            factor = await self._factors.use_without_leader(account.id, request.code, request.assertion)
+            if has_factor and not factor:
+                hint = phrase("recovery codes do not work while the cluster has no leader")
+                raise Unauthenticated("code-wrong", wrong_code(), hint=hint)
         self.read_only_sessions.clear_attempts(attempted, address)
         return self.begin_read_only_session(account, factor, address)
 

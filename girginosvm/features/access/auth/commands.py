@@ -23,6 +23,7 @@ from girginosvm.features.access.auth import (
 from girginosvm.features.access.auth.records import Account, find_account_by_id
 from girginosvm.features.access.auth.responses import Disabled, RemainingSchedule, UserResult
 from girginosvm.features.access.auth.second_factor import service as second_factors
+from girginosvm.features.access.passkey import service as passkeys
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -152,6 +153,7 @@ class SetPassword(Command, frozen=True, kw_only=True):
         )
         tx.execute("DELETE FROM session WHERE user = ?", (self.user,))
         self._forget_sign_ins(tx, account)
+        passkeys.restrict_after_reset(tx, account.id)
         tx.event("user.password-set", "user", self.user, event_text("user.password-set", email=account.email))
         return UserResult(self.user)
 

@@ -12,6 +12,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth import external_users, legacy, passwords, sign_in_attempts, token_ownership
 from girginosvm.features.access.auth.records import Session, find_account
+from girginosvm.features.access.passkey import service as passkeys
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -106,4 +107,5 @@ def set_administrator(tx: Tx, email: str, password_hash: str) -> None:
             (Role.ADMIN.value, password_hash, row.id),
         )
         tx.execute("DELETE FROM session WHERE user = ?", (row.id,))
+        passkeys.restrict_after_reset(tx, row.id)
     tx.event("user.administrator", "user", email, event_text("user.administrator", email=email))

@@ -12,7 +12,7 @@ from girginosvm.features.access.auth.commands import get_user
 from girginosvm.features.access.auth.records import find_session
 from girginosvm.features.access.auth.second_factor import service as second_factors
 from girginosvm.features.access.auth.second_factor.commands import CodeHashes, UserId
-from girginosvm.features.access.auth.tokens import invalid_token
+from girginosvm.features.access.auth.tokens import digest, invalid_token
 from girginosvm.features.access.passkey import errors, records, service
 from girginosvm.features.access.passkey.fields import NewKey, PasskeyName, PasskeyRef, Signature
 from girginosvm.features.access.passkey.responses import PasskeyResult
@@ -65,10 +65,13 @@ class UsePasskey(Command, frozen=True, kw_only=True):
 
     user: UserId
     signature: Signature
+    checked: Annotated[str, field("SHA-256 of the hash of the password that came with it.", max_length=64)] = ""
 
     def apply(self, tx: Tx) -> _Answer:
         passkey = service.require(tx, self.user, self.signature.passkey)
         is_accepted = service.use(tx, passkey, self.signature)
+        if is_accepted and self.checked == digest(get_user(tx, self.user).password_hash):
+            service.allow_alone(tx, passkey.id)
         _event(tx, "user.passkey-used" if is_accepted else "user.passkey-refused", self.user, name=passkey.name)
         return {"accepted": is_accepted}
 
@@ -90,7 +93,7 @@ class OpenPasskeySession(Command, frozen=True, kw_only=True):
     address: sessions.Address
 
     def apply(self, tx: Tx) -> _Answer:
-        service.require(tx, self.user, self.passkey)
+        service.require_alone(tx, self.user, self.passkey)
         account = get_user(tx, self.user)
         if account.disabled or account.must_change:
             raise errors.not_accepted()

@@ -27,6 +27,12 @@ def needs_password() -> Forbidden:
     return Forbidden("passkey-refused", detail)
 
 
+def needs_password_once() -> Forbidden:
+    """Return the error for a passkey that is older than a reset of the password, or a restore of the center."""
+    detail = phrase("after a password reset or a restore, sign in once with your password and then this passkey")
+    return Forbidden("passkey-refused", detail)
+
+
 def counter_failed() -> Forbidden:
     """Return the error for a signature whose counter has not grown."""
     return Forbidden(

@@ -2,8 +2,9 @@
 
 from typing import Final
 
+from girginosvm.core.holdings import Call, Holding
 from girginosvm.core.registry import Feature, SchemaChange
-from girginosvm.features.access.passkey import commands, requests
+from girginosvm.features.access.passkey import commands, requests, service
 
 # ``user`` is an operator if ``site`` is the panel, and else a tenant. ``passkey_challenge`` has the challenges that
 # were answered, until they expire.
@@ -12,7 +13,8 @@ CREATE TABLE passkey (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, site TEXT NOT NULL CHECK (site IN ('panel', 'portal')),
   user TEXT NOT NULL, name TEXT NOT NULL, host TEXT NOT NULL, credential_id TEXT NOT NULL, public_key TEXT NOT NULL,
   sign_count INTEGER NOT NULL, created_at_ms INTEGER NOT NULL, used_at_ms INTEGER NOT NULL DEFAULT 0,
-  counter_failed_at_ms INTEGER NOT NULL DEFAULT 0, UNIQUE (user, name), UNIQUE (site, credential_id)
+  counter_failed_at_ms INTEGER NOT NULL DEFAULT 0, needs_password INTEGER NOT NULL DEFAULT 0,
+  UNIQUE (user, name), UNIQUE (site, credential_id)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX passkey_host ON passkey (site, host);
 CREATE TABLE passkey_challenge (id TEXT PRIMARY KEY, expires_at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
@@ -32,6 +34,7 @@ MANIFEST: Final = Feature(
         commands.UsePasskeyCode,
     ),
     schema=(SchemaChange(1, _TABLES, level=4),),
+    holdings=(Holding("passkey", restore=Call(service.restrict_after_restore)),),
     event_messages={
         "user.passkey-added": "{email} added the passkey {name}",
         "user.passkey-used": "{email} used the passkey {name}",

@@ -26,6 +26,7 @@ class Passkey(Record, frozen=True, kw_only=True):
     created_at_ms: int
     used_at_ms: int
     counter_failed_at_ms: int
+    needs_password: bool  # it is only a second factor until it has signed in with the password
 
     def accepts_count(self, sign_count: int) -> bool:
         """Return whether the counter of a signature has grown. Synchronized passkeys have none, and always send 0."""

@@ -20,12 +20,14 @@ class PasskeyOptions(msgspec.Struct, frozen=True):
 
 class PasskeyInfo(msgspec.Struct, frozen=True, kw_only=True):
     """A passkey. It is ``usable`` while ``host`` is a public name. ``counter_failed_at``: when a signature was refused
-    that may have come from a copy."""
+    that may have come from a copy. ``needs_password``: after a password reset or a restore, it is only a second factor
+    until it has signed in with the password."""
 
     id: str
     name: str
     host: str
     usable: bool
+    needs_password: bool
     credential_id: str
     created_at: str
     last_used_at: str | None
@@ -62,6 +64,7 @@ def list_passkeys(db: Database, site: Site, user: str, *, has_app: bool) -> Pass
             name=each.name,
             host=each.host,
             usable=each.host in hosts.values(),
+            needs_password=each.needs_password,
             credential_id=each.credential_id,
             created_at=rfc3339(each.created_at_ms),
             last_used_at=rfc3339(each.used_at_ms) if each.used_at_ms else None,

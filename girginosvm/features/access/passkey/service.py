@@ -64,6 +64,27 @@ def require(db: Database, user: str, passkey: str) -> Passkey:
     return found
 
 
+def require_alone(db: Database, user: str, passkey: str) -> None:
+    """Raise Forbidden ``passkey-refused`` unless the passkey that has just signed may still replace the password."""
+    if require(db, user, passkey).needs_password:
+        raise errors.needs_password_once()
+
+
+def restrict_after_reset(tx: Tx, user: str) -> None:
+    """Make the passkeys of a user whose password was reset second factors only: an intruder may have added one."""
+    tx.execute("UPDATE passkey SET needs_password = 1 WHERE user = ?", (user,))
+
+
+def restrict_after_restore(tx: Tx, _: str) -> None:
+    """Make all passkeys second factors only: any of them may have been deleted since the backup."""
+    tx.execute("UPDATE passkey SET needs_password = 1")
+
+
+def allow_alone(tx: Tx, passkey: str) -> None:
+    """Let a passkey replace the password again, after it has signed in with the present one."""
+    tx.execute("UPDATE passkey SET needs_password = 0 WHERE id = ? AND needs_password", (passkey,))
+
+
 def use(tx: Tx, passkey: Passkey, signature: CheckedSignature) -> bool:
     """Use the challenge of a signature up, and return whether its counter is accepted."""
     _use_challenge(tx, signature.challenge)

@@ -111,6 +111,12 @@ def set_password(tx: Tx, user: TenantUser, password_hash: str) -> None:
     log_event(tx, "tenant.password-set", user)
 
 
+def reset_password(tx: Tx, user: TenantUser, password_hash: str) -> None:
+    """Set a password for someone who has not given the old one. The user's passkeys then need the new one once."""
+    set_password(tx, user, password_hash)
+    passkeys.restrict_after_reset(tx, user.id)
+
+
 def end_access(tx: Tx, user: str, *, keeps_invitation: bool = False) -> None:
     """End the sessions, API tokens and links of a user, and the invitations that the user has made for others."""
     tx.execute("DELETE FROM tenant_session WHERE user = ?", (user,))

@@ -91,16 +91,25 @@ class OpenTenantSession(Command, frozen=True, kw_only=True):
         elif user is None or not self._is_password_valid_or_replaced(user):
             raise sign_in_failed()
         service.check_unlocked(user)
-        if self.passkey:
-            passkeys.require(tx, user.id, self.passkey)
-        else:
+        if not self.passkey:
             use_code(tx, user.id, self.code)
         if self.password_hash:
-            service.set_password(tx, user, self.password_hash)
+            service.reset_password(tx, user, self.password_hash)
+        if self.passkey:
+            self._accept_passkey(tx, user)
         _create_session(tx, user, self.secret_hash)
         tx.execute("UPDATE tenant_user SET signed_in_at_ms = ? WHERE id = ?", (tx.log_time_ms, user.id))
         service.log_event(tx, "tenant.signed-in", user, address=tx.actor.address)
         return {}
+
+    def _accept_passkey(self, tx: Tx, user: TenantUser) -> None:
+        """With the password, a passkey may sign in alone from now on. A link does that for a user who has none."""
+        if not (self.checked or self.link_hash):
+            passkeys.require_alone(tx, user.id, self.passkey)
+            return
+        passkeys.require(tx, user.id, self.passkey)
+        if self.checked or self.password_hash or not user.password_hash:
+            passkeys.allow_alone(tx, self.passkey)
 
     def _is_password_valid_or_replaced(self, user: TenantUser) -> bool:
         if not self.checked:

@@ -104,7 +104,7 @@ class RecordTenantChange(Command, frozen=True, kw_only=True):
             service.log_event(tx, "tenant.locked" if self.locked else "tenant.unlocked", user)
             user = get_user(tx, self.customer, user.id)
         if self.password_hash:
-            service.set_password(tx, user, self.password_hash)
+            service.reset_password(tx, user, self.password_hash)
         if self.reset_second_factor and (find_second_factor(tx, user.id) or has_second_factor(tx, user.id)):
             service.delete_second_factor(tx, user.id)
             service.end_access(tx, user.id)

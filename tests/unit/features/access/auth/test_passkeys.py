@@ -13,8 +13,10 @@ import pytest
 from fido2.utils import websafe_decode, websafe_encode
 
 from girginosvm.core.clock import LogClock, SystemRandomSource
+from girginosvm.core.errors import Forbidden
 from girginosvm.daemon.passkeys.challenges import DURATION_MS
 from girginosvm.daemon.passkeys.checker import PasskeyChecker
+from girginosvm.daemon.passkeys.operator_sign_in import MAX_SIGN_INS
 from girginosvm.features.access.auth import commands, sessions
 from girginosvm.features.access.auth.queries import ShowUser
 from girginosvm.features.access.auth.records import find_account
@@ -25,7 +27,7 @@ from girginosvm.features.access.auth.sign_in_settings import SetSignInSettings
 from girginosvm.features.access.auth.user_changes import ChangeUser, RemoveUser
 from girginosvm.features.access.center.commands import PromoteCenter
 from girginosvm.features.access.passkey import requests
-from girginosvm.features.access.passkey.commands import StorePasskey
+from girginosvm.features.access.passkey.commands import OpenPasskeySession, StorePasskey
 from girginosvm.features.access.portal.commands import EnablePortal
 from girginosvm.features.cluster.membership.commands import ReportMember
 from girginosvm.features.monitoring.checklist.operation_lines import second_factor_line
@@ -267,6 +269,41 @@ async def test_one_time_password_needs_the_passkey_and_the_reverse(jo: Operator)
     jo.token = (await jo.login("only once", assertion=await jo.sign())).token
     await jo.send(sessions.ChangePassword(current="only once", new="cedar window tiger salt"))
     assert (await jo.alone()).email == EMAIL
+
+
+async def test_after_a_reset_each_passkey_needs_the_new_password_once(jo: Operator) -> None:
+    other = Device(ORIGIN)
+    added = await jo.add(other, assertion=await jo.sign())
+    jo.engine.run(commands.SetPassword(user=jo.id, password=FAST_HASHER.hash("new"), must_change=False))
+    jo.token = (await jo.login("new", code=jo.codes[0])).token
+    assert await jo.error(jo.login(assertion=await jo.sign())) == "sign-in-failed"
+    assert await jo.error(jo.alone()) == REFUSED
+    assert await jo.error(jo.send(requests.ReplacePasskeyCodes(assertion=await jo.sign()))) == REFUSED
+    await jo.login("new", assertion=await jo.sign())
+    assert (await jo.alone()).email == EMAIL
+    with pytest.raises(Forbidden):  # its signature was checked just before the reset
+        jo.engine.run(OpenPasskeySession(user=jo.id, passkey=added.id, token_hash="0" * 64, address=ADDRESS))
+    for jo.node.is_isolated in (False, True):
+        assert await jo.error(jo.alone(other.get(await jo.challenge()))) == REFUSED
+
+
+async def test_sign_ins_of_one_user_are_limited(jo: Operator, eve: Operator) -> None:
+    await eve.enrol()
+    for _ in range(MAX_SIGN_INS):
+        await jo.alone()
+    jo.node.proposed.clear()
+    assert (await jo.error(jo.alone()), jo.node.proposed) == ("too-many", [])
+    assert (await eve.alone()).email == eve.email
+    jo.engine.ahead_ms += 60_000
+    assert (await jo.alone()).email == EMAIL
+
+
+@pytest.mark.parametrize("is_isolated", [False, True])
+async def test_wrong_second_factor_is_logged_as_a_failed_sign_in(jo: Operator, is_isolated: bool) -> None:
+    jo.node.is_isolated, jo.device.key = is_isolated, Device(ORIGIN).key
+    for count, factor in enumerate([{}, {"code": "123456"}, {"assertion": await jo.sign()}, {"assertion": "x"}]):
+        await jo.error(jo.login(**factor))
+        assert jo.node.log_output.getvalue().count("sign-in.failed") == count
 
 
 async def test_another_name_needs_a_recovery_code_and_a_new_passkey(jo: Operator) -> None:

@@ -173,3 +173,31 @@ async def test_another_name_warns_the_operator_and_the_host_header_changes_nothi
     refusal = await alone(portal, assertion)
     assert refusal.json["detail"] == "passkeys do not work at this address; open https://cloud.example"
     assert [(await sign_in(ada, code=code)).code for code in ("", ada.codes[0])] == ["code-required", ""]
+
+
+@pytest.mark.parametrize("change", [{"password": NEW_PASSWORD}, {"invite": True}])
+async def test_after_a_reset_the_passkey_needs_the_new_password_once(portal, ada, change):
+    changed = await portal.as_operator(ChangeTenant(customer="acme", user=EMAIL, **change))
+    if changed.invitation_url:
+        await use_link(ada, changed.invitation_url, password=NEW_PASSWORD, code=ada.codes[0])
+    link = (await portal.as_operator(CreateSignInLink(customer="acme"))).url
+    assert (await use_link(ada, link, assertion=await sign(ada))).code == ""
+    assert (await alone(portal, await sign(ada))).code == REFUSED
+    await sign_in(ada, password=NEW_PASSWORD, assertion=await sign(ada))
+    assert (await alone(portal, await sign(ada))).code == ""
+
+
+async def test_misused_account_is_unlocked_without_its_passkeys_and_password(portal, ada):
+    for change in ({"locked": True}, {"locked": False, "reset_second_factor": True, "password": NEW_PASSWORD}):
+        await portal.as_operator(ChangeTenant(customer="acme", user=EMAIL, **change))
+    assert [(await alone(portal, await sign(ada))).code, (await sign_in(ada)).code] == [REFUSED, "sign-in-failed"]
+    assert (await sign_in(ada, password=NEW_PASSWORD)).code == ""
+
+
+@pytest.mark.parametrize(("password", "last"), [(PASSWORD, ""), (NEW_PASSWORD, "locked-out")])
+async def test_only_wrong_passwords_in_a_confirmation_lock_out(portal, ada, password, last):
+    for _ in range(12):
+        portal.clock.passed_ms += 30_000  # for the limit of changes
+        body = {"origin": ORIGIN, "name": "new", "password": password, "assertion": await sign(ada)}
+        answer = await ada.send("POST", f"{PATH}/options", body)
+    assert answer.code == last

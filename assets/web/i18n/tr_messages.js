@@ -64,7 +64,7 @@ export default {
   "placed.more-pool-full": "depolama havuzunda yeri yetersiz başka düğümler: {count}",
   "placed.rule-on": "{rule} yerleşim kuralının düğümleri arasında değil",
   "placed.rule-not-on": "{rule} yerleşim kuralıyla hariç tutuluyor",
-  "placed.rule-apart": "{rule} yerleşim kuralının başka bir sanal makinesini barındırıyor veya onun yedek düğümü",
+  "placed.rule-apart": "{rule} yerleşim kuralının başka bir sanal makinesini barındırıyor veya onun standby düğümü",
   "placed.rule-together": "{rule} yerleşim kuralının sanal makinelerini birbirinden ayırır",
   "placed.rule-broken": "uygun, ancak {rule} yerleşim kuralını ihlal ediyor",
   "placed.companion": "bir yerleşim kuralıyla birlikte tutulan {name} sanal makinesini çalıştıramıyor",

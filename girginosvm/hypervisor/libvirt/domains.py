@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import shutil
+import threading
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from functools import partial
@@ -53,6 +54,8 @@ _START_TIMEOUT_S: Final = 120
 _GUEST_REQUEST_TIMEOUT_S: Final = 40
 _CALL_TIMEOUT_S: Final = 30
 _IO_THREADS_FROM_QEMU: Final = 9_000_000  # 9.0, as libvirt writes it
+# VMs start and arrive in several threads, and none may use a directory that does not have its owner yet.
+_CREATING_DIRECTORY: Final = threading.Lock()
 
 
 class LibvirtDomains:
@@ -257,10 +260,11 @@ def create_directories(connection: Any, sockets: Iterable[str], logs: Iterable[s
     try:
         for path in sockets:
             directory = Path(path).parent
-            if not directory.exists():
-                directory.mkdir(parents=True)
-                os.chmod(directory, 0o750)
-                os.chown(directory, *owner)
+            with _CREATING_DIRECTORY:
+                if not directory.exists():
+                    directory.mkdir(parents=True)
+                    os.chmod(directory, 0o750)
+                    os.chown(directory, *owner)
         for path in logs:
             Path(path).parent.mkdir(parents=True, exist_ok=True)
     except OSError as error:

@@ -83,7 +83,7 @@ def taking_along(row: Vm, other: Vm) -> Iterator[None]:
             reason=problem.cause,
         )
         if isinstance(problem, Unavailable):
-            raise Unavailable(problem.code, detail, retry_after_s=5) from problem
+            raise Unavailable("vm-busy", detail, retry_after_s=5) from problem
         raise Conflict("rule-forbids", detail, hint=f"girginosvm placement rule list --vm {row.name}") from problem
 
 

@@ -19,7 +19,7 @@ export default {
   "placement.repair": "Düzelten taşımaları göster",
   "placement.saved": "{name} kuralı kaydedildi.",
   "field.placement.name": "Ad",
-  "hint.placement.name": "Uyarılarda ve hata iletilerinde görünür.",
+  "hint.placement.name": "Uyarılarda ve hata mesajlarında görünür.",
   "field.placement.kind": "Yerleşim",
   "hint.placement.kind": "Birlikte tutulan sanal makineler birlikte taşınır.",
   "field.placement.on": "Düğümler",

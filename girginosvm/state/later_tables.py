@@ -79,17 +79,22 @@ def _newest_tables(changes: tuple[SchemaChange, ...]) -> dict[str, _Table]:
                 if change.level == level:
                     db.execute(change.sql)
             first_levels = {name: first_levels.get(name, level) for (name,) in db.execute(_TABLE_NAMES)}
-        return {name: _Table(level, _columns(db, name)) for name, level in first_levels.items()}
+        return {name: _Table(level, columns_of(db, name)) for name, level in first_levels.items()}
 
 
-def _columns(db: apsw.Connection, table: str) -> tuple[str, ...]:
+def columns_of(db: apsw.Connection, table: str) -> tuple[str, ...]:
+    """Return the names of the columns of a table."""
     return tuple(name for (name,) in db.execute("SELECT name FROM pragma_table_xinfo(?) ORDER BY cid", (table,)))
 
 
 def _with_empty_tables(sql: str, tables: dict[str, _Table]) -> str:
     if not tables:
         return sql
-    definitions = ", ".join(_empty_table(name, table.columns) for name, table in tables.items())
+    return with_definitions(sql, ", ".join(_empty_table(name, table.columns) for name, table in tables.items()))
+
+
+def with_definitions(sql: str, definitions: str) -> str:
+    """Return a statement with further tables in its WITH clause."""
     if own := _OWN_WITH_CLAUSE.match(sql):
         return f"{own[0]}{definitions}, {sql[own.end() :]}"
     return f"WITH {definitions} {sql}"

@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import queue
 import time
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeVar
@@ -26,7 +26,8 @@ from girginosvm.state.event_chain import ChainCheck, ChainPosition, pruned_posit
 from girginosvm.state.fingerprint import rows_digest
 from girginosvm.state.later_tables import NO_LATER_TABLES, LaterTables
 from girginosvm.state.records import Database
-from girginosvm.state.sqlite import open_reader
+from girginosvm.state.sqlite import Row, open_reader
+from girginosvm.state.visibility.row_filter import RowFilter
 
 T = TypeVar("T")
 
@@ -71,6 +72,11 @@ class Reader(Database):
         self._position: _Position | None = None
         self.viewpoint = Viewpoint()
         self.role = Role.ADMIN  # of the user: queries leave out what the role may not read
+        self.row_filter: RowFilter | None = None  # for a user of single projects
+
+    def all(self, sql: str, params: Iterable[Any] = ()) -> list[Row]:
+        """Return all rows as dictionaries by column name. Tables have only the rows that ``row_filter`` leaves."""
+        return super().all(self.row_filter.apply(self._db, sql) if self.row_filter else sql, params)
 
     def _read_position(self) -> _Position:
         """Read the position of this state in the log on first use, since many queries do not need it."""

@@ -1,0 +1,1 @@
+"""What a reader shows to a user who may not see all rows."""

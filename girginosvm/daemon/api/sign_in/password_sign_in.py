@@ -21,7 +21,6 @@ from girginosvm.features.access.auth.tokens import digest
 from girginosvm.features.access.identity_provider import records as providers
 from girginosvm.features.access.identity_provider.protocols import ldap
 from girginosvm.features.access.identity_provider.records import Provider
-from girginosvm.features.access.identity_provider.roles import role_of
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.http.backend import Result
 from girginosvm.state.reader import Reader
@@ -118,7 +117,7 @@ class PasswordSignIn:
         if no_quorum is not None:
             if account is None:  # a user is created by the log
                 raise no_quorum
-            role = role_of(provider.settings, identity.groups)
+            role = await self._providers.role_without_leader(provider, identity, account.id)
             return await self._open_read_only_session(account, role, request.code, attempted, address, no_quorum)
         await self._providers.require_role(provider, identity, address)
         factor = await self._use_code(account, request.code, attempted, address) if account else ""
@@ -186,7 +185,7 @@ class PasswordSignIn:
             token=token,
             expires_at=rfc3339(context.clock.wall_ms() + read_only_sessions.DURATION_MS),
             email=account.email,
-            role=Role.VIEWER.value,
+            role=(Role.NONE if account.role is Role.NONE else Role.VIEWER).value,
             must_change_password=False,
         )
         return Result(value=value)

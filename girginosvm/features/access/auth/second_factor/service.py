@@ -10,6 +10,7 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, Unauthenticated
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.grant.records import GRANTS_OF
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
 
@@ -54,7 +55,8 @@ def must_set_up(db: Database, user: str) -> bool:
     Users of OpenID Connect providers need none: the provider decides how they prove who they are.
     """
     sql = (
-        "SELECT 1 FROM user JOIN second_factor_role USING (role) WHERE id = ?1 "
+        "SELECT 1 FROM second_factor_role "
+        f"WHERE role IN (SELECT role FROM user WHERE id = ?1 UNION SELECT role FROM {GRANTS_OF}) "
         "AND NOT EXISTS (SELECT 1 FROM second_factor WHERE user = ?1 AND confirmed) "
         "AND NOT EXISTS (SELECT 1 FROM external_user WHERE user = ?1 AND login = '')"
     )

@@ -22,8 +22,11 @@ class Role(StrEnum):
     OPERATOR = "operator"
     VIEWER = "viewer"
     BILLING = "billing"  # only for API tokens
+    NONE = "none"  # no role in the whole cluster; grants may give one in single projects
 
 
+# Each of these roles includes the ones before it.
+RANKED_ROLES: Final = (Role.NONE, Role.VIEWER, Role.OPERATOR, Role.ADMIN)
 # The kind of actor of a customer's user (``core.tenants``).
 TENANT_KIND: Final = "tenant"
 
@@ -32,7 +35,8 @@ class Actor(msgspec.Struct, frozen=True):
     """The sender of a request. Idempotency keys are separate for each ``id``; the event log shows ``name``.
 
     ``kind`` is ``local`` (root over the Unix socket), ``session``, ``token``, ``node`` (a reconciler's report),
-    ``system`` (the creation of the cluster, schedules) or ``tenant``.
+    ``system`` (the creation of the cluster, schedules) or ``tenant``. ``role`` holds in the whole cluster.
+    ``project_role`` is the highest role that the sender may use in single projects; the database says in which.
     """
 
     kind: str
@@ -40,6 +44,7 @@ class Actor(msgspec.Struct, frozen=True):
     name: str
     role: Role
     address: str = ""
+    project_role: Role | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def is_node(self) -> bool:
@@ -49,6 +54,10 @@ class Actor(msgspec.Struct, frozen=True):
     def through_node(self) -> Actor:
         """Return the actor with which a node reports for this one, after its own checks. Events name this one."""
         return Actor("node", self.id, self.name, Role.ADMIN, self.address)
+
+    def reading_all(self) -> Actor:
+        """Return the actor with which a node asks others for data, of which it passes on only this one's part."""
+        return Actor(self.kind, self.id, self.name, Role.VIEWER, self.address) if self.role is Role.NONE else self
 
 
 # Only the platform itself has permissions with this verb, never a user or an API token.
@@ -90,13 +99,27 @@ def is_allowed(role: Role, permission: str) -> bool:
         return False
     if role is Role.ADMIN or resource == "self":
         return True
+    if role is Role.NONE:
+        return False
     if role is Role.BILLING:
         return permission in _BILLING_PERMISSIONS
     return not _ADMIN_ONLY.get(permission, True) and (role is Role.OPERATOR or verb == "read")
 
 
+def needs_grant(actor: Actor, permission: str) -> bool:
+    """Return whether an actor has grants, and its role in the whole cluster lacks ``permission``."""
+    return bool(actor.project_role) and not is_allowed(actor.role, permission)
+
+
+def authorize_somewhere(actor: Actor, permission: str) -> None:
+    """Raise Forbidden unless ``actor`` has a permission in the cluster or in some project."""
+    if actor.project_role and needs_grant(actor, permission):
+        actor = msgspec.structs.replace(actor, role=max(actor.role, actor.project_role, key=RANKED_ROLES.index))
+    authorize(actor, permission)
+
+
 def authorize(actor: Actor, permission: str) -> None:
-    """Raise Forbidden, which names the permission, unless ``actor`` has it.
+    """Raise Forbidden, which names the permission, unless ``actor`` has it in the whole cluster.
 
     Reports are accepted only from nodes and from the system itself. For everything else the role of the actor counts: a
     node that forwards a user's request, such as an upload, can do no more than the user. A tenant has no permission.

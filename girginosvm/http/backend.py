@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, Protocol
 import msgspec
 
 from girginosvm.core.access import Actor
-from girginosvm.core.action import AgentRequest, Command, Precondition, Query
+from girginosvm.core.action import AgentRequest, Command, Precondition, Query, Request
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.http.etags import TaggedJson, tagged_json
 
@@ -126,6 +126,14 @@ class Backend(Protocol):
 
     async def authorize(self, request: AgentRequest, actor: Actor) -> AgentRequest:
         """Check the permission for a streaming request, and return it with ids in place of names."""
+        ...
+
+    def authorize_action(self, actor: Actor, kind: type[Request]) -> None:
+        """Raise Forbidden if the actor may not use an action on any object."""
+        ...
+
+    async def has_grant(self, actor: Actor, permission: str, vm: str) -> bool:
+        """Return whether a grant gives the actor a permission for a VM, or without a VM in any project."""
         ...
 
     async def store_upload(

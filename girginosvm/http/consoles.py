@@ -61,7 +61,7 @@ class ConsoleServer:
         )
         await socket.prepare(request)
         self._sockets.add(socket)
-        recheck = self._hub.create_recheck(request, "vm.console", caller, backend)
+        recheck = self._hub.create_recheck(request, "vm.console", caller, backend, vm)
         try:
             console = await backend.open_console(vm, kind, forwarded=caller.forwarded)
             user = websocket.WebSocketChannel(socket)

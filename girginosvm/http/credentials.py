@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 from aiohttp import web
 
-from girginosvm.core.access import Actor, Role, is_allowed
+from girginosvm.core.access import Actor, Role, is_allowed, needs_grant
 from girginosvm.core.errors import Forbidden, Problem, Unauthenticated, Unavailable
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.http.backend import Backend, Caller
@@ -110,7 +110,7 @@ def _as_viewer(caller: Caller, permission: str) -> Caller:
             hint=phrase("connect to another node, or run the command as root on this node"),
             retry_after_s=10,
         )
-    if caller.actor.role is Role.BILLING:  # a viewer reads more
+    if caller.actor.role in (Role.BILLING, Role.NONE):  # a viewer reads more
         return caller
     return msgspec.structs.replace(caller, actor=msgspec.structs.replace(caller.actor, role=Role.VIEWER))
 
@@ -120,7 +120,7 @@ class AccessRecheck:
 
     The backend is asked every ``interval_s`` seconds, and at once when ``count_access_changes()`` returns another
     number: it counts the changes of users, sessions and tokens. A response to another node ends when that node is
-    removed from the cluster.
+    removed from the cluster. ``vm`` is the VM that the response is about, if any.
     """
 
     def __init__(
@@ -132,12 +132,14 @@ class AccessRecheck:
         permission: str,
         interval_s: float,
         count_access_changes: Callable[[], int],
+        vm: str = "",
     ) -> None:
         self._certificate = peer_certificate(request) if caller.forwarded else None
         self._caller = caller
         self._backend = backend
         self._interval_s = interval_s
         self._permission = permission
+        self._vm = vm
         self._count_access_changes = count_access_changes
         self._seen_changes: int | None = None  # the caller may have lost the access since it was authenticated
         self._checked_at = time.monotonic()
@@ -163,8 +165,7 @@ class AccessRecheck:
                 await self._backend.authenticate_peer(self._certificate)
             else:
                 caller = await self._backend.authenticate(self._caller.token, self._caller.address)
-                role = Role.VIEWER if caller.is_isolated or caller.actor is None else caller.actor.role
-                if caller.must_enable_second_factor or not is_allowed(role, self._permission):
+                if caller.must_enable_second_factor or not await self._is_allowed(caller):
                     return False
         except Unauthenticated:
             return False
@@ -172,3 +173,13 @@ class AccessRecheck:
             return not (self._caller.forwarded and isinstance(problem, Forbidden))
         self._seen_changes = changes
         return True
+
+    async def _is_allowed(self, caller: Caller) -> bool:
+        actor, before = caller.actor, self._caller.actor
+        if actor is None or (caller.is_isolated and not is_allowed(Role.VIEWER, self._permission)):
+            return False
+        if is_allowed(actor.role, self._permission):
+            return True
+        # A response that began with a role in the whole cluster is not limited to projects.
+        began_with_grant = before is not None and needs_grant(before, self._permission)
+        return began_with_grant and await self._backend.has_grant(actor, self._permission, self._vm)

@@ -17,7 +17,7 @@ from typing import Any, Final
 import msgspec
 from aiohttp import web
 
-from girginosvm.core.access import Role
+from girginosvm.core.access import Actor, Role, needs_grant
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.errors import Invalid, Problem
 from girginosvm.core.texts.phrases import phrase
@@ -51,6 +51,7 @@ class _ChangeEvent(msgspec.Struct, frozen=True):
 
 
 LoadEvents = Callable[[int], Awaitable[tuple[Any, ...]]]
+LoadProjectEvents = Callable[[int, Actor], Awaitable[tuple[Any, ...]]]
 FilterEvents = Callable[[tuple[Any, ...], Role], tuple[Any, ...]]
 # A change of these tables may have ended the session of a subscriber.
 _ACCESS_TABLES: Final = frozenset({"user", "session", "token", "second_factor", "second_factor_role"})
@@ -60,7 +61,7 @@ def _unfiltered(events: tuple[Any, ...], role: Role) -> tuple[Any, ...]:
     return events
 
 
-async def _no_events(index: int) -> tuple[Any, ...]:
+async def _no_events(*_: object) -> tuple[Any, ...]:
     return ()
 
 
@@ -83,7 +84,7 @@ class EventHub:
     """Passes applied log entries on to all open event streams.
 
     The daemon calls ``publish`` once per entry, in order. ``load_events`` returns the events of an entry,
-    ``filter_events`` those of them that a role may read.
+    ``filter_events`` those of them that a role may read, and ``load_project_events`` those that grants cover.
     """
 
     def __init__(
@@ -96,6 +97,7 @@ class EventHub:
         heartbeat_s: float = HEARTBEAT_S,
         load_events: LoadEvents = _no_events,
         filter_events: FilterEvents = _unfiltered,
+        load_project_events: LoadProjectEvents = _no_events,
     ) -> None:
         # Interval of keep-alive comments, and of the checks whether the caller may still read the stream.
         self.heartbeat_s = heartbeat_s
@@ -110,6 +112,7 @@ class EventHub:
             phrase("live streams"), "too-many-listeners", maximum=_MAX_SUBSCRIBERS, max_per_actor=_MAX_PER_USER
         )
         self._load_events = load_events
+        self._load_project_events = load_project_events
         self._filter_events = filter_events
         self._frame_cache: dict[tuple[int, Role], bytes] = {}  # by index and role
         self.access_changes = 0  # number of changes of users, sessions and tokens
@@ -179,22 +182,27 @@ class EventHub:
                 request,
                 agent_request,
                 self.create_recheck(request, agent_request.action.permission, caller, backend),
-                caller.actor.role,
+                caller.actor,
             )
 
-    def create_recheck(self, request: web.Request, permission: str, caller: Caller, backend: Backend) -> AccessRecheck:
-        """Return the check whether the caller may still receive a long response."""
+    def create_recheck(
+        self, request: web.Request, permission: str, caller: Caller, backend: Backend, vm: str = ""
+    ) -> AccessRecheck:
+        """Return the check whether the caller may still receive a long response, which may be about a VM."""
+        # Any entry may end a grant, or take the VM out of its project.
+        by_grant = caller.actor is not None and needs_grant(caller.actor, permission)
         return AccessRecheck(
             request,
             caller,
             backend,
             permission=permission,
             interval_s=self.heartbeat_s,
-            count_access_changes=lambda: self.access_changes,
+            count_access_changes=lambda: self.index if by_grant else self.access_changes,
+            vm=vm,
         )
 
     async def _serve_subscriber(
-        self, request: web.Request, agent_request: AgentRequest, recheck: AccessRecheck, role: Role
+        self, request: web.Request, agent_request: AgentRequest, recheck: AccessRecheck, actor: Actor
     ) -> web.StreamResponse:
         last_id = request.headers.get("Last-Event-ID") or str(getattr(agent_request, "since", ""))
         # There is no await between these two calls, so no entry is lost between memory and queue.
@@ -209,8 +217,8 @@ class EventHub:
             kind = "reset" if missed is None else "ready"
             await _send(response, _frame(self.event_id(index), kind, {"index": index}) if not missed else b":\n\n")
             for change in missed or ():
-                await _send(response, await self._event_frame(change, role))
-            await self._send_changes(response, subscriber, recheck, role)
+                await _send(response, await self._event_frame(change, actor))
+            await self._send_changes(response, subscriber, recheck, actor)
         except (TimeoutError, ConnectionError, Problem):
             return response  # the client disconnected, or a timeout: it resumes with its last event id
         finally:
@@ -218,7 +226,7 @@ class EventHub:
         return response
 
     async def _send_changes(
-        self, response: web.StreamResponse, subscriber: Subscriber, recheck: AccessRecheck, role: Role
+        self, response: web.StreamResponse, subscriber: Subscriber, recheck: AccessRecheck, actor: Actor
     ) -> None:
         while not subscriber.too_slow:
             try:
@@ -231,9 +239,17 @@ class EventHub:
             if change is None:
                 await _send(response, b": alive\n\n")
             elif not subscriber.too_slow:
-                await _send(response, await self._event_frame(change, role))
+                await _send(response, await self._event_frame(change, actor))
 
-    async def _event_frame(self, change: AppliedChange, role: Role) -> bytes:
+    async def _event_frame(self, change: AppliedChange, actor: Actor) -> bytes:
+        if actor.role is not Role.NONE:
+            return await self._shared_frame(change, actor.role)
+        event_id = self.event_id(change.index)
+        events = await self._load_project_events(change.index, actor) if "event" in change.tables else ()
+        visible = self._filter_events(events, actor.role)
+        return _frame(event_id, "change", _ChangeEvent(change.index, change.tables, visible))
+
+    async def _shared_frame(self, change: AppliedChange, role: Role) -> bytes:
         if (change.index, role) in self._frame_cache:
             return self._frame_cache[change.index, role]
         event_id, incarnation = self.event_id(change.index), self.incarnation

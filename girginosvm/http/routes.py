@@ -86,6 +86,8 @@ class Routes:
         )
         if caller.actor is not None:
             mark_authenticated(request, caller.actor.id)
+            if access.needs_grant(caller.actor, action.permission):
+                self._backend.authorize_action(caller.actor, kind)
         return caller
 
     async def _query(self, kind: type[Query], request: web.Request) -> web.StreamResponse:
@@ -107,7 +109,7 @@ class Routes:
 
     async def _command(self, kind: type[Command], request: web.Request) -> web.Response:
         actor = _actor(await self._authenticate(request, kind))
-        access.authorize(actor, kind.action.permission)  # before reading the body, which may be large
+        access.authorize_somewhere(actor, kind.action.permission)  # before reading the body, which may be large
         decode.reject_query(request.query)
         if kind.body_field:
             body = await request_body.read_json_or_file(request, kind.body_field, kind.__struct_encode_fields__)
@@ -148,7 +150,7 @@ class Routes:
     async def _read_agent_request_body(self, kind: type[AgentRequest], request: web.Request, caller: Caller) -> bytes:
         """Read the body. Unauthenticated clients may send little, unless the body begins with a valid join token."""
         if caller.actor is not None:
-            access.authorize(caller.actor, kind.action.permission)
+            access.authorize_somewhere(caller.actor, kind.action.permission)
             return await request_body.read_json(request)
         check = self._check_join_token if kind.max_bytes_with_token else None
         return await request_body.read_json(

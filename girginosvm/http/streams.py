@@ -94,7 +94,9 @@ async def stream_output(
                 request,
                 response,
                 chunks,
-                hub.create_recheck(request, agent_request.action.permission, caller, backend),
+                hub.create_recheck(
+                    request, agent_request.action.permission, caller, backend, getattr(agent_request, "vm", "")
+                ),
                 hub.heartbeat_s,
             )
     return response

@@ -8,8 +8,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Hashable
 from typing import Final, NamedTuple, Protocol, TypeVar
 
+import msgspec
+
 from girginosvm.core import access
-from girginosvm.core.access import Actor
+from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import AgentRequest
 from girginosvm.core.clock import Clock, LogClock, RandomSource
 from girginosvm.core.errors import Conflict, Forbidden, NotFound, Unauthenticated
@@ -38,6 +40,7 @@ from girginosvm.features.access.auth.records import Account, find_account_by_id
 from girginosvm.features.access.auth.second_factor import requests as factor_requests
 from girginosvm.features.access.auth.second_factor import service as second_factors
 from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.grant.records import highest_role, project_roles
 from girginosvm.features.access.identity_provider import requests as provider_requests
 from girginosvm.http.backend import Caller, Result
 from girginosvm.state.reader import Reader
@@ -75,13 +78,22 @@ class _FoundOwner(NamedTuple):
     owner: tokens.TokenOwner
     must_enable_second_factor: bool
     log_time_ms: int
+    project_role: Role | msgspec.UnsetType
 
 
 def _found(reader: Reader, owner: tokens.TokenOwner | None) -> _FoundOwner:
     if owner is None:
         raise tokens.invalid_token()
     must_set_up = owner.kind == "session" and second_factors.must_set_up(reader, owner.id)
-    return _FoundOwner(owner, must_set_up, reader.log_time_ms)
+    return _FoundOwner(owner, must_set_up, reader.log_time_ms, highest_role(reader, owner.id))
+
+
+def _for_reading(reader: Reader, found: _FoundOwner) -> _FoundOwner:
+    """Let the owner of a read-only session read what the account may read now, and change nothing."""
+    account = find_account_by_id(reader, found.owner.id)
+    role = Role.VIEWER if account and account.role is not Role.NONE else Role.NONE
+    owner = msgspec.structs.replace(found.owner, role=role)
+    return found._replace(owner=owner, project_role=Role.VIEWER if found.project_role else msgspec.UNSET)
 
 
 class AuthService:
@@ -124,9 +136,9 @@ class AuthService:
 
     async def authenticate(self, token: str, address: str) -> Caller:
         """See ``Backend.authenticate``."""
-        owner, must_enable_second_factor, _ = await self._find_owner(digest(token))
+        owner, must_enable_second_factor, _, project_role = await self._find_owner(digest(token))
         return Caller(
-            actor=Actor(owner.kind, owner.id, owner.name, owner.role, address),
+            actor=Actor(owner.kind, owner.id, owner.name, owner.role, address, project_role),
             token=token,
             address=address,
             must_change_password=owner.must_change,
@@ -144,7 +156,7 @@ class AuthService:
             return _found(reader, tokens.find_token_owner(reader, token_hash, self._context.now_ms(reader)))
 
         def find_read_only(reader: Reader) -> _FoundOwner:
-            return _found(reader, self._passwords.find_read_only_session(reader, token_hash))
+            return _for_reading(reader, _found(reader, self._passwords.find_read_only_session(reader, token_hash)))
 
         try:
             found = await self._query_database(find_stored, cache_key=(_FoundOwner, token_hash))
@@ -342,6 +354,7 @@ def _identity(reader: Reader, actor: Actor, caller: Caller) -> responses.Identit
         kind=actor.kind,
         name=actor.name,
         role=actor.role.value,
+        projects={project: role.value for project, role in project_roles(reader, actor).items()} or msgspec.UNSET,
         must_change_password=caller.must_change_password,
         must_enable_second_factor=caller.must_enable_second_factor,
         second_factor=second_factors.find_confirmed(reader, actor.id) is not None,

@@ -13,7 +13,7 @@ import msgspec
 
 from girginosvm.core import access
 from girginosvm.core.access import Actor
-from girginosvm.core.action import AgentRequest, Command, Precondition, Query
+from girginosvm.core.action import AgentRequest, Command, Precondition, Query, Request
 from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, NotFound, Unauthenticated, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.ids import member_from_certificate
@@ -26,6 +26,8 @@ from girginosvm.daemon.api.consoles import Consoles
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.image_downloads import download_image
 from girginosvm.daemon.api.operation_progress import OperationProgress
+from girginosvm.daemon.api.project_rights import explanations
+from girginosvm.daemon.api.project_rights.admission import actor_for_handler, authorize_action
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator
 from girginosvm.daemon.api.serial import open_serial_output
 from girginosvm.daemon.api.uploads import ImageUploads, prepare_file
@@ -37,6 +39,7 @@ from girginosvm.daemon.diagnostics import doctor
 from girginosvm.daemon.diagnostics.health import HealthCheck
 from girginosvm.daemon.installation import service as installation
 from girginosvm.features.access.center.commands import PromoteCenter
+from girginosvm.features.access.grant.decision import may_use
 from girginosvm.features.administration.cluster.commands import RecoverCluster
 from girginosvm.features.administration.update import bundles
 from girginosvm.features.administration.update.handlers import keep_upload
@@ -141,7 +144,7 @@ class ApiBackend:
         self._auth = services.auth
         self._membership = services.membership
         self._handlers = request_handlers(services, context)
-        for kind, handler in REGISTRY.handlers(AgentRequest).items():
+        for kind, handler in (REGISTRY.handlers(AgentRequest) | explanations.HANDLERS).items():
             self._handlers[kind] = partial(self._run_feature_handler, handler)
         self._consoles = Consoles(context, executor.execute)
         self._handlers[CreateConsoleTicket] = _without_key(self._create_ticket)
@@ -180,7 +183,7 @@ class ApiBackend:
         result = await self._executor.query(query, actor)
         if not isinstance(result.value, Operation | Operations):
             return result
-        await self._progress.refresh(result.value, actor)
+        await self._progress.refresh(result.value, actor.reading_all())  # all users share what the nodes answer
         return msgspec.structs.replace(result, value=self._progress.add_to(result.value))
 
     async def handle(self, request: AgentRequest, caller: Caller, *, idempotency_key: str, reason: str) -> Result:
@@ -215,6 +218,14 @@ class ApiBackend:
         """See ``Backend.authorize``."""
         resolved: AgentRequest = await self._executor.authorize_and_resolve(request, actor)
         return resolved
+
+    def authorize_action(self, actor: Actor, kind: type[Request]) -> None:
+        """See ``Backend.authorize_action``."""
+        authorize_action(actor, kind)
+
+    async def has_grant(self, actor: Actor, permission: str, vm: str) -> bool:
+        """See ``Backend.has_grant``."""
+        return await self._context.read(lambda reader: may_use(reader, actor, permission, vm))
 
     async def check_join_token(self, token: str) -> None:
         """See ``Backend.check_join_token``."""
@@ -305,7 +316,9 @@ class ApiBackend:
             return result.value
 
         with handling_request(partial(propose, idempotency_key), partial(propose, "")):
-            value = await handler(self._context, await self.authorize(request, actor), actor)
+            value = await handler(
+                self._context, await self.authorize(request, actor), actor_for_handler(actor, request)
+            )
         return Result(value=value, index=self._applied_index.index)
 
     @contextlib.contextmanager

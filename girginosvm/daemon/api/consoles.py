@@ -15,6 +15,7 @@ from girginosvm.core.action import Command
 from girginosvm.core.errors import Conflict, Problem, Unauthenticated, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.grant.decision import may_use
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.vm.console.requests import ConsoleTicket, CreateConsoleTicket, RecordConsole
 from girginosvm.features.vm.console.shared_serial import SharedSerial
@@ -73,7 +74,9 @@ class Consoles:
         if token := ticket.grant.caller.token:
             actor = (await authenticate(token, ticket.grant.caller.address)).actor
             assert actor is not None
-            authorize(actor, CreateConsoleTicket.action.permission)
+            permission = CreateConsoleTicket.action.permission
+            if not await self._context.read(lambda reader: may_use(reader, actor, permission, ticket.grant.vm)):
+                authorize(actor, permission)
         # The console does not wait for a quorum.
         report = asyncio.create_task(self._record(ticket.grant))
         self._reports.add(report)

@@ -32,6 +32,8 @@ from girginosvm.core.fields import field_metadata
 from girginosvm.core.ids import normalize_id
 from girginosvm.core.registry import Registry
 from girginosvm.core.texts.phrases import clauses, phrase
+from girginosvm.daemon.api.project_rights.admission import admit, authorize_action
+from girginosvm.daemon.api.project_rights.values import require_open_values
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator, key_reused
 from girginosvm.daemon.api.right_of_way import RightOfWay
 from girginosvm.daemon.api.streamed_queries import fetch_as_gzip
@@ -141,9 +143,9 @@ class Executor:
 
         Raises the problem that rejected the command. After OutcomeUnknown it may have been applied.
         """
-        access.authorize(actor, type(command).action.permission)
+        authorize_action(actor, type(command))
         if precondition is not None:
-            access.authorize(actor, type(precondition.query).action.permission)
+            authorize_action(actor, type(precondition.query))
         sender = _Sender(actor, lambda reader: self._authorizing_rows(reader, actor))
         with self.right_of_way.take() if actor.kind in _OPERATOR_KINDS else contextlib.nullcontext():
             return await self._execute(command, sender, idempotency_key, reason, precondition, original or command)
@@ -194,7 +196,7 @@ class Executor:
 
     async def query(self, query: Query, actor: Actor) -> Result:
         """Run a query on the local database, in one transaction. A streamed one returns JSON in the format gzip."""
-        access.authorize(actor, type(query).action.permission)
+        authorize_action(actor, type(query))
         viewpoint = await self.viewpoint()
 
         def fetch(reader: Reader) -> Result:
@@ -209,14 +211,15 @@ class Executor:
         if query.computes_long:
             return await self._readers.read(fetch)
         # The result depends on the query, the database, the viewpoint and the role only. Large pages would take too
-        # much memory, and what a billing system may read depends on its token.
+        # much memory, and what a billing system may read depends on its token. Grants differ for each actor.
         cacheable = getattr(query, "limit", 0) <= _MAX_CACHED_ROWS and actor.role is not Role.BILLING
-        cache_key = (type(query), query, viewpoint, actor.role) if cacheable else None
+        asker = actor if access.needs_grant(actor, query.action.permission) else actor.role
+        cache_key = (type(query), query, viewpoint, asker) if cacheable else None
         return await self._readers.read_inline(fetch, cache_key=cache_key)
 
     async def authorize_and_resolve(self, request: Request, actor: Actor) -> Any:
         """Authorize a request that the agent answers itself, and return it with ids in place of names."""
-        access.authorize(actor, type(request).action.permission)
+        authorize_action(actor, type(request))
         return await self._readers.read_inline(lambda reader: self._resolve_for(actor, request, reader))
 
     async def _prepare_and_propose(
@@ -237,7 +240,7 @@ class Executor:
             if (recorded := _find_recorded(reader, actor, idempotency_key)) is not None:
                 return recorded
             reader.viewpoint, reader.role = viewpoint, actor.role
-            rows = (*self._check_precondition(precondition, reader), *sender.authorizing_rows(reader))
+            rows = (*self._check_precondition(precondition, actor, reader), *sender.authorizing_rows(reader))
             return _PreparedCommand(self._resolve_for(actor, command, reader), reader.log_time_ms, reader.level, rows)
 
         try:
@@ -248,9 +251,7 @@ class Executor:
             prepared = await self._readers.read_inline(prepare)
         if not isinstance(prepared, _PreparedCommand):
             return _replay(prepared, digest)
-        preflight_check = self.preflight_checks.get(type(command))
-        if preflight_check is not None:
-            prepared = prepared._replace(command=await preflight_check(prepared.command, actor))
+        prepared = prepared._replace(command=await self._run_preflight_check(prepared.command, actor))
         data = await self._encode(prepared, actor, idempotency_key, digest, reason)
         try:
             return await self._propose_with_retry(data)
@@ -258,6 +259,15 @@ class Executor:
             # If the actor lost the permission meanwhile, this raises the better error.
             await self._readers.read_inline(sender.authorizing_rows)
             raise
+
+    async def _run_preflight_check(self, command: Command, actor: Actor) -> Command:
+        preflight_check = self.preflight_checks.get(type(command))
+        if preflight_check is None:
+            return command
+        checked = await preflight_check(command, actor)
+        if access.needs_grant(actor, command.action.permission):  # the check may have read values from a file
+            await self._readers.read_inline(lambda reader: require_open_values(reader, checked, actor))
+        return checked
 
     async def _encode(
         self, prepared: _PreparedCommand, actor: Actor, idempotency_key: str, digest: bytes, reason: str
@@ -335,12 +345,18 @@ class Executor:
     def _protect_secrets(self, command: Command) -> Command:
         return protect_secrets(command, {"hash": self._hash, "seal": self._keyring.encrypt})
 
-    def _check_precondition(self, precondition: Precondition | None, reader: Reader) -> tuple[ExpectedRows, ...]:
+    def _check_precondition(
+        self, precondition: Precondition | None, actor: Actor, reader: Reader
+    ) -> tuple[ExpectedRows, ...]:
         """Check the precondition and return the rows that it depends on."""
         if precondition is None:
             return ()
-        query = self._resolve_names(precondition.query, reader)
+        if access.needs_grant(actor, precondition.query.action.permission):
+            query = admit(reader, precondition.query, actor, self._resolve_names)
+        else:
+            query = self._resolve_names(precondition.query, reader)
         precondition.check(query.fetch(reader))
+        reader.row_filter = None
         path_fields = type(query).action.path_fields
         row_key = getattr(query, path_fields[0]) if path_fields else SINGLETON_KEY
         rows = [(table, column) for table, column in query.etag_rows if reader.has_table(table)]
@@ -349,6 +365,8 @@ class Executor:
     def _resolve_for(self, actor: Actor, request: Any, reader: Reader) -> Any:
         """Return the request with IDs in place of names, if the actor may use these objects."""
         reader.role = actor.role
+        if access.needs_grant(actor, request.action.permission):
+            return admit(reader, request, actor, self._resolve_names)
         resolved = self._resolve_names(request, reader)
         require_billing_scope(reader, resolved, actor)
         return resolved

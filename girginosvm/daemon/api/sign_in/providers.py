@@ -6,18 +6,20 @@ import contextlib
 from collections.abc import Iterator
 from typing import Final
 
+from girginosvm.core.access import Role
 from girginosvm.core.errors import Forbidden, NotFound, Unauthenticated, Unavailable
 from girginosvm.core.system.server_connection import SendError
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.sign_in.context import SignInContext, node_actor
 from girginosvm.features.access.auth import sign_in_attempts
 from girginosvm.features.access.auth.tokens import digest
+from girginosvm.features.access.grant.records import grants_of, groups_with_grants
 from girginosvm.features.access.identity_provider import records, redirects, requests, responses
 from girginosvm.features.access.identity_provider.commands import EndExternalSessions, OpenExternalSession
 from girginosvm.features.access.identity_provider.protocols import ldap, oidc
 from girginosvm.features.access.identity_provider.protocols.id_token import RejectedError
 from girginosvm.features.access.identity_provider.records import Identity, Provider
-from girginosvm.features.access.identity_provider.roles import role_of
+from girginosvm.features.access.identity_provider.roles import groups_among, role_of
 from girginosvm.http.backend import Result
 
 # Sign-ins that may wait for one provider on this node. One address gets half of them.
@@ -82,7 +84,7 @@ class ProviderSignIn:
 
     async def require_role(self, provider: Provider, identity: Identity, address: str) -> None:
         """Raise Forbidden ``role-missing`` unless a group of the user has a role. That also ends earlier sessions."""
-        if role_of(provider.settings, identity.groups) is not None:
+        if role_of(provider.settings, identity.groups) is not None or await self._granted_groups(provider, identity):
             return
         facts = {"groups": ", ".join(identity.groups)[:2000], "why": identity.note or "none of these groups is mapped"}
         self._context.log.warning("sign-in.no-role", provider=provider.name, account=identity.name, **facts)
@@ -99,14 +101,14 @@ class ProviderSignIn:
     ) -> Result:
         """Open the session of a user who has a role. ``attempted`` is the name under which the attempt was counted."""
         token, role = self._context.new_session_token(), role_of(provider.settings, identity.groups)
-        assert role is not None
         command = OpenExternalSession(
             provider=provider.id,
             revision=provider.revision,
             subject=identity.subject,
             name=identity.name,
             login=identity.login,
-            role=role,
+            role=role or Role.NONE,
+            groups=await self._granted_groups(provider, identity),
             token_hash=digest(token),
             address=address,
             attempted=attempted,
@@ -116,6 +118,18 @@ class ProviderSignIn:
         return await self._context.session_result(
             await self._context.propose(command, node_actor(address, name)), token
         )
+
+    async def role_without_leader(self, provider: Provider, identity: Identity, user: str) -> Role | None:
+        """Return the role for a read-only session. A user who has left a group with a grant needs a leader first."""
+        if role := role_of(provider.settings, identity.groups):
+            return role
+        present = {f"{provider.name}/{group}" for group in await self._granted_groups(provider, identity)}
+        stored = {grant.holder for grant in await self._context.read(lambda reader: grants_of(reader, user))}
+        return Role.NONE if present and stored <= {user, *present} else None
+
+    async def _granted_groups(self, provider: Provider, identity: Identity) -> tuple[str, ...]:
+        granted = await self._context.read(lambda reader: groups_with_grants(reader, provider.name))
+        return groups_among(provider.settings, identity.groups, granted)
 
     async def _find_oidc(self, name: str, origin: str) -> tuple[Provider, str]:
         provider = await self._context.read(lambda reader: records.find_provider(reader, name))

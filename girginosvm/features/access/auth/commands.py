@@ -38,7 +38,8 @@ Email = Annotated[
 ]
 Password = Annotated[str, field("Password, at least 12 characters.", min_length=12, max_length=256, secret="hash")]
 RoleName = Annotated[
-    Literal["admin", "operator", "viewer"], field("viewer: read only; operator: also manage VMs; admin: everything.")
+    Literal["admin", "operator", "viewer", "none"],
+    field("viewer: read only; operator: also manage VMs; admin: everything; none: only what `access grant` gives."),
 ]
 UserRef = Annotated[str, field("E-mail address or ID of the user.", resource="user", min_length=1, max_length=254)]
 
@@ -52,7 +53,7 @@ UserRef = Annotated[str, field("E-mail address or ID of the user.", resource="us
     response=UserResult,
     status=201,
     positionals=("email",),
-    levels=(1, 2),
+    levels=(1, 2, 4),
 )
 class CreateUser(Command, frozen=True, kw_only=True):
     """The user signs in with e-mail address and password, and has to choose a new password at the first sign-in."""
@@ -61,6 +62,9 @@ class CreateUser(Command, frozen=True, kw_only=True):
     password: Password
     role: RoleName = "operator"
     must_change: Annotated[bool, field("Require a new password at the first sign-in.")] = True
+
+    def needs_version(self) -> int:
+        return 3 if self.role == "none" else 1
 
     def validate(self) -> None:
         """Raise Invalid if the password is weak."""

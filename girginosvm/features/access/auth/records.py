@@ -7,7 +7,7 @@ from typing import Final
 from girginosvm.core.access import Role
 from girginosvm.state.records import Database, Record
 
-# The roles that a user can have, the highest first. Others are only for API tokens.
+# The roles that a user can have in the whole cluster, the highest first.
 USER_ROLES: Final = (Role.ADMIN, Role.OPERATOR, Role.VIEWER)
 
 

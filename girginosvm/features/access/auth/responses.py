@@ -86,11 +86,13 @@ class NewToken(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """The user or API token that sent the request. ``uses_password`` is false for users of OpenID Connect."""
+    """The user or API token that sent the request. ``uses_password`` is false for users of OpenID Connect.
+    ``role`` holds in the whole cluster; ``projects`` has the roles in single projects, if there are any."""
 
     kind: str
     name: str
     role: str
+    projects: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
     must_change_password: bool
     must_enable_second_factor: bool = False
     second_factor: bool = False

@@ -80,4 +80,40 @@ CREATE TABLE external_user (
 """,
         level=3,
     ),
+    # Users and API tokens can have the role none. The rows that refer to users make way while their table is replaced.
+    SchemaChange(
+        5,
+        """
+CREATE TABLE user_before AS SELECT * FROM user;
+CREATE TABLE token_before AS SELECT * FROM token;
+CREATE TABLE session_before AS SELECT * FROM session;
+CREATE TABLE source_before AS SELECT * FROM sign_in_source;
+DELETE FROM session;
+DELETE FROM sign_in_source;
+DROP TABLE user;
+DROP TABLE token;
+CREATE TABLE user (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, email TEXT NOT NULL UNIQUE,
+  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer', 'none')),
+  password_hash TEXT NOT NULL, must_change INTEGER NOT NULL, disabled INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX user_order ON user (created_index, id);
+CREATE TABLE token (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
+  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer', 'billing', 'none')),
+  token_hash TEXT NOT NULL UNIQUE,
+  created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, revoked_at_ms INTEGER
+) STRICT, WITHOUT ROWID;
+CREATE INDEX token_order ON token (created_index, id);
+INSERT INTO user SELECT * FROM user_before ORDER BY id;
+INSERT INTO token SELECT * FROM token_before ORDER BY id;
+INSERT INTO session SELECT * FROM session_before ORDER BY token_hash;
+INSERT INTO sign_in_source SELECT * FROM source_before ORDER BY user, source;
+DROP TABLE user_before;
+DROP TABLE token_before;
+DROP TABLE session_before;
+DROP TABLE source_before;
+""",
+        level=4,
+    ),
 )

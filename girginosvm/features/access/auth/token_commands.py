@@ -12,13 +12,17 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth import external_users, responses, token_ownership
 from girginosvm.features.access.auth.records import find_token, find_token_by_name
 from girginosvm.features.access.auth.sessions import Hash
+from girginosvm.features.access.grant.records import delete_grants_of
 from girginosvm.features.access.ssh_key.records import delete_keys_of
 from girginosvm.state.tx import Tx
 
 Days = Annotated[int, field("Days until it expires; 0: never.", ge=0, le=3650)]
 TokenRole = Annotated[
-    Literal["admin", "operator", "viewer", "billing"],
-    field("viewer: read only; operator: also manage VMs; admin: everything; billing: only customers and their VMs."),
+    Literal["admin", "operator", "viewer", "billing", "none"],
+    field(
+        "viewer: read only; operator: also manage VMs; admin: everything; billing: only customers and their VMs; "
+        "none: only what `access grant` gives."
+    ),
 ]
 Answer = dict[str, Any]
 _DAY_MS: Final = 24 * 3600 * 1000
@@ -31,7 +35,7 @@ _DAY_MS: Final = 24 * 3600 * 1000
     audit="create token {name} as {role}",
     response=Answer,
     status=201,
-    levels=(1, 2, 3),
+    levels=(1, 2, 3, 4),
 )
 class RecordToken(Command, frozen=True, kw_only=True, rename={"reuse_existing": "again"}):
     """``again``: return the existing token of this name, even if it is revoked. Used for the token from the settings,
@@ -44,7 +48,7 @@ class RecordToken(Command, frozen=True, kw_only=True, rename={"reuse_existing": 
     reuse_existing: Annotated[bool, field("Return an existing token of this name.")] = False
 
     def needs_version(self) -> int:
-        return 3 if self.role == "billing" else 1
+        return {"billing": 3, "none": 4}.get(self.role, 1)
 
     def apply(self, tx: Tx) -> Answer:
         external_users.check_may_create_token(tx)
@@ -97,6 +101,7 @@ class RevokeToken(Command, frozen=True, kw_only=True):
         if row.revoked_at_ms is None:
             tx.execute("UPDATE token SET revoked_at_ms = ? WHERE id = ?", (tx.log_time_ms, self.token))
             delete_keys_of(tx, self.token)
+            delete_grants_of(tx, self.token)
             tx.event("token.revoked", "token", self.token, event_text("token.revoked", name=row.name))
         return {"token": self.token}
 

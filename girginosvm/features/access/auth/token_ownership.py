@@ -11,6 +11,7 @@ from girginosvm.core.errors import Conflict, Forbidden
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth.records import find_token_by_name
+from girginosvm.features.access.grant.records import delete_grants_of
 from girginosvm.features.access.ssh_key.records import delete_keys_of
 from girginosvm.features.cluster.membership import service as membership
 from girginosvm.state.tx import Tx
@@ -42,6 +43,7 @@ def revoke_tokens_of(tx: Tx, email: str) -> tuple[str, ...]:
         if token is not None and token.revoked_at_ms is None:
             tx.execute("UPDATE token SET revoked_at_ms = ? WHERE id = ?", (tx.log_time_ms, token.id))
             delete_keys_of(tx, token.id)
+            delete_grants_of(tx, token.id)
             tx.event("token.revoked", "token", token.id, event_text("token.revoked", name=name))
             revoked.append(name)
     for creator in (email, *(name for name in names if name not in RESERVED_NAMES)):

@@ -28,7 +28,7 @@ KeepTokens = Annotated[bool, field("Do not revoke the tokens that this user crea
     summary="Change the role of a user",
     audit="give {user} the role {role}",
     response=UserChanged,
-    levels=(3,),
+    levels=(3, 4),
     examples=("girginosvm user set ada@example.org --role viewer",),
 )
 class ChangeUser(Command, frozen=True, kw_only=True):
@@ -38,6 +38,9 @@ class ChangeUser(Command, frozen=True, kw_only=True):
     user: UserRef
     role: RoleName
     keep_tokens: KeepTokens = False
+
+    def needs_version(self) -> int:
+        return 2 if self.role == "none" else 1
 
     def apply(self, tx: Tx) -> UserChanged:
         account = get_user(tx, self.user)

@@ -56,10 +56,16 @@ def ensure_project(tx: Tx, name: str) -> None:
 def project_for_stranger(db: Database, name: str) -> str:
     """Return the project for an object from elsewhere, whose project only has the same name as one of this cluster.
 
-    That is the name itself, unless a customer would get the object that way.
+    That is the name itself, unless a customer or the holder of a grant would get the object that way.
     """
     names = itertools.chain([name], (f"imported{n or ''}-{name}"[:63] for n in itertools.count()))
-    return next(candidate for candidate in names if customer_of_project(db, candidate) is None)
+    return next(candidate for candidate in names if not _has_own_users(db, candidate))
+
+
+def _has_own_users(db: Database, project: str) -> bool:
+    """Return whether a project belongs to a customer, or somebody has a grant in it."""
+    has_grant = db.one("SELECT 1 FROM access_grant WHERE project = ? LIMIT 1", (project,))
+    return bool(has_grant or customer_of_project(db, project))
 
 
 def insert_project(tx: Tx, name: str, *, customer: str | None = None, notes: str = "") -> str:

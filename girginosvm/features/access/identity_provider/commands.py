@@ -13,6 +13,7 @@ from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth import external_users, sessions, sign_in_attempts
+from girginosvm.features.access.grant.records import delete_grants_of_groups, set_groups
 from girginosvm.features.access.identity_provider import records
 from girginosvm.features.access.identity_provider.records import Provider, ProviderRef, ProviderSettings
 from girginosvm.state.tx import Tx
@@ -108,6 +109,7 @@ class RemoveIdentityProvider(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         row = records.get_provider(tx, self.provider)
         external_users.delete_users(tx, row.name)
+        delete_grants_of_groups(tx, row.name)
         tx.execute("DELETE FROM identity_provider WHERE id = ?", (row.id,))
         tx.event("provider.removed", "provider", row.id, event_text("provider.removed", name=row.name))
         return {"provider": row.id}
@@ -119,7 +121,7 @@ class RemoveIdentityProvider(Command, frozen=True, kw_only=True):
     summary="Create a session for a user of an identity provider",
     audit="sign in",
     response=dict[str, Any],
-    levels=(3,),
+    levels=(3, 4),
 )
 class OpenExternalSession(Command, frozen=True, kw_only=True):
     """Proposed after the provider has vouched for the user. Creates the user at the first time, and sets the role."""
@@ -134,6 +136,10 @@ class OpenExternalSession(Command, frozen=True, kw_only=True):
     address: sessions.Address
     attempted: Annotated[str, field("The name for which the attempt was recorded, if any.", max_length=254)] = ""
     factor: Annotated[str, field("ID of the second factor whose code was accepted.", max_length=64)] = ""
+    groups: Annotated[tuple[str, ...], field("The user's groups that have grants.", since=2)] = ()
+
+    def needs_version(self) -> int:
+        return 2 if self.role is Role.NONE else 1
 
     def apply(self, tx: Tx) -> dict[str, Any]:
         provider = records.get_provider(tx, self.provider)
@@ -141,6 +147,7 @@ class OpenExternalSession(Command, frozen=True, kw_only=True):
         account = external_users.admit(
             tx, provider.name, self.subject, name=self.name, login=self.login, role=self.role
         )
+        set_groups(tx, account.id, provider.name, self.groups)
         if account.disabled:
             raise Unauthenticated("sign-in-failed", phrase("{email} is locked", email=account.email))
         sessions.check_factor(tx, account, self.factor)
@@ -163,5 +170,8 @@ class EndExternalSessions(Command, frozen=True, kw_only=True):
     subject: Subject
 
     def apply(self, tx: Tx) -> dict[str, Any]:
-        external_users.end_sessions(tx, records.get_provider(tx, self.provider).name, self.subject)
+        provider = records.get_provider(tx, self.provider).name
+        external_users.end_sessions(tx, provider, self.subject)
+        if account := external_users.find_by_subject(tx, provider, self.subject):
+            set_groups(tx, account.id, provider, ())
         return {}

@@ -12,19 +12,31 @@ from girginosvm.features.access.identity_provider.records import ProviderSetting
 
 
 def role_of(settings: ProviderSettings, groups: Iterable[str]) -> Role | None:
-    """Return the highest role of the mapped groups, or None.
+    """Return the highest role of the mapped groups, or None."""
+    mapped = groups_among(settings, groups, (entry.group for entry in settings.roles))
+    roles = {entry.role for entry in settings.roles if entry.group in mapped}
+    return next((role for role in USER_ROLES if role in roles), None)
+
+
+def role_of_group(settings: ProviderSettings, group: str) -> Role:
+    """Return the role in the whole cluster of a group, as an administrator names it."""
+    if settings.kind == "ldap" and "=" not in group:
+        group = f"cn={group},{settings.group_base_dn or settings.base_dn}"
+    return role_of(settings, (group,)) or Role.NONE
+
+
+def groups_among(settings: ProviderSettings, groups: Iterable[str], named: Iterable[str]) -> tuple[str, ...]:
+    """Return those of the groups that an administrator has ``named`` which are among the ``groups`` of a user.
 
     Groups of OpenID Connect are compared exactly. An LDAP group is named by its DN, or by its own name if it lies
     below the base of the groups: elsewhere, other people may be able to create a group of any name.
     """
     if settings.kind == "oidc":
         names = set(groups)
-        roles = {entry.role for entry in settings.roles if entry.group in names}
-    else:
-        dns, base = {_split_dn(group) for group in groups}, _split_dn(settings.group_base_dn or settings.base_dn)
-        names = {dn[0][1] for dn in dns if dn[-len(base) :] == base}
-        roles = {entry.role for entry in settings.roles if _is_among(entry.group, dns, names)}
-    return next((role for role in USER_ROLES if role in roles), None)
+        return tuple(group for group in named if group in names)
+    dns, base = {_split_dn(group) for group in groups}, _split_dn(settings.group_base_dn or settings.base_dn)
+    names = {dn[0][1] for dn in dns if dn[-len(base) :] == base}
+    return tuple(group for group in named if _is_among(group, dns, names))
 
 
 def own_name(dn: str) -> str:

@@ -9,11 +9,12 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from girginosvm.core.access import Actor
+from girginosvm.core.access import Actor, needs_grant
 from girginosvm.core.errors import HostError, Invalid, Problem, Unavailable
 from girginosvm.core.host.vm_types import Counters
 from girginosvm.core.peers import ForwardedRequest
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.grant.records import vms_with
 from girginosvm.features.cluster.node.other_nodes import older_release
 from girginosvm.features.cluster.node.service import node_name, stale_nodes
 from girginosvm.features.monitoring.metrics import history_files, requests
@@ -124,13 +125,19 @@ async def _host_loads(context: NodeContext, request: requests.ListHostLoad, acto
 async def _top(context: NodeContext, request: requests.ListVmLoad, actor: Actor) -> VmLoads:
     async def load_of(node: Row) -> VmLoads:
         try:
-            return await node_load(context, requests.ListNodeLoad(node=node["id"]), actor)
+            return await node_load(context, requests.ListNodeLoad(node=node["id"]), actor.reading_all())
         except Problem:
             return VmLoads([], [node["name"]])
 
     sql = "SELECT id, name FROM node JOIN node_load ON node = id WHERE vms > 0 ORDER BY name, id"
-    parts = await asyncio.gather(*map(load_of, await context.read(lambda reader: reader.all(sql))))
-    items = sorted((item for part in parts for item in part.items), key=_ORDERS[request.by], reverse=True)
+    nodes, visible = await context.read(lambda reader: reader.all(sql)), None
+    if needs_grant(actor, request.action.permission):
+        visible = await context.read(lambda reader: vms_with(reader, actor, request.action.permission))
+        used = set(visible.values())
+        nodes = [node for node in nodes if node["id"] in used]
+    parts = await asyncio.gather(*map(load_of, nodes))
+    loads = (item for part in parts for item in part.items if visible is None or item.id in visible)
+    items = sorted(loads, key=_ORDERS[request.by], reverse=True)
     return VmLoads(items[: request.count], [name for part in parts for name in part.unreachable])
 
 

@@ -324,7 +324,9 @@ class ListVms(ListQuery, frozen=True, kw_only=True):
         has another state of the ``changed`` VMs than their host, so each of them may be on the page, or drop out of it.
         """
         only_of_customers = bool(self.customer) or reader.role is Role.BILLING
-        unmanaged = f" UNION ALL {UNMANAGED_VMS}" if self.foreign and not only_of_customers else ""
+        unmanaged = (
+            f" UNION ALL {UNMANAGED_VMS}" if self.foreign and not (only_of_customers or reader.row_filter) else ""
+        )
         if not reader.has_table("vm_list"):
             return f"{ALL_VMS} WHERE false" if only_of_customers else ALL_VMS + unmanaged, ()
         scope: dict[str, Any] = {"customer": self.customer, "only_of_customers": only_of_customers}

@@ -59,7 +59,7 @@ def find_candidates(
 
     Raises Invalid ``list-invalid``.
     """
-    scope = _scope(customer, only_of_customers=only_of_customers)
+    scope = [*_scope(customer, only_of_customers=only_of_customers), *_visible_projects(reader)]
     conditions = [*_owners_of_addresses(request), *_conditions(request, FIELDS), *scope]
     order = _order(request, FIELDS, conditions)
     if not stale_nodes or (order.column != "state" and all(each.field != "state" for each in conditions)):
@@ -78,7 +78,7 @@ def find_candidates(
 
 def within_scope(reader: Reader, vms: Sequence[str], *, customer: str, only_of_customers: bool) -> list[str]:
     """Return those of the VMs that a list for this customer, or for all customers, may have."""
-    scope = _scope(customer, only_of_customers=only_of_customers)
+    scope = [*_scope(customer, only_of_customers=only_of_customers), *_visible_projects(reader)]
     where = " AND ".join(["id IN (SELECT value FROM json_each(?))", *(each.sql for each in scope)])
     params = (json_list(vms), *(value for each in scope for value in each.params))
     return reader.column(f"SELECT id FROM vm_list WHERE {where} ORDER BY id", params)
@@ -89,6 +89,15 @@ def _scope(customer: str, *, only_of_customers: bool) -> list[SqlCondition]:
         sql = "customer_name = (SELECT name FROM customer WHERE id = ?)"
         return [SqlCondition("customer", sql, (customer,), is_range=True, is_equality=True)]
     return [SqlCondition("customer", "customer_name > ''", (), is_range=True)] if only_of_customers else []
+
+
+def _visible_projects(reader: Reader) -> list[SqlCondition]:
+    """Return the condition for a user of single projects. The reader does not filter ``vm_list``, for its indexes."""
+    if reader.row_filter is None:
+        return []
+    projects = reader.row_filter.projects
+    sql = f"project_name IN ({', '.join('?' * len(projects)) or 'NULL'})"
+    return [SqlCondition("project", sql, projects, is_range=True, is_equality=len(projects) == 1)]
 
 
 def _conditions(request: ListParameters, fields: ListFields) -> list[SqlCondition]:

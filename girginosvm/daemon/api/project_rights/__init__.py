@@ -1,0 +1,1 @@
+"""Admits the requests of users and API tokens that have roles in single projects."""

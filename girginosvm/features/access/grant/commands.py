@@ -1,0 +1,112 @@
+"""These commands give and take a role in a project. ``decision`` checks that their sender administers it."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, Literal
+
+from girginosvm.core.access import RANKED_ROLES, Role
+from girginosvm.core.action import Command, action
+from girginosvm.core.errors import Conflict, NotFound, field_error
+from girginosvm.core.fields import field
+from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.fields import ProjectRef
+from girginosvm.features.access.customer.service import get_project
+from girginosvm.features.access.grant.holders import Holder, Who, get_holder
+from girginosvm.features.access.grant.records import grants_of
+from girginosvm.features.access.grant.responses import AccessChanged
+from girginosvm.state.tx import Tx
+
+MAX_GRANTS: Final = 200  # of one holder, and in one project
+
+
+@action(
+    "POST /v1/access",
+    cli="access grant",
+    permission="access.change",
+    summary="Give a user, group or API token a role in a project",
+    audit="give {who} the role {role} in {project}",
+    response=AccessChanged,
+    levels=(4,),
+    positionals=("who",),
+    examples=(
+        "girginosvm access grant ada@example.org --role operator --project shop",
+        "girginosvm access grant group:staff/web-team --role viewer --project shop",
+    ),
+)
+class GrantAccess(Command, frozen=True, kw_only=True):
+    """Replaces an earlier grant in this project. A role in the whole cluster stays; with the role `none` there, users
+    and tokens see only their projects. Members of a group get a new grant at their next sign-in."""
+
+    who: Who
+    project: ProjectRef
+    role: Annotated[
+        Literal["viewer", "operator", "admin"],
+        field("viewer: read only; operator: also manage the project's VMs; admin: also grant roles in the project."),
+    ]
+
+    def apply(self, tx: Tx) -> AccessChanged:
+        holder, project = get_holder(tx, self.who, tx.log_time_ms), get_project(tx, self.project).name
+        _delete(tx, holder, project)
+        _require_grantable(tx, holder, project)
+        tx.insert(
+            "access_grant",
+            id=tx.new_id(),
+            created_index=tx.index,
+            kind=holder.kind,
+            holder=holder.id,
+            project=project,
+            role=self.role,
+            granted_by=tx.actor.name,
+            granted_at_ms=tx.log_time_ms,
+        )
+        text = event_text("access.granted", who=holder.name, role=self.role, project=project)
+        tx.event("access.granted", *holder.subject, text)
+        return AccessChanged(holder.name, project, self.role, "" if holder.role is Role.NONE else holder.role.value)
+
+
+@action(
+    "POST /v1/access/revoke",
+    cli="access revoke",
+    permission="access.change",
+    summary="Take the role in a project from a user, group or API token",
+    audit="take the role in {project} from {who}",
+    response=AccessChanged,
+    levels=(4,),
+    positionals=("who",),
+    examples=("girginosvm access revoke ada@example.org --project shop",),
+)
+class RevokeAccess(Command, frozen=True, kw_only=True):
+    """Takes effect at once, also in open sessions and consoles. Schedules, and keys and passwords in guests, stay."""
+
+    who: Who
+    project: ProjectRef
+
+    def apply(self, tx: Tx) -> AccessChanged:
+        holder, project = get_holder(tx, self.who, tx.log_time_ms), get_project(tx, self.project).name
+        if not _delete(tx, holder, project):
+            detail = phrase("{who} has no grant of its own in project {project}", who=holder.name, project=project)
+            raise NotFound("grant-missing", detail, hint="girginosvm access list")
+        tx.event("access.revoked", *holder.subject, event_text("access.revoked", who=holder.name, project=project))
+        roles = [holder.role, *(grant.role for grant in grants_of(tx, holder.id) if grant.project == project)]
+        left = max(roles, key=RANKED_ROLES.index)
+        return AccessChanged(holder.name, project, "" if left is Role.NONE else left.value)
+
+
+def _delete(tx: Tx, holder: Holder, project: str) -> bool:
+    return tx.execute("DELETE FROM access_grant WHERE holder = ? AND project = ?", (holder.id, project)) > 0
+
+
+def _require_grantable(tx: Tx, holder: Holder, project: str) -> None:
+    if holder.role is Role.BILLING or holder.state in ("revoked", "expired"):
+        detail = phrase(
+            "{who} cannot get a grant: it is revoked, has expired, or has the role billing", who=holder.name
+        )
+        hint = "girginosvm token create NAME --role none"
+        raise Conflict("grant-refused", detail, hint=hint, errors=(field_error("/who", detail),))
+    of_holder = tx.value("SELECT count(*) FROM access_grant WHERE holder = ?", (holder.id,))
+    in_project = tx.value("SELECT count(*) FROM access_grant WHERE project = ?", (project,))
+    for name, count in ((holder.name, of_holder), (project, in_project)):
+        if count >= MAX_GRANTS:
+            detail = phrase("{name} has {count} grants, which is the limit", name=name, count=MAX_GRANTS)
+            raise Conflict("grant-refused", detail, hint="girginosvm access list")

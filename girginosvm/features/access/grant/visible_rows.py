@@ -1,0 +1,38 @@
+"""The rows that a user of some projects sees. Queries and the search for names read no others."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.access import Actor
+from girginosvm.state.visibility.row_filter import RowFilter, quote
+
+_IN_PROJECTS: Final = "project IN ({projects})"
+_OF_VM: Final = "EXISTS (SELECT 1 FROM main.vm own WHERE own.id = stored.vm AND own.project IN ({projects}))"
+# The history of a VM follows it to another project, and stays with the last one after its deletion.
+_VMS: Final = """SELECT id FROM main.vm WHERE project IN ({projects}) UNION ALL SELECT vm FROM main.vm_deletion gone
+  WHERE project IN ({projects}) AND NOT EXISTS (SELECT 1 FROM main.vm WHERE id = gone.vm)"""
+_CUSTOMERS: Final = "SELECT customer FROM main.project WHERE name IN ({projects})"
+_SUBJECT: Final = "substr(stored.subject_id, 1, 36)"  # the ID, without the part that an operation may add
+_CONDITIONS: Final = {
+    **dict.fromkeys(("vm", "vm_backup", "disk_kept", "quota", "access_grant"), _IN_PROJECTS),
+    **dict.fromkeys(("vm_disk", "schedule", "backup_run", "vm_export", "port_forward", "port_forward_range"), _OF_VM),
+    "project": "name IN ({projects})",
+    "customer": f"id IN ({_CUSTOMERS})",
+    "network": f"project = '' OR {_IN_PROJECTS}",
+    "image": f"customer = '' OR customer IN ({_CUSTOMERS})",
+    "deleted_backup": "project_id IN (SELECT id FROM main.project WHERE name IN ({projects}))",
+    "batch_result": f"vm IN ({_VMS})",
+    "alert": f"resource = 'vm' AND object IN ({_VMS})",
+    "event": f"noun = 'vm' AND subject_id IN ({_VMS})",
+    "operation": f"""{_SUBJECT} IN ({_VMS})
+      OR actor_id = {{actor}} AND NOT EXISTS (SELECT 1 FROM main.vm WHERE id = {_SUBJECT})""",
+}
+# These name a server, or the VM that an image was made from.
+_BLANK_COLUMNS: Final = {"image": ("source", "origin")}
+
+
+def rows_of_projects(actor: Actor, projects: tuple[str, ...]) -> RowFilter:
+    """Return the filter that leaves the rows of these projects, and those that all projects share."""
+    values = {"projects": ", ".join(map(quote, projects)), "actor": quote(actor.id)}
+    return RowFilter(projects, {table: sql.format(**values) for table, sql in _CONDITIONS.items()}, _BLANK_COLUMNS)

@@ -105,6 +105,7 @@ FEATURES: Final = (
     "tenants.availability.feature",
     "tenants.mail.feature",
     "access.ssh_key.feature",
+    "access.grant.feature",
     "tenants.port_offer.feature",
     "monitoring.checklist.feature",
     "monitoring.incident.feature",

@@ -25,6 +25,7 @@ FEW_ROWS, MANY_ROWS = 250, 1000
 SMALL_TABLES = {
     *("member", "node"),  # one row for each node
     *("machine_state", "migration"),  # one row, and one for each schema change
+    *("user", "token", "session", "sign_in_source"),  # of the staff; tenants have tables of their own
     "traffic_volume",  # at most one row for each plan
 }
 _VALUES = {"INTEGER": "k", "BLOB": "CAST(k AS BLOB)"}

@@ -31,6 +31,7 @@ from tests.support.recorded_customers import record_customers
 from tests.support.recorded_disk_owners import record_disk_owners
 from tests.support.recorded_encryption import record_encryption
 from tests.support.recorded_exports import record_exports
+from tests.support.recorded_grants import record_grants
 from tests.support.recorded_guest_probes import record_guest_probes
 from tests.support.recorded_host_packages import record_host_packages
 from tests.support.recorded_host_runs import record_host_runs
@@ -119,6 +120,7 @@ def record_log(engine: Engine) -> None:
         record_mail,
         record_quorum_losses,
         record_checklist,
+        record_grants,
         record_shared_pools,
         record_pool_disks,
         record_expiry,

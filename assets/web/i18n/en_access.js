@@ -55,7 +55,7 @@ export default {
   "provider.works": "{name} works from node {node}.",
   "provider.groups": "Groups",
   "provider.uncounted": "Primary group, not counted",
-  "provider.no-role": "None, so this user cannot sign in",
+  "provider.no-role": "None, so this user cannot sign in, unless a group has a role in a project",
   "provider-add": "Add provider",
   "provider-add.title": "Add a provider: {kind}",
   "provider-add.do": "Add provider",

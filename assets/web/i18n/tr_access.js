@@ -55,7 +55,7 @@ export default {
   "provider.works": "{name}, {node} düğümünden çalışıyor.",
   "provider.groups": "Gruplar",
   "provider.uncounted": "Sayılmayan birincil grup",
-  "provider.no-role": "Yok; bu kullanıcı oturum açamaz",
+  "provider.no-role": "Yok; gruplarından birinin proje rolü yoksa bu kullanıcı oturum açamaz",
   "provider-add": "Sağlayıcı ekle",
   "provider-add.title": "Sağlayıcı ekleyin: {kind}",
   "provider-add.do": "Sağlayıcıyı ekle",

@@ -511,6 +511,8 @@ export default {
   "says.event.user.enabled": "{email} kullanıcısının kilidi açıldı",
   "says.event.user.unlocked": "{email} kullanıcısının başarısız giriş denemeleri silindi",
   "says.event.user.administrator": "{email} yönetici oldu ve yeni bir parola aldı",
+  "says.event.access.granted": "{who}, {project} projesinde {role} rolünü aldı",
+  "says.event.access.revoked": "{who} için {project} projesindeki yetki geri alındı",
   "says.event.user.role-set": "{email}, kimlik sağlayıcısından {role} rolünü aldı",
   "says.event.user.totp-enabled": "{email} kullanıcısının ikinci faktörü kuruldu",
   "says.event.user.totp-disabled": "{email} kullanıcısının ikinci faktörü kapatıldı",

@@ -175,6 +175,8 @@ export default {
   "title.ssh-key-exists": "Bu SSH anahtarı ya da adı zaten kayıtlı",
   "title.ssh-key-missing": "SSH anahtarı bulunamadı",
   "title.reverse-name-invalid": "Ters DNS kaydı ayarlanamıyor",
+  "title.grant-missing": "Yetki bulunamadı",
+  "title.grant-refused": "Rol verilemiyor",
   "title.role-missing": "Kullanıcının hiçbir grubunun rolü yok",
   "title.group-missing": "Güvenlik grubu yok",
   "title.guard-invalid": "Adres sahteciliği koruması oluşturulamadı",

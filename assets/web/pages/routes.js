@@ -1,5 +1,6 @@
 // Says which page an address shows, and which module has to be loaded for it.
 import { lazyModule } from "../lazy_modules.js";
+import { seesCluster } from "../permissions.js";
 
 // Returns a function that takes the arguments of the page, which is the export `name` of `file`.
 function lazyPage(file, name) {
@@ -64,6 +65,8 @@ const settings = lazyPage("settings.js", "settingsPage");
 const plans = lazyPage("vm/plans.js", "plansPage");
 const users = lazyPage("access/users.js", "usersPage");
 const tokens = lazyPage("access/tokens.js", "tokensPage");
+const grants = lazyPage("access/grants.js", "grantsPage");
+const ownProjects = lazyPage("access/own_projects.js", "ownProjectsPage");
 const sshKeys = lazyPage("access/ssh_keys.js", "sshKeysPage");
 const signInSettings = lazyPage("access/sign_in_settings.js", "signInSettingsPage");
 const create = lazyPage("create.js", "createPage");
@@ -89,14 +92,14 @@ const BACKUP_PAGES = {
 
 const ACROSS_VMS = { snapshots: allSnapshots, schedules: allSchedules };
 const ALERT_PAGES = { silences, rules, channels };
-const SETTINGS_PAGES = { users, tokens, "ssh-keys": sshKeys, modules, "sign-in": signInSettings };
+const SETTINGS_PAGES = { users, tokens, access: grants, "ssh-keys": sshKeys, modules, "sign-in": signInSettings };
 
 const RACK_PAGES = { site, devices, cables };
 
 // By the first part of the address; each takes the rest of it.
 const CUSTOMER_PAGES = { projects, offers, rdns: reverseNames, portal, mail, maintenance };
 const ROUTES = {
-  overview,
+  overview: (rest) => (seesCluster() ? overview(rest) : ownProjects()),
   incident,
   alerts: ([tab]) => (Object.hasOwn(ALERT_PAGES, tab) ? ALERT_PAGES[tab]() : alerts()),
   machines: (rest) => (rest[0] === "imports" ? imports() : rest.length ? vm(rest) : vms()),

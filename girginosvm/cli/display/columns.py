@@ -135,6 +135,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
         "pools",
         "problem",
     ),
+    "access list": ("who", "role", "scope", "project", "granted_by", "granted_at"),
     "token list": ("name", "role", "state", "created_by", "created_at", "expires_at", "id"),
     "installation list": ("address", "state", "node", "actor", "started_at", "id"),
     "membership token list": ("id", "state", "created_by", "created_at", "expires_at", "used_by"),

@@ -318,6 +318,8 @@ _ACCESS: Final[dict[str, str | dict[str, str]]] = {
     "auth provider test": "The identity provider {name} answers.[ The user is {dn}.][ The role is {role}.]"
     "[ The primary group {uncounted_group} counts only with --primary-group.]",
     "auth set": "A session lasts {session_length}.[ A second factor is required of: {require_totp}.]",
+    "access grant": "{who} has the role {role} in project {project}.[ Its role {cluster_role} holds in all projects.]",
+    "access revoke": "The grant of {who} in project {project} was revoked.[ It still has the role {role} there.]",
     "token create": "The API token {name} has the role {role}[ until {expires_at}]. Copy it now: it is shown once.",
     "token revoke": "The API token {token} was revoked.",
     "user create": "The user {email} was created[ with the role {role}].",

@@ -16,7 +16,7 @@ TOPICS: Final[dict[str, tuple[str, ...]]] = {
     "Networks and firewall": ("net", "fw", "vpc", "ipam", "rdns", "arpguard"),
     "Storage and backups": ("storage", "backup", "restore"),
     "High availability": ("ha", "drbd"),
-    "Users and sign-in": ("user", "token", "auth", "whoami"),
+    "Users and sign-in": ("user", "access", "token", "auth", "whoami"),
     "Customers": ("customer", "project", "quota", "usage", "offer", "portal"),
     "Troubleshooting": ("incident", "doctor", "checklist", "quorum", "health", "explain", "run-script"),
     "Racks and modules": ("dcim", "module"),

@@ -17,6 +17,7 @@ from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
 from tests.simulation.walk.rare_reports import SEQUENCES, reached_by
 from tests.simulation.walk.recoveries import RECOVERY_COMMANDS
 from tests.simulation.walk.shared_pools import SHARED_REPORTS
+from tests.simulation.walk.teams import GRANT_COMMANDS
 from tests.simulation.walk.vm_restores import RESTORE_COMMANDS, RESTORE_REPORTS
 from tests.simulation.walk.walk import search, walk
 
@@ -67,7 +68,7 @@ def test_every_command_is_in_the_walk_or_has_a_reason():
     left_out = [command for names in LEFT_OUT.values() for name in names for command in features.get(name, [name])]
     of_backups = [*BACKUP_COMMANDS, *BACKUP_REPORTS, *RESTORE_COMMANDS, *RESTORE_REPORTS, *EXPORT_COMMANDS]
     of_backups += [*IMPORT_COMMANDS, *IMPORT_REPORTS, *RECOVERY_COMMANDS, "PromoteVm", *SHARED_REPORTS]
-    assert sorted([*COMMANDS, *SENT_BY_NODES, *of_backups, *left_out]) == sorted(REGISTRY.commands)
+    assert sorted([*COMMANDS, *SENT_BY_NODES, *of_backups, *GRANT_COMMANDS, *left_out]) == sorted(REGISTRY.commands)
 
 
 def test_seed_gives_the_same_steps_in_other_processes():

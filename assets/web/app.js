@@ -15,6 +15,7 @@ import { updateProgress } from "./components/progress.js";
 import { updateWriteButtons } from "./components/write_buttons.js";
 import { currentUser, refreshRole } from "./http.js";
 import { t } from "./i18n.js";
+import { hasPage, isAllowed, seesCluster, showProject } from "./permissions.js";
 import { handleKey, showKeyboardHelp } from "./keyboard.js";
 import { findRoute } from "./pages/routes.js";
 import { signInPage } from "./pages/sign_in.js";
@@ -22,6 +23,8 @@ import { currentPlace, go, to } from "./router.js";
 import { connect, disconnect, stream, watch, watchStream } from "./store.js";
 
 const LISTS_SHOWN = ["vms", "nodes", "pools", "images", "networks", "operations", "replicas", "failover", "protections", "decisions", "alerts"];
+const ROLE_TABLES = ["access_grant", "user_group"];
+const RETRY_MS = 2000;
 const root = document.getElementById("root");
 let page = null;
 let pageName = "";
@@ -46,9 +49,10 @@ function buildFrame() {
   const top = topBar(() => showKeyboardHelp(page));
   root.replaceChildren(skipLink(main), h("div", { class: "app" }, side, top, banners, main, drawer.element));
   const draw = () => {
-    updateClusterStatus(top);
     updateSidebar(side);
     updateStatusBanner(statusBanner);
+    if (!seesCluster()) return;
+    updateClusterStatus(top);
     updateIncidentBanner(incidentBanner, side);
     updateFailoverBanner(failoverBanner);
   };
@@ -68,6 +72,7 @@ function buildFrame() {
     backups.end,
     updateWriteButtons(),
     updateProgress(),
+    watchStream((type, data) => mayChangeRoles(type, data) && followRoles()),
     watchCluster(drawWithCrumbs),
     ...LISTS_SHOWN.map((kind) => watch(kind, drawSoon)),
     watchStream((type) => (type === "connection" ? drawWithCrumbs() : drawSoon())),
@@ -82,23 +87,34 @@ function buildFrame() {
   draw();
 }
 
+function followRoles() {
+  const sawCluster = seesCluster();
+  refreshRole().then(
+    (hasChanged) => hasChanged && (sawCluster && seesCluster() ? rebuild() : changeUser()),
+    () => {},
+  );
+}
+
+// The stream of a user ends with the last grant.
+const mayChangeRoles = (type, data) =>
+  type === "change" ? data.tables.some((table) => ROLE_TABLES.includes(table)) : !stream.live && !seesCluster();
+
 function showPage() {
   if (!currentUser()) return showSignIn();
+  // Which pages this user has depends on the projects.
+  if (!seesCluster() && !currentUser().access) return refreshRole().then(showPage, () => setTimeout(showPage, RETRY_MS));
   if (!frame) {
     buildFrame();
-    connect();
-    startClusterUpdates();
-    // The role of a stored session may have changed.
-    refreshRole().then(
-      (hasChanged) => hasChanged && rebuild(),
-      () => {},
-    );
+    if (isAllowed("event.read")) connect();
+    if (seesCluster()) startClusterUpdates();
+    followRoles(); // those of a stored session may have changed
   }
   const [name = "overview", ...rest] = currentPlace().path;
-  const route = findRoute(name, rest);
+  const route = hasPage(location.hash) && findRoute(name, rest);
   if (!route) return go(to("overview"), { replace: true });
   if (page?.stay?.(name, rest)) return showPlace(name);
   page?.end?.();
+  showProject();
   pageName = name;
   page = route.module.exports ? route.build() : loadingPage(name, route.module);
   frame.main.replaceChildren(page.element);
@@ -118,7 +134,7 @@ function loadingPage(name, module) {
 function showPlace(name) {
   markCurrentPage(frame.side, name);
   const crumbs = page.crumbs();
-  const scope = stream.node && t(servingCenter() ? "scope.center" : "scope.node", { name: stream.node });
+  const scope = seesCluster() && stream.node && t(servingCenter() ? "scope.center" : "scope.node", { name: stream.node });
   document.title = [crumbs.at(-1)[0], scope, "girginosvm"].filter(Boolean).join(" · ");
   showCrumbs(frame.top, scope ? [[scope, to("cluster")], ...crumbs] : crumbs);
 }
@@ -126,6 +142,7 @@ function showPlace(name) {
 function closePage() {
   page?.end?.();
   frame?.end();
+  showProject();
   page = frame = null;
 }
 

@@ -165,10 +165,13 @@ export async function sendAs(token, path, body) {
 /** Begin a session in all tabs, with the daemon's answer to a sign-in or to a change of the password. */
 export const beginSession = ({ email, token, role }) => shareSession({ name: email, token, role });
 
-/** Request the current role of this session; returns whether it has changed. */
+/** Request the current roles of this session; returns whether they have changed. */
 export async function refreshRole() {
-  const { role } = await get("/v1/auth/whoami");
-  if (!currentUser() || currentUser().role === role) return false;
-  keepSession({ ...currentUser(), role });
-  return true;
+  const token = currentUser()?.token;
+  const { role, projects } = await get("/v1/auth/whoami");
+  const access = projects || role === "none" ? await get("/v1/access/own") : undefined;
+  const before = currentUser();
+  if (!before || before.token !== token) return false;
+  keepSession({ ...before, role, access });
+  return JSON.stringify([before.role, before.access?.projects]) !== JSON.stringify([role, access?.projects]);
 }

@@ -1,5 +1,6 @@
 // The main pages as the navigation lists them.
 import { t } from "./i18n.js";
+import { hasPage } from "./permissions.js";
 import { to } from "./router.js";
 
 // `key`: opens the page after "g"; `narrow`: also in the bar of a narrow window; `gap`: begins a group.
@@ -23,6 +24,8 @@ const ENTRIES = {
   settings: { icon: "settings", key: "t" },
 };
 
-/** All entries, in the current language: {id, name, address, icon, key, narrow, gap}. */
+/** The user's entries, in the current language: {id, name, address, icon, key, narrow, gap}. */
 export const navigation = () =>
-  Object.entries(ENTRIES).map(([id, entry]) => ({ ...entry, id, name: t(`place.${id}`), address: to(id) }));
+  Object.entries(ENTRIES)
+    .filter(([id]) => hasPage(to(id)))
+    .map(([id, entry]) => ({ ...entry, id, name: t(`place.${id}`), address: to(id) }));

@@ -2,8 +2,8 @@
 // would refuse. A test compares the two.
 import { currentUser } from "./http.js";
 
-const ADMIN_NOUNS = ["user", "token", "session", "settings"];
-const ADMIN_READS = ["user.read", "token.read"];
+const ADMIN_NOUNS = ["user", "token", "session", "settings", "access"];
+const ADMIN_READS = ["user.read", "token.read", "access.read"];
 const ADMIN_ACTIONS = [
   "membership.token",
   "membership.join",
@@ -92,21 +92,73 @@ const FORM_PERMISSIONS = {
   "cluster/witness": "membership.join",
   "cluster/install": "installation.create",
 };
+// The pages of a user who has only roles in projects: those of the account, and those that need a project.
+const ACCOUNT_PAGES = /^(overview|settings)?$/;
+const PROJECT_PAGES =
+  /^(machines(?!\/imports)(\/.*)?|(operations|events)(\/.*)?|alerts|backups(\/[0-9a-f-]{36})?|settings\/(ssh-keys|access))$/;
+const NO_ACCESS = { projects: {}, actions: {}, pools: [], destinations: [] };
+let shownProject = "";
 
 /** Whether `role` may use actions that require `permission`. */
 export function roleAllows(role, permission) {
   const [noun, verb] = permission.split(".");
   if (verb === "report") return false;
   if (role === "admin" || noun === "self") return true;
-  if (ADMIN_READS.includes(permission) || ADMIN_ACTIONS.includes(permission)) return false;
+  if (role === "none" || ADMIN_READS.includes(permission) || ADMIN_ACTIONS.includes(permission)) return false;
   return verb === "read" || (role === "operator" && !ADMIN_NOUNS.includes(noun));
 }
 
-/** Whether the user has a permission. True if none is required, and while the role is unknown. */
-export function isAllowed(permission = "") {
+/** The user's roles in single projects, and what such roles allow, as `GET /v1/access/own` has answered. */
+export const ownAccess = () => currentUser()?.access ?? NO_ACCESS;
+
+/** Whether the user sees the whole cluster, and not only some projects. */
+export const seesCluster = () => currentUser()?.role !== "none";
+
+/** Whether the user's role in the whole cluster has a permission. True if none is required, and while it is unknown. */
+export function isAllowedEverywhere(permission = "") {
   const role = currentUser()?.role;
   return !permission || !role || roleAllows(role, permission);
 }
 
-/** Whether the user may send the form at this address; any other address is open to all. */
-export const mayOpenForm = (address) => isAllowed(FORM_PERMISSIONS[address.replace(/^#\//, "").split("?")[0]]);
+/** Name the project whose object the page shows, or none. `isAllowed` then answers for it. */
+export function showProject(project = "") {
+  shownProject = project;
+}
+
+/** The projects in which a grant gives the user a permission. */
+export function projectsWith(permission) {
+  const { projects, actions } = ownAccess();
+  if (!Object.values(actions).some((action) => action.permission === permission)) return [];
+  return Object.keys(projects).filter((name) => roleAllows(projects[name], permission));
+}
+
+/** Whether the user has a permission in a project; without one, in any project. */
+export const isAllowed = (permission = "", project = shownProject) =>
+  isAllowedEverywhere(permission) || projectsWith(permission).some((name) => !project || name === project);
+
+/** Whether the user may read the list at this path, as far as that depends on seeing the whole cluster. */
+export const mayList = (path) =>
+  seesCluster() || Object.values(ownAccess().actions).some((action) => action.method === "GET" && action.path === path);
+
+/** The options of a form for an action, without the fields and projects that the user's grants do not cover. */
+export function withinGrants(name, schema, options) {
+  const action = ownAccess().actions[name];
+  if (!action || isAllowedEverywhere(action.permission)) return options;
+  const closed = Object.keys(schema.properties).filter((field) => !action.fields.includes(field));
+  const projects = projectsWith(action.permission);
+  const choices = projects.map((project) => [project, project]);
+  const project = { choices, ...options.overrides?.project };
+  // A new VM needs a project. Other actions keep the present one.
+  const preset = name === "CreateVm" ? { project: projects[0], ...options.preset } : options.preset;
+  if (name === "CreateVm") project["x-form"] = { group: "what" };
+  return { ...options, preset, without: [...(options.without ?? []), ...closed], overrides: { ...options.overrides, project } };
+}
+
+const pathOf = (address) => address.replace(/^#\/?/, "").split("?")[0];
+
+/** Whether the page at this address is one that the user has. */
+export const hasPage = (address) =>
+  seesCluster() || ACCOUNT_PAGES.test(pathOf(address)) || (PROJECT_PAGES.test(pathOf(address)) && isAllowed("vm.read", ""));
+
+/** Whether the user has the page at this address, and may send it if it is a form. */
+export const mayOpenForm = (address) => hasPage(address) && isAllowed(FORM_PERMISSIONS[pathOf(address)], "");

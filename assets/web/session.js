@@ -28,7 +28,7 @@ export function keepSession(value) {
   }
 }
 
-/** The signed-in user, {name, token, role}, or null. */
+/** The signed-in user, {name, token, role, access}, or null. */
 export const currentUser = () => session;
 
 /** Begin a session in this tab, and give it to all other tabs. */
@@ -72,7 +72,7 @@ function endOnServer(token) {
 function adoptSession(offered) {
   if (endedTokens.has(offered.token)) return;
   const isSameUser = session?.name === offered.name && session.role === offered.role;
-  keepSession(offered);
+  keepSession(isSameUser ? { ...offered, access: session.access } : offered);
   if (!isSameUser) dispatchEvent(new Event("signed-in"));
 }
 

@@ -1,6 +1,7 @@
 // The button that cancels long work, such as a clone.
-import { send } from "../http.js";
+import { currentUser, send } from "../http.js";
 import { t } from "../i18n.js";
+import { isAllowedEverywhere } from "../permissions.js";
 import { h } from "./dom.js";
 import { operationTitle } from "./frame/operations_drawer.js";
 import { toast } from "./toast.js";
@@ -25,8 +26,11 @@ const CANCELLABLE = new Set([
   "vm.unreplicate",
 ]);
 
-/** Whether an operation runs, and is of a kind that can take long and be cancelled. */
-export const isCancellable = (operation) => operation.state === "running" && CANCELLABLE.has(operation.kind);
+/** Whether an operation runs, and is of a kind that can take long and be cancelled. A grant covers only own ones. */
+export const isCancellable = (operation) =>
+  operation.state === "running" &&
+  CANCELLABLE.has(operation.kind) &&
+  (isAllowedEverywhere("operation.cancel") || operation.actor === currentUser().name);
 
 async function cancel(operation) {
   try {

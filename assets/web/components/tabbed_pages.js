@@ -1,6 +1,6 @@
 // Pages that share a title, and have links to each other below it.
 import { t } from "../i18n.js";
-import { isAllowed } from "../permissions.js";
+import { hasPage, isAllowed } from "../permissions.js";
 import { to } from "../router.js";
 import { h } from "./dom.js";
 
@@ -16,7 +16,7 @@ export function tabbedPages(place, tabs, tabText) {
         { class: "tab", href: tab ? to(place, tab) : to(place), "aria-current": tab === current ? "page" : null },
         tabText(tab),
       );
-    const allowed = Object.keys(tabs).filter((tab) => isAllowed(tabs[tab]));
+    const allowed = Object.keys(tabs).filter((tab) => isAllowed(tabs[tab]) && (!tab || hasPage(to(place, tab))));
     return h(
       "div",
       { class: "tabbed-header" },

@@ -10,7 +10,7 @@ import { toast } from "../components/toast.js";
 import { writeButton } from "../components/write_buttons.js";
 import { get, newKey, send } from "../http.js";
 import { bytes, loadTexts, mebibytes, number, t, translate } from "../i18n.js";
-import { mayOpenForm } from "../permissions.js";
+import { isAllowedEverywhere, mayOpenForm, seesCluster, withinGrants } from "../permissions.js";
 import { currentPlace, go, to } from "../router.js";
 import { reloadSoon, rowsOf, stream, watch, watchStream } from "../store.js";
 import { bridgeNote, offerBridges } from "./node/host_network.js";
@@ -91,7 +91,7 @@ const FIELD_NOTES = {
   },
   pool(name) {
     const pool = findByName("pools", name);
-    if (!pool) return null;
+    if (!pool || !seesCluster()) return null;
     if (pool.shared) return [boldText(bytes(pool.largest_disk_bytes)), ` ${t("fate.pool.shared")}`];
     const node = placement?.node;
     const available = node && pool.available_bytes[node];
@@ -187,7 +187,7 @@ const FORMS = {
     locks: sizeOfPlan,
     prepare(fields) {
       fillDiskFromPlan(fields);
-      offerModels(fields);
+      if (isAllowedEverywhere("vm.create")) offerModels(fields);
       joinSizeFields(fields.element);
       saveNewKeys = offerSavedKeys(fields.element.querySelector("#f-ssh_keys"));
     },
@@ -284,7 +284,7 @@ const FORMS = {
     needs: ["users"],
     list: "users",
     button: "create.name",
-    done: () => to("settings", "users"),
+    done: (_, { role }) => to("settings", role === "none" ? "access" : "users"),
   },
   tokens: {
     action: "CreateToken",
@@ -467,7 +467,7 @@ function drawForm(element, definition, pageName, schema) {
   const equivalent = equivalents(definition);
   const submitButton = writeButton(h("button", { type: "submit", class: "btn primary" }));
   let fields = null;
-  fields = form(schema, {
+  const options = {
     groups: definition.groups,
     folded: definition.folded,
     overrides: definition.overrides,
@@ -478,7 +478,8 @@ function drawForm(element, definition, pageName, schema) {
     placeholders: PLACEHOLDERS,
     preset: { ...definition.start, ...Object.fromEntries(currentPlace().query) },
     onChange: () => fields && update(),
-  });
+  };
+  fields = form(schema, withinGrants(definition.action, schema, options));
   const status = h("p", { class: "description", role: "status" });
   const preview =
     pageName === "machines" &&

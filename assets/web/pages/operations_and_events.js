@@ -13,6 +13,7 @@ import { stateMark, statusKind, statusText } from "../components/status.js";
 import { time } from "../components/time.js";
 import { fetchAll } from "../http.js";
 import { dateTime, duration, errorText, number, t, timeOfDay } from "../i18n.js";
+import { seesCluster } from "../permissions.js";
 import { to } from "../router.js";
 import { rowsOf } from "../store.js";
 import { verifyButton } from "./event_verification.js";
@@ -221,7 +222,7 @@ export const eventsPage = (rest) =>
     list: {
       ...listOptions("events"),
       sort: "at.down",
-      tools: [verifyButton()],
+      tools: seesCluster() ? [verifyButton()] : [],
       log: logSearch("at"),
       text: (event) => `${eventText(event)} ${event.kind} ${actorText(event)} ${event.node} ${event.why}`,
       columns: [

@@ -2,7 +2,7 @@
 import { icon } from "../components/dom.js";
 import { hasAllWords } from "../components/frame/search_words.js";
 import { t } from "../i18n.js";
-import { isAllowed } from "../permissions.js";
+import { isAllowed, isAllowedEverywhere } from "../permissions.js";
 import { go, to } from "../router.js";
 import { rowsOf } from "../store.js";
 import { canRecover, recoverVm } from "./incident/recovery.js";
@@ -49,10 +49,11 @@ const withoutEllipsis = (text) => text.replace("…", "");
 // All that this user may do with VMs: {icon, text, words, run(vm), isPossible(vm), isWrite, needsName}.
 function vmActions() {
   const writeAction = ([key, icon, permission, words, run, isPossible]) =>
-    isAllowed(permission) && { icon, text: withoutEllipsis(t(key)), words, run, isPossible, isWrite: true };
+    isAllowed(permission, "") && { icon, permission, text: withoutEllipsis(t(key)), words, run, isPossible, isWrite: true };
   const tab = ([name, icon, permission]) =>
-    isAllowed(permission) && {
+    isAllowed(permission, "") && {
       icon,
+      permission,
       text: t(`tab.${name}`),
       words: name,
       run: (vm) => go(to("machines", vm.id, name)),
@@ -61,9 +62,9 @@ function vmActions() {
     };
   const ofManaged = [...VM_ACTIONS.map(writeAction), ...VM_TABS.map(tab)]
     .filter(Boolean)
-    .map((action) => ({ ...action, isPossible: (vm) => vm.ours !== false && action.isPossible(vm) }));
+    .map((action) => ({ ...action, isPossible: (vm) => vm.ours !== false && isAllowed(action.permission, vm.project) && action.isPossible(vm) }));
   const adoption = writeAction(["adopt", "check", "vm.create", "adopt", adopt, (vm) => vm.ours === false]);
-  return adoption ? [...ofManaged, adoption] : ofManaged;
+  return isAllowedEverywhere("vm.create") ? [...ofManaged, adoption] : ofManaged;
 }
 
 // Everything that has a name and actions: [name, location, actions()]. Nodes are few and come first.

@@ -1,7 +1,7 @@
 // What the command palette finds besides the pages of the navigation: their tabs, forms, and tasks of the cluster.
 import { loadTexts, t } from "../i18n.js";
 import { navigation } from "../navigation.js";
-import { isAllowed } from "../permissions.js";
+import { hasPage, isAllowed, seesCluster } from "../permissions.js";
 import { go, to } from "../router.js";
 import { downloadCa } from "./access/cluster_ca.js";
 import { downloadBundle } from "./cluster/support_bundle.js";
@@ -15,6 +15,7 @@ await Promise.all(["admin", "customers", "racks", "upkeep"].map(loadTexts));
 const TABS = [
   ["settings/users", "settings.people", "roles accounts unlock", "user.read"],
   ["settings/tokens", "settings.tokens", "api", "token.read"],
+  ["settings/access", "settings.access", "grants roles rights teams", "access.read"],
   ["settings/ssh-keys", "settings.ssh-keys", "ssh key"],
   ["settings/sign-in", "settings.sign-in", "login ldap openid oidc sso second factor"],
   ["settings/modules", "settings.modules", "licences licenses"],
@@ -78,7 +79,7 @@ export function furtherPages(query) {
     isWrite: true,
   }));
   if (!query) return forms;
-  const tabs = TABS.filter(([, , , permission]) => isAllowed(permission)).map(([path, key, words]) => {
+  const tabs = TABS.filter(([path, , , permission]) => hasPage(path) && isAllowed(permission)).map(([path, key, words]) => {
     const parts = path.split("/");
     const parent = navigation().find(({ id }) => id === parts[0]);
     return {
@@ -89,7 +90,7 @@ export function furtherPages(query) {
       address: to(...parts),
     };
   });
-  const tasks = TASKS.filter(([, , , permission]) => isAllowed(permission)).map(([key, icon, words, , action]) => ({
+  const tasks = TASKS.filter(([, , , permission]) => seesCluster() && isAllowed(permission)).map(([key, icon, words, , action]) => ({
     icon,
     name: t(key).replace("…", ""),
     words,

@@ -8,6 +8,7 @@ import { time } from "../components/time.js";
 import { toast } from "../components/toast.js";
 import { beginSession, currentUser, get, send } from "../http.js";
 import { number, t } from "../i18n.js";
+import { seesCluster } from "../permissions.js";
 import { caSection } from "./access/cluster_ca.js";
 import { factorButtons, factorText } from "./access/second_factor.js";
 import { defaultModelSection } from "./node/processors.js";
@@ -96,7 +97,7 @@ const sessionsSection = (sessions, reload) =>
 
 function generalSections() {
   const element = h("div", { class: "stack" });
-  const clusterSections = [defaultModelSection(), retentionSection(), caSection()];
+  const clusterSections = seesCluster() ? [defaultModelSection(), retentionSection(), caSection()] : [];
   let account = null;
   let sessions = [];
   function load() {

@@ -7,11 +7,12 @@ import { mayOpenForm } from "../permissions.js";
 
 await loadTexts("admin");
 
-const PERMISSIONS = { "": "", users: "user.read", tokens: "token.read", "ssh-keys": "", "sign-in": "", modules: "" };
+const PERMISSIONS = { "": "", users: "user.read", tokens: "token.read", access: "access.read", "ssh-keys": "", "sign-in": "", modules: "" };
 const TEXTS = {
   "": "settings.general",
   users: "settings.people",
   tokens: "settings.tokens",
+  access: "settings.access",
   "ssh-keys": "settings.ssh-keys",
   "sign-in": "settings.sign-in",
   modules: "settings.modules",

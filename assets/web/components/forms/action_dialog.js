@@ -1,5 +1,6 @@
 // A dialog that sends one action. Its fields, path and command line come from the action's schema.
 import { get, newKey, send } from "../../http.js";
+import { withinGrants } from "../../permissions.js";
 import { watch } from "../../store.js";
 import { h } from "../dom.js";
 import { commandText, withoutSecrets } from "./cli_and_rest.js";
@@ -32,7 +33,7 @@ export async function actionDialog({
   const { method, path_fields: pathFields } = definition;
   const schema = { ...definition.schema, properties: { ...definition.schema.properties, ...extraFields } };
   const without = [...Object.keys(fixed), ...(formOptions.without ?? [])];
-  const fields = form(schema, { groups: ["what"], ...formOptions, without });
+  const fields = form(schema, withinGrants(action, definition.schema, { groups: ["what"], ...formOptions, without }));
   const pathOf = (values) => definition.path.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(values[name]));
   const readValues = () => ({ ...fixed, ...adjust(fields.values()) });
   const isInBody = (name) => !pathFields.includes(name) && !(name in extraFields);

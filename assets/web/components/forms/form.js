@@ -301,7 +301,7 @@ function controlOf(name, schema, required, update) {
     return selectControl(
       attributes,
       schema,
-      schema.enum.map((value) => [value, findText(`option.${value}`) ?? value]),
+      schema.enum.map((value) => [value, findText(name === "role" && value === "none" ? "role.none" : `option.${value}`) ?? value]),
     );
   if (schema.hasAutomatic) return automaticControl(attributes, schema);
   if (schema.type === "boolean") return checkboxControl(attributes, name, schema);

@@ -2,6 +2,7 @@
 import { alertSummary, attentionItems } from "../../attention.js";
 import { cluster, isSingleNode, members, servingCenter } from "../../cluster_state.js";
 import { number, t } from "../../i18n.js";
+import { seesCluster } from "../../permissions.js";
 import { navigation } from "../../navigation.js";
 import { to } from "../../router.js";
 import { rowsOf, stream } from "../../store.js";
@@ -58,7 +59,7 @@ export function sidebar() {
 
 /** Update the counts, and which panel this is: of which node and cluster, and whether it is a center. */
 export function updateSidebar(element) {
-  const needs = attentionItems(stream.halted).filter((item) => item.kind !== "unknown");
+  const needs = seesCluster() ? attentionItems(stream.halted).filter((item) => item.kind !== "unknown") : [];
   const counts = {
     machines: rowsOf("vms").size,
     operations: [...rowsOf("operations").values()].filter((operation) => operation.state === "running").length,

@@ -3,6 +3,7 @@ import { overallStatus } from "../../attention.js";
 import { cluster, isSingleNode } from "../../cluster_state.js";
 import { currentUser, signOut } from "../../http.js";
 import { t } from "../../i18n.js";
+import { seesCluster } from "../../permissions.js";
 import { navigation } from "../../navigation.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
@@ -37,7 +38,7 @@ export function topBar(showHelp) {
     { class: "top" },
     h("nav", { class: "crumbs", "aria-label": t("here") }, h("ol", { class: "crumbs" })),
     search,
-    h("a", { class: "cluster", href: to("cluster") }),
+    seesCluster() && h("a", { class: "cluster", href: to("cluster") }),
     h("div", { class: "tools" }, languageAndTheme(), accountMenu),
   );
 }

@@ -10,6 +10,7 @@ import { t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { reloadSoon } from "../../store.js";
 import { rowButton, settingsTab } from "../settings_frame.js";
+import { grantRole } from "./grants.js";
 
 function revoke(token) {
   const path = `/v1/tokens/${encodeURIComponent(token.id)}`;
@@ -35,7 +36,10 @@ const tokenLine = (token) =>
       token.expires_at ? h("span", {}, t("token.until", { when: "" }), time(token.expires_at)) : t("token.forever"),
       token.created_by,
     ),
-    token.state === "active" && rowButton(t("revoke"), () => revoke(token), { "aria-label": t("revoke.of", token) }),
+    token.state === "active" && [
+      token.role === "none" && rowButton(t("grant"), () => grantRole(`token:${token.name}`)),
+      rowButton(t("revoke"), () => revoke(token), { "aria-label": t("revoke.of", token) }),
+    ],
   );
 
 /** The page. */

@@ -7,6 +7,7 @@ import { t } from "../../i18n.js";
 import { to } from "../../router.js";
 import { watch } from "../../store.js";
 import { settingsTab } from "../settings_frame.js";
+import { grantRole } from "./grants.js";
 import { resetFactor } from "./second_factor.js";
 import {
   changeRole,
@@ -30,6 +31,7 @@ function userLine(user) {
     ),
     moreMenu(user.email, [
       !user.provider && item("user-role", changeRole),
+      user.role !== "admin" && item("grant", () => grantRole(user.email)),
       !user.provider && item("password.set-short", setPassword),
       user.second_factor && user.email !== currentUser()?.name && item("factor-reset", resetFactor),
       !user.disabled && item("user-unlock", unlockUser),

@@ -4,7 +4,7 @@ import { toast } from "../../components/toast.js";
 import { get } from "../../http.js";
 import { t } from "../../i18n.js";
 import { lazyModule } from "../../lazy_modules.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, ownAccess, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { showFailure } from "../vm/vm_dialog.js";
 
@@ -13,6 +13,10 @@ import { showFailure } from "../vm/vm_dialog.js";
  * it first; others are told so.
  */
 export async function withDestinations(open, { isNeeded = true } = {}) {
+  if (!seesCluster()) {
+    const { destinations } = await get("/v1/access/own").catch(ownAccess);
+    return destinations.length ? open(destinations.map((name) => [name, name])) : toast(t("destination.needed"), "attn");
+  }
   const answer = await get("/v1/backup-destinations?limit=1000").catch((problem) => problem);
   if (answer instanceof Error) return showFailure(answer);
   if (answer.items.length || !isNeeded)

@@ -5,6 +5,7 @@ import { moreMenu } from "../../components/lists/entry_lines.js";
 import { toast } from "../../components/toast.js";
 import { get, send } from "../../http.js";
 import { bytes, dateTime, loadTexts, t, translateMessage } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
 import { rowsOf } from "../../store.js";
 import { canRecover, recoverVm, RECOVER_PERMISSION } from "../incident/recovery.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
@@ -168,18 +169,18 @@ const remove = (backup) => dialogFor(backup, "RemoveVmBackup", "backup-delete", 
 
 /** The buttons for a backup. One that is being made or deleted has none. */
 export function backupButtons(backup) {
-  if (!["complete", "damaged"].includes(backup.state)) return [];
+  if (!["complete", "damaged"].includes(backup.state) || !isAllowed("vmbackup.restore", backup.project)) return [];
   const label = dateTime(backup.taken_at);
   const isIntact = backup.state === "complete";
   return [
-    isIntact && changeButton(t("backup-restore"), "vm.restore", () => restoreAsNew(backup), label),
+    isIntact && changeButton(t("backup-restore"), "vmbackup.restore", () => restoreAsNew(backup), label),
     ...moreMenu(label, [
       isIntact && ["backup-files", "vmbackup.files", () => browseFiles(backup)],
       ["backup-verify", "vmbackup.verify", () => verify(backup)],
       isIntact && ["backup-test", "vmbackup.verify", () => testRestore(backup)],
       backup.restore_tested_at && ["test-screen", "vm.console", () => showTestScreen(backup)],
       [backup.protected ? "backup-unprotect" : "backup-protect", "vmbackup.protect", () => protect(backup)],
-      isIntact && backup.vm_exists && ["backup-replace", "vm.restore", () => restoreInPlace(backup), true],
+      isIntact && backup.vm_exists && ["backup-replace", "vmbackup.restore", () => restoreInPlace(backup), true],
       !backup.protected && ["delete", "vmbackup.delete", () => remove(backup), true],
     ]),
   ];

@@ -6,7 +6,7 @@ import { menu } from "../../components/menu.js";
 import { statusNote } from "../../components/status_note.js";
 import { ACTIONS, actionText, DIRECTIONS, PRESETS } from "../../firewall_rules.js";
 import { t } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, isAllowedEverywhere, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 
@@ -45,7 +45,7 @@ export function policyEditor(onChange) {
     { class: "rule-form" },
     h("div", { class: "section-head" }, h("h3", {}, t("fw.desired")), presetMenu),
     table.element,
-    h("div", {}, h("h3", {}, h("a", { class: "link", href: to("network", "groups") }, t("sg.all"))), groupList, groupOrder),
+    h("div", {}, h("h3", {}, seesCluster() ? h("a", { class: "link", href: to("network", "groups") }, t("sg.all")) : t("sg.all")), groupList, groupOrder),
     h("div", { class: "field-row" }, defaults),
     openNote,
   );
@@ -69,7 +69,7 @@ export function policyEditor(onChange) {
   function drawGroups() {
     const names = [...new Set([...groups, ...[...rowsOf("groups").values()].map((group) => group.name)])].sort();
     if (groupList.dataset.fingerprint !== String(names))
-      groupList.replaceChildren(...names.map((name) => checkbox(name, { value: name, disabled, oninput: toggleGroup })));
+      groupList.replaceChildren(...names.map((name) => checkbox(name, { value: name, disabled: !isAllowedEverywhere("firewall.change"), oninput: toggleGroup })));
     groupList.dataset.fingerprint = String(names);
     for (const input of groupList.querySelectorAll("input")) input.checked = groups.includes(input.value);
     drawNotes();

@@ -9,7 +9,7 @@ import { watchFailover } from "../../failover_state.js";
 import { get } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
 import { lazyModule } from "../../lazy_modules.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, showProject } from "../../permissions.js";
 import { go } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { failoverFingerprint } from "../ha/vm_failover.js";
@@ -83,15 +83,18 @@ function tabRow(id) {
   const names = Object.keys(TABS).filter((name) => !CONSOLE_TABS.includes(name) || isAllowed("vm.console"));
   const links = new Map(names.map((name) => [name, h("a", { class: "tab" }, t(`tab.${name}`))]));
   const element = h("nav", { class: "tabs", "aria-label": t("sections") }, [...links.values()]);
+  // The user may have consoles in another project only.
+  const has = (name) => links.has(name) && (!CONSOLE_TABS.includes(name) || isAllowed("vm.console"));
   function mark(current) {
     for (const [name, link] of links) {
+      link.hidden = !has(name);
       link.href = tabAddress(id, name);
       link.ariaCurrent = name === current ? "page" : null;
     }
     // In a narrow window not all tabs fit. The row scrolls only as far as it has to, once it is in the page.
     queueMicrotask(() => links.get(current).scrollIntoView({ block: "nearest", inline: "nearest" }));
   }
-  return { element, mark, has: (name) => links.has(name) };
+  return { element, mark, has };
 }
 
 /** Before another tab opens in a scrolled page: let it begin at its top, and be high enough that the row stays. */
@@ -157,6 +160,7 @@ export function vmPage([id, firstTab]) {
   let [tab, view, drawn] = ["", null, ""];
   let firewall = null; // kept while other tabs are open, with its unsaved edits
   const head = h("div", { class: "detail-head" });
+  showProject(vm?.project);
   const tabs = tabRow(id);
   const tabTitle = h("h2", { class: "screen-reader-only" });
   const body = h("div", { class: "detail-body" });
@@ -166,6 +170,8 @@ export function vmPage([id, firstTab]) {
 
   function draw() {
     vm = currentVm(id, details);
+    showProject(vm?.project);
+    if (!tabs.has(tab)) return show("summary");
     const wasHidden = tabs.element.hidden;
     tabs.element.hidden = tabTitle.hidden = !vm;
     if (vm && wasHidden) tabs.mark(tab);

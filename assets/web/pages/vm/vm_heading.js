@@ -6,7 +6,7 @@ import { isStale, isWaiting, statusText, vmBadge } from "../../components/status
 import { writeButton } from "../../components/write_buttons.js";
 import { t } from "../../i18n.js";
 import { lazyModule } from "../../lazy_modules.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, isAllowedEverywhere, seesCluster } from "../../permissions.js";
 import { handoverNode } from "../../replica_state.js";
 import { go, to } from "../../router.js";
 import { rowsOf } from "../../store.js";
@@ -59,12 +59,15 @@ export const headingFingerprint = (vm) =>
 export const backLink = () =>
   h("a", { class: "btn quiet compact vm-back", href: listAddress() }, icon("left"), t("place.machines"));
 
+const nodeText = (node) =>
+  seesCluster() ? h("a", { class: "link", href: to("nodes", node) }, t("on-node", { node })) : t("on-node", { node });
+
 /** The elements of the heading. */
 export function heading(vm) {
   const parts = [
     vm.ours === false ? statusText("foreign") : vm.project && t("vm.in-project", { name: vm.project }),
     vm.customer && t("vm.of-customer", { name: vm.customer }),
-    vm.node && h("a", { class: "link", href: to("nodes", vm.node) }, t("on-node", { node: vm.node })),
+    vm.node && nodeText(vm.node),
     vm.suspended && t("vm.is-suspended"),
   ].filter(Boolean);
   return [
@@ -100,7 +103,8 @@ const longWorkOf = (vm) =>
 function actionButtons(vm) {
   if (vm.ours === false)
     return [
-      actionButton(t("adopt"), t("adopt.say", { name: vm.name }), () => power.adopt(vm), { permission: "vm.create" }),
+      isAllowedEverywhere("vm.create") &&
+        actionButton(t("adopt"), t("adopt.say", { name: vm.name }), () => power.adopt(vm), { permission: "vm.create" }),
     ];
   const isOn = ["running", "paused", "stopping", "frozen"].includes(vm.state);
   const menuButton = writeButton(
@@ -170,7 +174,7 @@ function menuItems(vm, isOn) {
     [
       canMove && !isOnlyNode() && !vm.adopted && item("migrate", "right", "vm.migrate", power.migrate),
       !vm.adopted && item("clone", "copy", "vm.create", cloneVm),
-      !vm.adopted && item("order", "settings", "vm.change", changeOrder),
+      !vm.adopted && isAllowedEverywhere("vm.change") && item("order", "settings", "vm.change", changeOrder),
       !vm.adopted && item("vm-image", "images", "image.create", createImage),
       !vm.adopted && item("tab.exports", "down", "vm.export", () => go(tabAddress(vm.id, "exports"))),
     ],

@@ -6,6 +6,7 @@ import { operationToast } from "../../components/operation_toast.js";
 import { toast } from "../../components/toast.js";
 import { fetchAll, send } from "../../http.js";
 import { errorText, t } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
 import { to } from "../../router.js";
 import { reloadSoon, rowsOf, watch } from "../../store.js";
 import { path, sendAction } from "./vm_actions.js";
@@ -17,7 +18,7 @@ async function insert(vm) {
   const images = (await fetchAll("/v1/images")).filter((image) => image.iso && image.state === "ready");
   if (!images.length)
     return toast(
-      [`${t("drive.no-images")} `, h("a", { class: "link", href: to("images", "upload") }, t("drive.upload"))],
+      [`${t("drive.no-images")} `, isAllowed("image.create") && h("a", { class: "link", href: to("images", "upload") }, t("drive.upload"))],
       "attn",
     );
   const choices = images

@@ -1,5 +1,6 @@
 // The links between the list of VMs and the lists across VMs.
 import { loadTexts, t } from "../../i18n.js";
+import { hasPage } from "../../permissions.js";
 import { to } from "../../router.js";
 
 await loadTexts("lists");
@@ -11,4 +12,4 @@ export const relatedLists = (current) =>
     snapshots: { text: t("tab.snapshots"), address: to("machines", "snapshots") },
     schedules: { text: t("tab.schedules"), address: to("machines", "schedules") },
     disks: { text: t("tab.disks"), address: to("storage", "disks") },
-  }).flatMap(([name, link]) => (name === current ? [] : [link]));
+  }).flatMap(([name, link]) => (name === current || !hasPage(link.address) ? [] : [link]));

@@ -5,6 +5,7 @@ import { isStale } from "../../components/status.js";
 import { presentMemory, presentVcpu } from "../../components/vm_size.js";
 import { get } from "../../http.js";
 import { bytes, mebibytes, number, percent, t } from "../../i18n.js";
+import { seesCluster } from "../../permissions.js";
 import { path } from "./vm_actions.js";
 import { tabAddress } from "./vm_navigation.js";
 
@@ -114,7 +115,7 @@ export function loadSection(id) {
     const request = (lastRequest += 1);
     const isHistoryOld = !isStale(vm) && Date.now() - historyAt >= HISTORY_MS;
     const [loads, past] = await Promise.all([
-      hasLoad(vm) && get(`/v1/nodes/${encodeURIComponent(vm.node)}/load`).catch(() => null),
+      hasLoad(vm) && get(seesCluster() ? `/v1/nodes/${encodeURIComponent(vm.node)}/load` : "/v1/load?count=100000").catch(() => null),
       isHistoryOld && get(`${path(vm)}/metrics?range=hour`).catch(() => null),
     ]);
     if (request !== lastRequest) return;

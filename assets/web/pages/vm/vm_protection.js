@@ -5,6 +5,7 @@ import { statusKind, statusText } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { protectionOf, protectionState } from "../../failover_state.js";
 import { findText, number, t } from "../../i18n.js";
+import { seesCluster } from "../../permissions.js";
 import { loadState } from "../../store.js";
 import { path } from "./vm_actions.js";
 import { tabAddress } from "./vm_navigation.js";
@@ -57,7 +58,7 @@ export function protectionSection(id) {
     ["firewall", "tab.firewall", () => firewallState(answers.firewall)],
     ["snapshots", "tab.snapshots", () => snapshotState(answers.snapshots)],
     ["backups", "tab.backups", () => backupState(answers.backups)],
-    ["disks", "vm-failover", () => failoverState(vm)],
+    ...(seesCluster() ? [["disks", "vm-failover", () => failoverState(vm)]] : []),
   ].map(([tab, title, read]) => ({ tab, title, read, link: h("a", { class: "vm-tile" }) }));
 
   function draw() {

@@ -1,7 +1,7 @@
 // The menu of a row in the list of VMs.
 import { get } from "../../http.js";
 import { t } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, isAllowedEverywhere } from "../../permissions.js";
 import { handoverNode } from "../../replica_state.js";
 import { go, to } from "../../router.js";
 import { rowsOf } from "../../store.js";
@@ -19,7 +19,7 @@ export async function rowMenuItems(row) {
   const details = row.ours !== false && (await get(actions.path(row), signal).catch(() => null));
   const vm = { ...row, ...details };
   const item = (key, icon, permission, run, danger = false) =>
-    isAllowed(permission) && { text: t(key), icon, action: () => run(vm), danger };
+    isAllowed(permission, vm.project) && { text: t(key), icon, action: () => run(vm), danger };
   return groupsOf(vm, item)
     .map((group) => group.filter(Boolean))
     .filter((group) => group.length)
@@ -27,8 +27,9 @@ export async function rowMenuItems(row) {
 }
 
 function groupsOf(vm, item) {
-  if (vm.ours === false) return [[item("adopt", "plus", "vm.create", actions.adopt)]];
+  if (vm.ours === false) return [[isAllowedEverywhere("vm.create") && item("adopt", "plus", "vm.create", actions.adopt)]];
   const tab = (name) => () => go(to("machines", vm.id, name));
+  if (!isAllowed("vm.power", vm.project)) return [[item("tab.summary", "info", "vm.read", tab("summary"))]];
   const isOn = ["running", "paused", "stopping", "frozen"].includes(vm.state);
   const openConsole = isOn && item("tab.console", "console", "vm.console", tab("console"));
   const powerOff = (isOn || vm.desired === "on") && item("off", "power", "vm.power", actions.powerOff);

@@ -4,6 +4,7 @@ import { actionDialog } from "../../components/forms/action_dialog.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { toast } from "../../components/toast.js";
 import { dateTime, findText, number, t } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
 import { rowsOf } from "../../store.js";
 import { depthChoices } from "../ha/vm_drills.js";
 import { cronOf, REPEATS, timesText, timeZoneNote, weekdayChoices } from "./schedule_times.js";
@@ -35,7 +36,7 @@ const timeFields = () => ({
 });
 
 async function add(vm) {
-  const hasStandby = rowsOf("prepared").has(vm.id);
+  const hasStandby = rowsOf("prepared").has(vm.id) && isAllowed("ha.change");
   const actions = hasStandby ? [...ACTIONS, "drill"] : ACTIONS;
   const preset = { action: "snapshot", repeat: "daily", weekday: "0", time: "03:00", cron: "0 3 * * *" };
   await vmDialog(vm, "AddSchedule", "schedule-add", {

@@ -4,6 +4,7 @@ import { operationToast } from "../../components/operation_toast.js";
 import { toast } from "../../components/toast.js";
 import { get } from "../../http.js";
 import { t } from "../../i18n.js";
+import { isAllowedEverywhere } from "../../permissions.js";
 import { reloadSoon, rowsOf } from "../../store.js";
 import { loadModels, loadProcessor, modelChoices } from "../node/processors.js";
 import { LIMITS, planNote, sizeText } from "./plan_texts.js";
@@ -87,6 +88,7 @@ function settingsDialog(vm, plans, models, machineTypes) {
     ]),
   );
   const overrides = Object.fromEntries(fields);
+  if (!isAllowedEverywhere("vm.change")) overrides.project = { default: vm.project, isCurrent: true };
   overrides.iso.choices = isoChoices(vm.iso);
   overrides.second_iso.choices = isoChoices(vm.second_iso);
   overrides.plan.choices = planChoices(vm, plans);
@@ -115,7 +117,8 @@ function settingsDialog(vm, plans, models, machineTypes) {
 
 async function openSettings(vm) {
   const [details, plans] = await Promise.all([get(path(vm)), get("/v1/plans?sort=vcpu&limit=1000")]);
-  const [models, processor] = details.machine_type ? await Promise.all([loadModels(), loadProcessor(details.node)]) : [];
+  const hasChoice = details.machine_type && isAllowedEverywhere("vm.change");
+  const [models, processor] = hasChoice ? await Promise.all([loadModels(), loadProcessor(details.node)]) : [];
   settingsDialog(details, plans.items, models ?? [], processor?.machine_types ?? []);
 }
 

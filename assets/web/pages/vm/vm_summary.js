@@ -9,6 +9,7 @@ import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
 import { presentMemory, presentVcpu } from "../../components/vm_size.js";
 import { errorText, findText, number, t, timeOfDay, translate } from "../../i18n.js";
+import { seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { rowsOf, stream } from "../../store.js";
 import { failoverSection } from "../ha/vm_failover.js";
@@ -203,7 +204,7 @@ function columns(vm, details) {
       "div",
       { class: "vm-sections" },
       failoverSection(vm),
-      guestProbeSection(vm),
+      seesCluster() && guestProbeSection(vm),
       details?.placement?.reasons.length > 0 && placementReasons(details),
       operations.length > 0 && titled(t("sec.operations"), h("ul", { class: "ops flat" }, operations)),
     ),

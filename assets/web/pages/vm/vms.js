@@ -11,7 +11,7 @@ import { toast } from "../../components/toast.js";
 import { presentMemory, presentVcpu } from "../../components/vm_size.js";
 import { mebibytes, number, t } from "../../i18n.js";
 import { lazyModule } from "../../lazy_modules.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { rowsOf, watch, watchStream } from "../../store.js";
 import { haState, vmChips, vmColumns } from "./vm_columns.js";
@@ -54,8 +54,11 @@ function vmSelection() {
       isOffered: () => name !== "migrate" || rowsOf("nodes").size !== 1,
       run: async (vms) => (await loadOrTell(bulk))?.BULK_ACTIONS[name](vms),
     }));
-  return actions.length ? { actions, isSelectable: (vm) => vm.ours !== false } : null;
+  return actions.length ? { actions, isSelectable: (vm) => vm.ours !== false && isAllowed("vm.power", vm.project) } : null;
 }
+
+// A user of single projects knows neither the nodes nor their failover.
+const isKnown = ({ id, key = id }) => seesCluster() || !["ha", "foreign", "tree", "grid"].includes(key);
 
 const menuItems = async (vm) => (await loadOrTell(rowMenu))?.rowMenuItems(vm) ?? [];
 
@@ -73,7 +76,7 @@ export function vmsPage() {
   return vmListPage({
     kind: "vms",
     title: t("place.machines"),
-    columns: vmColumns(),
+    columns: vmColumns().filter(isKnown),
     watchLive(listener) {
       const stops = [watchVmLoads(listener), watchLastBackups(listener)];
       return () => stops.forEach((stop) => stop());
@@ -90,14 +93,14 @@ export function vmsPage() {
       { id: "running", label: t("view.running"), matches: isRunning },
       { id: "restart", label: t("view.restart"), matches: (vm) => Boolean(vm.restart_needed) },
       { id: "foreign", label: t("view.foreign"), matches: (vm) => vm.ours === false },
-    ],
-    chips: vmChips(),
+    ].filter(isKnown),
+    chips: vmChips().filter(isKnown),
     related: relatedLists("vms"),
     layouts: [
       { id: "table", label: t("layout.table"), icon: "table" },
       { id: "tree", label: t("layout.tree"), icon: "tree", make: treeView },
       { id: "grid", label: t("layout.grid"), icon: "grid", make: gridView },
-    ],
+    ].filter(isKnown),
     subscribeTo: [
       watchCluster,
       (draw) => watch("protections", draw),

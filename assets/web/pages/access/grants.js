@@ -1,0 +1,98 @@
+// The tab Project access of the settings: who has which role in which project.
+import { fact } from "../../components/detail_panel.js";
+import { h } from "../../components/dom.js";
+import { dialog } from "../../components/forms/dialog.js";
+import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
+import { detail, line, moreMenu, tag } from "../../components/lists/entry_lines.js";
+import { loadedList } from "../../components/lists/loaded_list.js";
+import { time } from "../../components/time.js";
+import { toast } from "../../components/toast.js";
+import { fetchAll, get } from "../../http.js";
+import { loadTexts, t } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
+import { rowsOf } from "../../store.js";
+import { rowButton, settingsTab } from "../settings_frame.js";
+
+await loadTexts("grants");
+
+const SOURCE_TEXTS = { cluster: "grant-explain.from.cluster", project: "grant-explain.from.project" };
+
+const showFailure = (problem) => toast(problem.message, "fault");
+const roleText = (role) => t(`role.${role}`);
+const roleField = () => named("grant-role", { choices: ["viewer", "operator", "admin"].map((role) => [role, roleText(role)]) });
+
+const showGranted = ({ who, cluster_role: role }) =>
+  role ? toast(t("grant.has-more", { who, role: roleText(role) }), "attn") : toast(t("grant.said"));
+
+/** Open the dialog that gives a role in a project. `who`: the user or token, if it is known already. */
+export async function grantRole(who = "") {
+  const projects = await fetchAll("/v1/projects", { sort: "name", fields: "name" }).catch((problem) => void showFailure(problem));
+  if (!projects) return;
+  const choices = projects.filter(({ name }) => isAllowed("access.change", name)).map(({ name }) => [name, name]);
+  if (!choices.length) return toast(t("grant.no-project"), "attn");
+  const overrides = { who: named("grant-who"), project: named("grant-project", { choices }), role: roleField() };
+  keyedDialog("GrantAccess", "grant", {}, { formOptions: { overrides, preset: { who } }, done: showGranted });
+}
+
+const changeGrant = ({ who, project, role }) =>
+  keyedDialog("GrantAccess", "grant", {}, {
+    title: t("grant-change.title", { who, project }),
+    fixed: { who, project },
+    formOptions: { overrides: { role: roleField() }, preset: { role } },
+    isReady: (values) => values.role !== role,
+    done: showGranted,
+  });
+
+const revokeGrant = ({ who, project }) =>
+  keyedDialog("RevokeAccess", "grant-revoke", { who, project }, {
+    fixed: { who, project },
+    danger: true,
+    done: ({ role }) =>
+      role ? toast(t("grant-revoke.left", { who, role: roleText(role) }), "attn") : toast(t("grant-revoke.said")),
+  });
+
+function explanationFacts({ state, role, sources, allowed, refused }) {
+  const source = (each) => h("div", {}, t(SOURCE_TEXTS[each.scope], { who: each.who, role: roleText(each.role) }));
+  return [
+    fact(t("field.role"), state === "active" ? roleText(role) : t("grant-explain.inactive")),
+    fact(t("grant-explain.sources"), sources.map(source)),
+    fact(t("grant-explain.allowed"), allowed.join(", ")),
+    fact(t("grant-explain.refused"), refused.join(", ")),
+  ];
+}
+
+/** All VMs of a project have the same rights, so any of them serves for the question. */
+async function explain({ who, project }) {
+  const vm = [...rowsOf("vms").values()].find((row) => row.project === project);
+  if (!vm) return toast(t("grant-explain.no-vm", { project }), "attn");
+  const answer = await get(`/v1/access/explanation?${new URLSearchParams({ who, vm: vm.id })}`).catch((problem) => void showFailure(problem));
+  if (!answer) return;
+  const close = h("button", { type: "button", class: "btn", onclick: () => box.close() }, t("close"));
+  const box = dialog(t("grant-explain.title", { who, project }), [h("dl", { class: "facts" }, explanationFacts(answer))], [close]);
+}
+
+const grantLine = (grant) =>
+  line(
+    grant.who,
+    tag(grant.project),
+    detail(roleText(grant.role), t("grant.by", { name: grant.granted_by }), time(grant.granted_at)),
+    moreMenu(`${grant.who}, ${grant.project}`, [
+      ["grant-explain", "", () => explain(grant)],
+      ["user-role", "", () => changeGrant(grant)],
+      ["revoke", "", () => revokeGrant(grant), true],
+    ]),
+  );
+
+/** The page. */
+export const grantsPage = () =>
+  settingsTab("access", () => [
+    loadedList({
+      path: "/v1/access?filter=scope%3Dproject&limit=1000",
+      tables: ["access_grant"],
+      title: t("settings.access"),
+      lines: (grants, hasMore) => [...grants.map(grantLine), ...(hasMore ? [h("li", { class: "muted" }, t("grant.more"))] : [])],
+      emptyText: t("grant.none"),
+      button: () => rowButton(t("grant"), () => grantRole()),
+      note: t("grant.note"),
+    }),
+  ]);

@@ -15,7 +15,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
-from girginosvm.features.access.customer.records import find_project
+from girginosvm.features.access.customer.records import Project, find_project
 from girginosvm.features.access.customer.service import ensure_project, project_for_stranger
 from girginosvm.features.backup.cluster_restore import lines
 from girginosvm.features.backup.deleted import service as deleted
@@ -30,6 +30,7 @@ from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.vm.vm.records import find_observed
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # How often a backup is begun again after the agent or its host has ended during it.
 MAX_ATTEMPTS: Final = 3
@@ -72,10 +73,17 @@ def _owning_project(tx: Tx, spec: VmSpec) -> str:
     """Return the project that gets a backup. A scan may find one of another cluster, or of an earlier project with the
     same name; no customer gets those."""
     if known := find_project(tx, spec.project_id):
-        return known.name
+        return _project_after_move(tx, spec.id, known)
     name = project_for_stranger(tx, spec.project)
     ensure_project(tx, name)
     return name
+
+
+@since(level=4, before=lambda tx, vm, former: former.name)
+def _project_after_move(tx: Tx, vm: str, former: Project) -> str:
+    """A backup follows a VM that has changed its project since the backup began, unless the customers differ."""
+    sql = "SELECT p.name FROM vm JOIN project p ON p.name = vm.project WHERE vm.id = ? AND p.customer IS ?"
+    return str(tx.value(sql, (vm, former.customer)) or former.name)
 
 
 def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:

@@ -62,6 +62,8 @@ def find_candidates(
     scope = [*_scope(customer, only_of_customers=only_of_customers), *_visible_projects(reader)]
     conditions = [*_owners_of_addresses(request), *_conditions(request, FIELDS), *scope]
     order = _order(request, FIELDS, conditions)
+    if reader.row_filter and order.column == "name" and len(conditions) == 1:
+        return _visible_by_name(reader, order, request.limit + 1)
     if not stale_nodes or (order.column != "state" and all(each.field != "state" for each in conditions)):
         return _Search(reader, order, request.limit + 1).find(conditions)
     # A few VMs are shown in another state while their node does not respond. They are searched by themselves.
@@ -167,6 +169,12 @@ def _order(request: ListParameters, fields: ListFields, conditions: Sequence[Sql
     return _Order(column, descending, after, is_fixed)
 
 
+def _visible_by_name(reader: Reader, order: _Order, count: int) -> list[str]:
+    """Return the first VMs that a filtered reader has. Only the table ``vm`` has an index of the names by project."""
+    after = f"WHERE (name, id) {'<' if order.descending else '>'} (?, ?)" if order.after else ""
+    return reader.column(f"SELECT id FROM vm {after} {order.by(('name', 'id'))} LIMIT ?", (*(order.after or ()), count))
+
+
 def _index_of(column: str) -> str:
     return "INDEXED BY " + ("sqlite_autoindex_vm_list_1" if column in ("id", _ALWAYS_TRUE) else f"vm_list_{column}")
 
@@ -190,6 +198,8 @@ class _Search:
     def find(self, conditions: Sequence[SqlCondition]) -> list[str]:
         """Return the IDs of the first VMs that meet the conditions."""
         first, is_complete = self._walk(conditions, _SHORT_WALK)
+        if not is_complete and self._sees_few_vms():
+            return self.select(_index_of("project_name"), conditions)
         if not is_complete and len(first) * _LONG_WALK >= 1.5 * self._count * _SHORT_WALK:  # it is likely to be enough
             first, is_complete = self._walk(conditions, _LONG_WALK)
         if is_complete:
@@ -205,6 +215,12 @@ class _Search:
         where, params = _where([*conditions, *self._order.exact_start()])
         order_by = self._order.by((*self._order.index_columns, "id"))
         return self._reader.column(f"SELECT id FROM vm_list {index} {where} {order_by} LIMIT ?", (*params, self._count))
+
+    def _sees_few_vms(self) -> bool:
+        """Return whether the reader is limited to projects that are so small that all their VMs can be read."""
+        if not (self._reader.row_filter and self._reader.row_filter.projects):
+            return False
+        return self._reader.one("SELECT 1 FROM vm LIMIT 1 OFFSET ?", (_FEW_MATCHES,)) is None
 
     def _select_in_order(self, conditions: Sequence[SqlCondition]) -> list[str]:
         return self.select(_index_of(self._order.column), [*self._order.start_in_index(), *conditions])

@@ -125,13 +125,13 @@ def test_node_that_is_cut_off_makes_no_viewer_of_the_cluster(cluster: Cluster) -
 
 @pytest.mark.parametrize("projects", [("acme",), ("acme", "o'neil {x} ?1"), ()])
 def test_pages_have_the_vms_of_the_projects_in_every_order(cluster: Cluster, projects: tuple[str, ...]) -> None:
-    for number, project in enumerate(("beta", "acme", "o'neil {x} ?1") * 3):
-        cluster.add_vm(f"vm{number}", project)
+    for number, project in enumerate(("beta", "acme", "o'neil {x} ?1") * 3 + ("default",) * 30):
+        cluster.add_vm(f"vm{number // 3 if number < 9 else number}", project, start=False)
     for project in projects:
         cluster.run(cluster.granting(project, "viewer"))
     reader = cluster.engine.reader
     limit_reader(reader, cluster.ada, "vm.read")
-    for sort in ("", "-project", *COLUMNS):
+    for sort in ("", "-project", "-name", *COLUMNS):
         pages = [ListVms(sort=sort, limit=2).fetch(reader)]
         while pages[-1].next:
             pages.append(ListVms(sort=sort, limit=2, cursor=pages[-1].next).fetch(reader))

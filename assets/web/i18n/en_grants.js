@@ -9,7 +9,7 @@ export default {
   "grant.no-project": "There is no project yet. Create one under Customers, Projects.",
   "grant.by": "granted by {name}",
   "grant.more": "There are more: girginosvm access list",
-  "grant.none": "Nobody has a role in a single project.",
+  "grant.none": "No user, group or token has a role in a single project.",
   "grant.note": "Roles in the whole cluster hold in every project, too. Users and API tokens with the role “Projects only” see only their projects.",
   "grant-change.title": "Role of {who} in {project}",
   "grant-revoke.title": "Revoke the role of {who} in {project}?",

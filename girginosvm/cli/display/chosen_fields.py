@@ -47,8 +47,8 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("members", "by_hand"),
     ),
     "whoami": (
-        *("name", "role", "kind", "provider", "second_factor", "recovery_codes_left", "must_change_password"),
-        "must_enable_second_factor",
+        *("name", "role", "projects", "kind", "provider", "second_factor", "recovery_codes_left"),
+        *("must_change_password", "must_enable_second_factor"),
     ),
 }
 # The columns of the lists inside these objects.

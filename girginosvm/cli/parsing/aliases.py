@@ -12,7 +12,6 @@ from typing import Final
 _UNIFORM_VERBS: Final = {"add": "create", "rm": "delete", "remove": "delete", "revoke": "delete", "get": "show"}
 # Uniform names that do not follow from the verb.
 _UNIFORM_NAMES: Final = {
-    "access revoke": "access revoke",
     "alert silence": "alert silence create",
     "alert silence end": "alert silence delete",
     "net pool add": "net create",

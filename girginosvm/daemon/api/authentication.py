@@ -350,11 +350,12 @@ class AuthService:
 
 def _identity(reader: Reader, actor: Actor, caller: Caller) -> responses.Identity:
     external = external_users.find_external_user(reader, actor.id)
+    projects = [responses.ProjectRole(name, role.value) for name, role in project_roles(reader, actor).items()]
     return responses.Identity(
         kind=actor.kind,
         name=actor.name,
         role=actor.role.value,
-        projects={project: role.value for project, role in project_roles(reader, actor).items()} or msgspec.UNSET,
+        projects=projects or msgspec.UNSET,
         must_change_password=caller.must_change_password,
         must_enable_second_factor=caller.must_enable_second_factor,
         second_factor=second_factors.find_confirmed(reader, actor.id) is not None,

@@ -85,6 +85,13 @@ class NewToken(msgspec.Struct, frozen=True, kw_only=True):
     expires_at: str | None
 
 
+class ProjectRole(msgspec.Struct, frozen=True):
+    """The role in a single project."""
+
+    project: str
+    role: str
+
+
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """The user or API token that sent the request. ``uses_password`` is false for users of OpenID Connect.
     ``role`` holds in the whole cluster; ``projects`` has the roles in single projects, if there are any."""
@@ -92,7 +99,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     kind: str
     name: str
     role: str
-    projects: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
+    projects: list[ProjectRole] | msgspec.UnsetType = msgspec.UNSET
     must_change_password: bool
     must_enable_second_factor: bool = False
     second_factor: bool = False

@@ -51,6 +51,11 @@ class Actor(msgspec.Struct, frozen=True):
         """Whether a node acts on its own. When it acts for a user, ``kind`` is ``node``, but ``id`` is the user's."""
         return self.id.startswith("node:")
 
+    @property
+    def is_confined(self) -> bool:
+        """Whether it changes VMs as a tenant or by a grant. It must then not undo what an operator has decided."""
+        return self.kind == TENANT_KIND or (bool(self.project_role) and self.role in (Role.NONE, Role.VIEWER))
+
     def through_node(self) -> Actor:
         """Return the actor with which a node reports for this one, after its own checks. Events name this one."""
         return Actor("node", self.id, self.name, Role.ADMIN, self.address)

@@ -85,6 +85,32 @@ def test_explanation_names_the_sources_and_agrees_with_the_requests(node: Backup
     assert revoke(node, "mixed", "shop")["role"] == "viewer"
 
 
+def test_restore_does_not_return_a_withdrawn_security_group(node: BackupNode) -> None:
+    client, vm = new_token(node, "restorer", spare="operator"), node.create_vm("member", project="spare")
+    succeed(node, "POST", "/v1/security-groups", {"name": "trusted"})
+    node.finish("POST", f"/v1/vms/{vm}/firewall", groups=["trusted"])
+    backup = node.back_up(vm)["id"]
+    node.finish("POST", f"/v1/vms/{vm}/firewall", groups=[])
+    assert client.send("POST", f"/v1/vm-backups/{backup}/restore", {"name": "again"}).status == 202
+    assert node.call("GET", "/v1/security-groups/trusted")["vms"] == []
+
+
+def test_grant_that_needs_a_second_factor_waits_and_leaves_the_role_in_the_cluster(node: BackupNode) -> None:
+    add_user(node, "bob@example.org", "viewer", shop="admin")
+    client = Client(node, log_in(node, "bob@example.org", PASSWORD)["token"])
+    for required, status in (("admin", 403), ("none", 200)):
+        succeed(node, "POST", "/v1/auth/settings", {"require_totp": [required]})
+        assert [client.send("GET", path).status for path in ("/v1/nodes", "/v1/access")] == [200, status]
+
+
+def test_plan_that_a_team_chooses_keeps_the_limit_of_an_operator(node: BackupNode) -> None:
+    client, vm = new_token(node, "planner", spare="operator"), node.create_vm("slow", project="spare", start=False)
+    succeed(node, "POST", "/v1/plans", {"name": "little", "vcpu": 1, "memory_mb": 64})
+    node.finish("POST", f"/v1/vms/{vm}/settings", disk_iops=123)
+    assert "code" not in client.send("POST", f"/v1/vms/{vm}/settings", {"plan": "little"}).json
+    assert node.wait_for(f"/v1/vms/{vm}", lambda answer: answer["plan"])["limits"]["disk_iops"] == 123
+
+
 def test_conditional_write_works_and_tells_nothing_about_another_project(node: BackupNode) -> None:
     client, vm = new_token(node, "careful", spare="operator"), node.create_vm("tagged", project="spare", start=False)
     headers = client.headers | {"If-Match": client.send("GET", f"/v1/vms/{vm}").headers["ETag"]}

@@ -23,7 +23,7 @@ from tests.support.node_cluster import join, run_nodes
 from tests.support.node_processes import Node
 from tests.support.portal import PortalAnswer
 from tests.support.ports import free_port
-from tests.support.project_teams import Client, furnish_project, new_token, raise_alerts
+from tests.support.project_teams import Client, furnish_project, new_token, raise_alerts, succeed
 
 ROUTES = [
     kind for kind in REGISTRY.actions if not (kind.action.public or is_allowed(Role.NONE, kind.action.permission))
@@ -46,7 +46,6 @@ FURTHER: dict[str, dict[str, Any]] = {
     "SetFirewall": {"default_in": "drop"},
     "ChangeVm": {"notes": "changed"},
     "ChangeInterface": {"connected": False},
-    "ChangeDisk": {"backup": True},
     "RebuildVm": {"confirm": True},
     "CheckPacket": {"port": 22},
     "ShowQuota": {"project": "shop"},
@@ -68,9 +67,12 @@ def teams(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Teams]:
     settings = {"GIRGINOSVM_ADDRESS": "127.0.0.1", "GIRGINOSVM_RAFT_PORT": str(free_port())}
     with BackupNode(root / "n1", root / "share", **settings) as first, run_nodes(root) as start_node:
         first.set_up()
-        own, other = furnish_project(first, "shop", 1), furnish_project(first, "vault", 2)
-        first.finish("POST", "/v1/images", name="for-all", vm=other["vm"])
-        first.call("PATCH", "/v1/images/for-all", {"customer": ""})
+        own, other = furnish_project(first, "shop", 1), furnish_project(first, "vault", 2, is_sold=True)
+        first.finish("POST", "/v1/images", name="copied", vm=other["vm"])
+        first.call("PATCH", "/v1/images/copied", {"customer": ""})
+        other["address"], other["mac"] = (
+            first.call("GET", "/v1/vms/vault-web")[key][0] for key in ("addresses", "macs")
+        )
         raise_alerts(first, own, other)
         second = start_node("n2").ready()
         join(second, first, "n2")
@@ -213,6 +215,22 @@ def test_value_that_reaches_beyond_the_project_is_refused(teams: Teams, action: 
     assert (answer.status, "a role in a project" in answer.json["detail"]) == (403, True)
 
 
+def test_image_of_a_vm_is_withheld_until_it_is_offered(teams: Teams) -> None:
+    viewer, creation = new_token(teams.node, "onlooker", "viewer", shop="operator"), REGISTRY.commands["CreateVm"]
+    assert [ask(each, creation, teams.own, image="copied").status for each in (teams.client, viewer)] == [404, 403]
+    succeed(teams.node, "POST", "/v1/offers", {"images": ["copied"]})
+    answer = teams.client.send("GET", "/v1/images/copied")
+    assert (answer.status, disclosed(teams, answer)) == (200, [])
+
+
+def test_routes_about_oneself_and_those_of_nodes_tell_nothing(teams: Teams) -> None:
+    own = [kind for kind in REGISTRY.actions if kind not in ROUTES and kind.action.method == "GET"]
+    assert [kind for kind in own if disclosed(teams, ask(teams.client, kind, teams.other))] == []
+    for path in (f"images/{teams.other['image']}", f"consoles/{teams.other['vm']}/serial"):
+        assert teams.client.send("GET", f"/v1/peer/{path}").status == 403
+    assert teams.client.send("GET", "/v1/access/explanation?who=admin@local&vm=shop-web").status == 404
+
+
 def test_restore_does_not_know_the_network_of_the_other_project(teams: Teams) -> None:
     answer = ask(teams.client, REGISTRY.commands["RestoreBackup"], teams.own, name="copy", networks="default=vault-net")
     assert answer.json["detail"] == "there is no network vault-net"
@@ -226,7 +244,8 @@ def test_changes_of_the_own_project_are_admitted(teams: Teams) -> None:
         changes, key=lambda kind: (kind.action.permission == "vm.delete", kind.action.method == "DELETE")
     ):
         answer = ask(teams.client, kind, teams.own)
-        if answer.status in (401, 403, 500) or disclosed(teams, answer):
+        is_hidden = answer.status == 404 and answer.json["code"].removesuffix("-missing") in OWNERS
+        if answer.status in (400, 401, 403, 500) or is_hidden or disclosed(teams, answer):
             wrong[kind.action.name] = answer.body
     assert wrong == {}
     assert {"vm.created", "vm.stop-asked"} <= set(teams.client.names("/v1/events?filter=actor=team", "kind"))

@@ -36,6 +36,7 @@ CLUSTER_ACTIONS = {
         ListSilences ShowChecklist ShowDoctor ShowIncident ShowNodeHistory ShowQuorum SilenceAlerts
     """,
     "network": """
+        ShowObservedFirewall
         AnnounceVm CheckNetwork ListApiAccess ListGroups ListLeaseHistory ListNetworkDevices ListPins ListReservations
         ListReverseNames ListSeenAddresses ReleaseAddress RemoveGroup RemoveNetwork RemoveVpc RepairAddresses
         ReserveAddress SetGroup SetReverseName ShowEncryption ShowGroup ShowReverseZone SyncAddresses
@@ -60,6 +61,7 @@ CLUSTER_ACTIONS = {
         ShowImportScreenshot StartHostImport StartImport TryImport UploadImportFile
     """,
     "vm": """
+        ChangeDisk
         AdoptVm AttachDisk CancelMigration ListMigrationTargets ListOrders MigrateVm MoveDisk RemoveOrder SetOrder
         ShowEvacuation ShowOrder
     """,

@@ -50,7 +50,7 @@ def new_token(node: Node, name: str, role: str = "none", **roles: str) -> Client
     return Client(node, token)
 
 
-def furnish_project(node: BackupNode, name: str, number: int) -> dict[str, str]:
+def furnish_project(node: BackupNode, name: str, number: int, *, is_sold: bool = False) -> dict[str, str]:
     """Create a project whose objects all have its name in theirs. Returns their IDs by resource."""
 
     def add(path: str, **body: Any) -> Any:
@@ -59,11 +59,14 @@ def furnish_project(node: BackupNode, name: str, number: int) -> dict[str, str]:
     def newest(path: str) -> str:
         return str(node.call("GET", path)["items"][-1]["id"])
 
-    ids = {"customer": add("/v1/customers", name=name, email=f"{name}@example.org")["id"]}
+    ids = {"image": node.upload_image(f"{name}-image", create_qcow2(node.root / f"{name}.qcow2"))["image"]}
+    if is_sold:
+        ids["customer"] = add("/v1/customers", name=name, email=f"{name}@example.org")["id"]
+        succeed(node, "PATCH", f"/v1/images/{name}-image", {"customer": name})
+    else:
+        add("/v1/projects", name=name)
     ids["project"] = node.call("GET", f"/v1/projects/{name}")["id"]
     succeed(node, "PATCH", "/v1/quotas", {"project": name, "vms": 20})
-    ids["image"] = node.upload_image(f"{name}-image", create_qcow2(node.root / f"{name}.qcow2"))["image"]
-    succeed(node, "PATCH", f"/v1/images/{name}-image", {"customer": name})
     add("/v1/vpcs", name=f"{name}-net", cidr=f"10.{number}.0.0/24", project=name)
     ids["network"] = ids["vpc"] = newest("/v1/vpcs")
     ids["vm"] = vm = node.create_vm(f"{name}-web", project=name, tags=[name])

@@ -2084,6 +2084,8 @@ export default {
   "girginosvm whoami shows your projects; their administrators can give you a role": "girginosvm whoami projelerinizi gösterir; proje yöneticileri size rol verebilir",
   "{what} needs a role in the whole cluster; a role in a project is not enough": "{what} için küme genelinde bir rol gerekir; proje rolü yeterli değildir",
   "leave it out, or ask an administrator": "bu alanı kullanmayın veya bir yöneticiye başvurun",
+  "only an administrator of the cluster can give {who} its first role": "{who} için ilk rolü yalnızca bir küme yöneticisi verebilir",
+  "with a role in a project, you cannot delete a backup that a policy has made": "proje rolüyle, bir politikanın aldığı yedeği silemezsiniz",
   "with a role in a project, you can cancel only your own operations": "proje rolüyle yalnızca kendi işlemlerinizi iptal edebilirsiniz",
   "the role billing cannot use {route}": "billing rolü {route} isteğini kullanamaz",
   "the role billing sees only the VMs of customers": "billing rolü yalnızca müşterilerin sanal makinelerini görür",

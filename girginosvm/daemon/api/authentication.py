@@ -85,7 +85,11 @@ def _found(reader: Reader, owner: tokens.TokenOwner | None) -> _FoundOwner:
     if owner is None:
         raise tokens.invalid_token()
     must_set_up = owner.kind == "session" and second_factors.must_set_up(reader, owner.id)
-    return _FoundOwner(owner, must_set_up, reader.log_time_ms, highest_role(reader, owner.id))
+    project_role = highest_role(reader, owner.id)
+    # A grant must not block a role in the cluster. So the grants wait for the second factor, and not the user.
+    if project_role and owner.kind == "session" and second_factors.must_set_up(reader, owner.id, for_grants=True):
+        project_role = msgspec.UNSET
+    return _FoundOwner(owner, must_set_up, reader.log_time_ms, project_role)
 
 
 def _for_reading(reader: Reader, found: _FoundOwner) -> _FoundOwner:

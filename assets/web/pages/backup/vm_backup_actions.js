@@ -5,7 +5,7 @@ import { moreMenu } from "../../components/lists/entry_lines.js";
 import { toast } from "../../components/toast.js";
 import { get, send } from "../../http.js";
 import { bytes, dateTime, loadTexts, t, translateMessage } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, isAllowedEverywhere } from "../../permissions.js";
 import { rowsOf } from "../../store.js";
 import { canRecover, recoverVm, RECOVER_PERMISSION } from "../incident/recovery.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
@@ -171,6 +171,7 @@ const remove = (backup) => dialogFor(backup, "RemoveVmBackup", "backup-delete", 
 export function backupButtons(backup) {
   if (!["complete", "damaged"].includes(backup.state) || !isAllowed("vmbackup.restore", backup.project)) return [];
   const label = dateTime(backup.taken_at);
+  const mayDelete = !backup.policy || isAllowedEverywhere("vmbackup.delete");
   const isIntact = backup.state === "complete";
   return [
     isIntact && changeButton(t("backup-restore"), "vmbackup.restore", () => restoreAsNew(backup), label),
@@ -181,7 +182,7 @@ export function backupButtons(backup) {
       backup.restore_tested_at && ["test-screen", "vm.console", () => showTestScreen(backup)],
       [backup.protected ? "backup-unprotect" : "backup-protect", "vmbackup.protect", () => protect(backup)],
       isIntact && backup.vm_exists && ["backup-replace", "vmbackup.restore", () => restoreInPlace(backup), true],
-      !backup.protected && ["delete", "vmbackup.delete", () => remove(backup), true],
+      !backup.protected && mayDelete && ["delete", "vmbackup.delete", () => remove(backup), true],
     ]),
   ];
 }

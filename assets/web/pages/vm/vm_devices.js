@@ -1,5 +1,6 @@
 // Buttons that add, enlarge and remove the disks and network interfaces of a VM.
 import { number, t } from "../../i18n.js";
+import { isAllowedEverywhere } from "../../permissions.js";
 import { moveDiskButton } from "./disk_move.js";
 import { changeButton, described, vmDialog } from "./vm_dialog.js";
 
@@ -24,7 +25,7 @@ export function diskButtons(vm, disk) {
   return [
     changeButton(t("disk-grow"), "vm.change", enlarge, label),
     moveDiskButton(vm, disk),
-    disk.number > 0 && changeButton(t(backupKey), "vm.change", setBackup, label),
+    disk.number > 0 && isAllowedEverywhere("vm.change") && changeButton(t(backupKey), "vm.change", setBackup, label),
     disk.number > 0 && changeButton(t("device.remove"), "vm.change", remove, label),
   ];
 }

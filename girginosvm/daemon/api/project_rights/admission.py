@@ -46,6 +46,9 @@ def admit(reader: Reader, request: Request, actor: Actor, resolve_names: Callabl
             raise closed_field(name)
     reader.row_filter = rows_of_projects(actor, projects) if actor.role is Role.NONE else None
     resolved = resolve_names(_with_project(reader, request, projects), reader)
+    if actor.role is not Role.NONE:  # it sees all images, but may not boot each
+        reader.row_filter = rows_of_projects(actor, projects)
+        _require_visible_images(reader, resolved)
     reader.row_filter = None
     require_grants(reader, resolved, actor)
     require_open_values(reader, resolved, actor)
@@ -63,6 +66,13 @@ def actor_for_handler(actor: Actor, request: Request) -> Actor:
     """Return the actor in whose name the handler of an admitted request asks other nodes."""
     declaration = OPEN_ACTIONS.get(request.action.name)
     return actor.reading_all() if declaration and declaration.asks_nodes else actor
+
+
+def _require_visible_images(reader: Reader, request: Request) -> None:
+    for name, resource in resources_of(type(request)).items():
+        image = getattr(request, name)
+        if resource == "image" and image and not reader.one("SELECT 1 FROM image WHERE id = ?", (image,)):
+            raise closed_field(name, image)
 
 
 @cache

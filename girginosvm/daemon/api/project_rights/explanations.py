@@ -6,6 +6,8 @@ from typing import Any, Final
 
 from girginosvm.core.access import RANKED_ROLES, Actor, Role, is_allowed
 from girginosvm.core.action import Request
+from girginosvm.core.errors import NotFound
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.billing import is_open_to_billing
 from girginosvm.features.access.customer.service import customer_of_vm
 from girginosvm.features.access.grant.decision import may_use
@@ -33,10 +35,13 @@ def _may_send(reader: Reader, actor: Actor, kind: type[Request], vm: str) -> boo
     return actor.role is not Role.BILLING or (is_open_to_billing(kind) and customer_of_vm(reader, vm) is not None)
 
 
-def _explanation(reader: Reader, request: ExplainAccess, now_ms: int) -> AccessExplanation:
+def _explanation(reader: Reader, request: ExplainAccess, asker: Actor, now_ms: int) -> AccessExplanation:
     holder, vm = get_holder(reader, request.who, now_ms), get_vm(reader, request.vm)
     actor = Actor(holder.kind, holder.id, holder.name, holder.role, project_role=highest_role(reader, holder.id))
     grants = [grant for grant in grants_of(reader, holder.id) if grant.project == vm.project]
+    if not grants and asker.role is not Role.ADMIN:
+        detail = phrase("{who} has no grant of its own in project {project}", who=holder.name, project=vm.project)
+        raise NotFound("grant-missing", detail, hint="girginosvm access list")
     sources = [] if holder.role is Role.NONE else [AccessSource(holder.name, holder.role.value, "cluster")]
     sources += [
         AccessSource(f"group:{grant.holder}" if grant.kind == "group" else holder.name, grant.role.value, "project")
@@ -79,9 +84,9 @@ def _own_access(reader: Reader, actor: Actor) -> OwnAccess:
     )
 
 
-async def _explain(context: NodeContext, request: ExplainAccess, _: Actor) -> AccessExplanation:
+async def _explain(context: NodeContext, request: ExplainAccess, actor: Actor) -> AccessExplanation:
     return await context.read(
-        lambda reader: _explanation(reader, request, context.log_clock.now_ms(reader.log_time_ms))
+        lambda reader: _explanation(reader, request, actor, context.log_clock.now_ms(reader.log_time_ms))
     )
 
 

@@ -7,6 +7,7 @@ from girginosvm.core.action import Request
 from girginosvm.core.errors import Forbidden, NotFound, field_error
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.batch.cancellation import CancelOperation
+from girginosvm.features.backup.vm_backup.commands import CancelVmBackup, RemoveVmBackup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.backup.vm_restore.queries import PreviewRestore
 from girginosvm.features.network.firewall.commands import SetFirewall
@@ -36,9 +37,19 @@ def require_open_values(reader: Reader, request: Request, actor: Actor) -> None:
         case PreviewRestore():
             _require_usable_networks(reader, request.backup, request.networks.split(","))
         case CancelOperation():  # that of somebody else may be the evacuation of a host
-            if reader.value("SELECT actor_id FROM operation WHERE id = ?", (request.operation,)) != actor.id:
-                detail = phrase("with a role in a project, you can cancel only your own operations")
-                raise Forbidden("permission-missing", detail)
+            _require_own_operation(reader, request.operation, actor)
+        case CancelVmBackup():
+            if operation := reader.value("SELECT operation FROM backup_run WHERE vm = ?", (request.vm,)):
+                _require_own_operation(reader, operation, actor)
+        case RemoveVmBackup() if reader.value("SELECT policy FROM vm_backup WHERE id = ?", (request.backup,)):
+            detail = phrase("with a role in a project, you cannot delete a backup that a policy has made")
+            raise Forbidden("permission-missing", detail)
+
+
+def _require_own_operation(reader: Reader, operation: str, actor: Actor) -> None:
+    if reader.value("SELECT actor_id FROM operation WHERE id = ?", (operation,)) != actor.id:
+        detail = phrase("with a role in a project, you can cancel only your own operations")
+        raise Forbidden("permission-missing", detail)
 
 
 def _require_no_new_group(reader: Reader, command: SetFirewall) -> None:

@@ -6,7 +6,7 @@ from typing import Annotated, Final, Literal
 
 from girginosvm.core.access import RANKED_ROLES, Role
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, NotFound, field_error
+from girginosvm.core.errors import Conflict, Forbidden, NotFound, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
@@ -47,6 +47,7 @@ class GrantAccess(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> AccessChanged:
         holder, project = get_holder(tx, self.who, tx.log_time_ms), get_project(tx, self.project).name
+        _require_admitted_group(tx, holder)
         _delete(tx, holder, project)
         _require_grantable(tx, holder, project)
         tx.insert(
@@ -95,6 +96,14 @@ class RevokeAccess(Command, frozen=True, kw_only=True):
 
 def _delete(tx: Tx, holder: Holder, project: str) -> bool:
     return tx.execute("DELETE FROM access_grant WHERE holder = ? AND project = ?", (holder.id, project)) > 0
+
+
+def _require_admitted_group(tx: Tx, holder: Holder) -> None:
+    """The first grant lets the members of a group sign in, and so use their personal grants in other projects."""
+    is_new = holder.kind == "group" and holder.role is Role.NONE and not grants_of(tx, holder.id)
+    if is_new and tx.actor.role is not Role.ADMIN:
+        detail = phrase("only an administrator of the cluster can give {who} its first role", who=holder.name)
+        raise Forbidden("permission-missing", detail, errors=(field_error("/who", detail),))
 
 
 def _require_grantable(tx: Tx, holder: Holder, project: str) -> None:

@@ -60,11 +60,10 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     "SetUserData": Open("user_data"),
     "ResetNetwork": Open("snapshot"),
     # Its disks, interfaces and firewall
-    **dict.fromkeys(("ListVmAddresses", "ShowFirewall", "ShowObservedFirewall", "ConfirmFirewall"), Open()),
+    **dict.fromkeys(("ListVmAddresses", "ShowFirewall", "ConfirmFirewall"), Open()),
     "ListVmDisks": Open(asks_nodes=True),
     "AddDisk": Open("size_gb pool"),
     "GrowDisk": Open("size_gb number"),
-    "ChangeDisk": Open("number backup"),
     "DetachDisk": Open("number purge"),
     "AddInterface": Open("network"),
     "ChangeInterface": Open("number network connected reset_network"),

@@ -20,7 +20,9 @@ _CONDITIONS: Final = {
     "project": "name IN ({projects})",
     "customer": f"id IN ({_CUSTOMERS})",
     "network": f"project = '' OR {_IN_PROJECTS}",
-    "image": f"customer = '' OR customer IN ({_CUSTOMERS})",
+    # The image of a VM has that VM's data, so an administrator has to offer it first.
+    "image": f"""(customer = '' OR customer IN ({_CUSTOMERS})) AND (stored.origin NOT GLOB 'vm:*' OR id IN (
+      SELECT object FROM main.offer WHERE kind = 'image' AND (customer = '' OR customer IN ({_CUSTOMERS}))))""",
     "deleted_backup": "project_id IN (SELECT id FROM main.project WHERE name IN ({projects}))",
     "batch_result": f"vm IN ({_VMS})",
     "alert": f"resource = 'vm' AND object IN ({_VMS})",

@@ -73,7 +73,7 @@ def _owning_project(tx: Tx, spec: VmSpec) -> str:
     """Return the project that gets a backup. A scan may find one of another cluster, or of an earlier project with the
     same name; no customer gets those."""
     if known := find_project(tx, spec.project_id):
-        return _project_after_move(tx, spec.id, known)
+        return str(_project_after_move(tx, spec.id, known))
     name = project_for_stranger(tx, spec.project)
     ensure_project(tx, name)
     return name

@@ -7,7 +7,6 @@ from itertools import product
 
 from msgspec.structs import replace
 
-from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.errors import Problem
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
@@ -109,7 +108,7 @@ class LiveTask(NewVmTask, frozen=True, kw_only=True):
 
 def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, NewVmTask, list[Message]]:
     """Insert the rows of the VM. Returns it with the task to start, and the remarks for the user."""
-    if tx.actor.kind == TENANT_KIND:
+    if tx.actor.is_confined:
         backup = without_security_groups(tx, backup)
     plan = plan_new_vm(tx, backup, request)
     spec = plan.spec
@@ -197,8 +196,8 @@ def _lost_addresses(tx: Tx, spec: VmSpec) -> list[Message]:
 
 
 def _returning_trunks(tx: Tx, plan: NewVmPlan) -> tuple[tuple[int, str], ...]:
-    """A tenant gets no VLANs back, since the provider may have withdrawn them after the backup."""
-    if not plan.returns or tx.actor.kind == TENANT_KIND:
+    """Tenants and teams get no VLANs back, since an operator may have withdrawn them after the backup."""
+    if not plan.returns or tx.actor.is_confined:
         return ()
     same = {nic.number for nic, new in plan.networks.items() if new.name == nic.network and new.carries_vlans}
     return tuple((number, vlans) for number, vlans in plan.spec.options.trunks if number in same)

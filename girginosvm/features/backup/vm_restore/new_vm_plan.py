@@ -201,7 +201,7 @@ def _require_free_name(db: Reader | Tx, spec: VmSpec, *, returns: bool) -> None:
         raise Conflict(
             "name-taken",
             phrase("project {project} already has a VM named {name}", project=spec.project, name=spec.name),
-            hint=_recovery_hint(db, original.name, original.node)
+            hint=(original.project == spec.project and _recovery_hint(db, original.name, original.node))
             or phrase("name the new VM with --name, or restore in place with --replace")
             if original
             else phrase("name the new VM with --name"),

@@ -27,7 +27,7 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     request = _for_actor(tx, request)
     vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
     started = tasks.start_task(tx, vm, task)
-    if lost_settings.is_lost(tx, vm.id) and not request.replace and tx.actor.kind != TENANT_KIND:
+    if lost_settings.is_lost(tx, vm.id) and not request.replace and not tx.actor.is_confined:
         tx.check_changes(ConfirmRestore())  # the return of a lost VM is part of a recovery, which no quota refuses
     tx.event("vm.restore-asked", "vm", vm.id, event_text("vm.restore-asked", name=vm.name, backup=backup.id))
     return RestoreStarted(

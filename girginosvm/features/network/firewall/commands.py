@@ -62,7 +62,7 @@ def _change(tx: Tx, firewall: VmFirewall, policy: FirewallPolicy, confirm_within
     service.store(tx, firewall.vm, policy, previous=previous, expires_at_ms=expires_at_ms)
     text = event_text("vm.firewall-set", name=firewall.vm_name)
     document = msgspec.json.encode(policy)
-    if tx.actor.kind == "tenant":  # who could otherwise fill the event log of every node with large policies
+    if tx.actor.is_confined:  # who could otherwise fill the event log of every node with large policies
         tx.event("vm.firewall-set", "vm", firewall.vm, text, policy_sha256=hashlib.sha256(document).hexdigest())
     else:
         tx.event("vm.firewall-set", "vm", firewall.vm, text, policy=document.decode())

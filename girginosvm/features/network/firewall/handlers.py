@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import msgspec
 
-from girginosvm.core.access import Actor
+from girginosvm.core.access import Actor, needs_grant
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.network_types import PacketRule
 from girginosvm.core.texts.phrases import phrase
@@ -74,12 +74,14 @@ async def show_firewall(context: NodeContext, request: ShowFirewall, actor: Acto
         if node == context.node:
             observed = await observe_firewall(context, question, actor)
         else:
-            observed = await ask_node(context, node, question, actor, ObservedFirewall)
+            observed = await ask_node(context, node, question, actor.reading_all(), ObservedFirewall)
     except Problem as problem:
         return msgspec.structs.replace(firewall, state="unknown", problem=problem.detail)
     if observed.revision == firewall.revision:
         return msgspec.structs.replace(firewall, state="active", rules=_with_counters(firewall.rules, observed))
     rules = [_effective_rule(index, "", _from_kernel(rule)) for index, rule in enumerate(observed.rules)]
+    if needs_grant(actor, request.action.permission):  # the kernel's rules have the addresses of all members of groups
+        rules = [msgspec.structs.replace(rule, remote=rule.remote and "…") for rule in rules]
     return msgspec.structs.replace(firewall, observed_rules=_with_counters(rules, observed))
 
 

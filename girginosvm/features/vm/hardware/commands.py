@@ -6,7 +6,6 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.fields import Name, VmRef, field
@@ -375,7 +374,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
                 hint=phrase("add --iso IMAGE"),
             )
         limits = {name: value for name in _LIMITS if (value := getattr(self, name)) is not None}
-        if plan and tx.actor.kind == TENANT_KIND:
+        if plan and tx.actor.is_confined:
             limits = limits_of_provider(tx, options, plan)
         return msgspec.structs.replace(
             options,

@@ -97,7 +97,8 @@ def _store(tx: Tx, link: Link) -> None:
     if link.vm == link.awaited:
         raise Conflict("start-order-cycle", phrase("VM {name} cannot start after itself", name=name))
     if cycle := _cycle(tx, link):
-        names = " → ".join(name_of(tx, vm) for vm in cycle)
+        known = (link.vm, link.awaited) if tx.actor.is_confined else cycle  # others may be in other projects
+        names = " → ".join(name_of(tx, vm) if vm in known else "…" for vm in cycle)
         detail = phrase("these VMs would wait for each other: {cycle}", cycle=names)
         raise Conflict("start-order-cycle", detail, hint="girginosvm vm start-order list")
     if _has_two_owners(tx, link):

@@ -49,18 +49,20 @@ def missing_error() -> Conflict:
     )
 
 
-def must_set_up(db: Database, user: str) -> bool:
+def must_set_up(db: Database, user: str, *, for_grants: bool = False) -> bool:
     """Return whether the role of a user requires a second factor that the user does not have.
 
-    Users of OpenID Connect providers need none: the provider decides how they prove who they are.
+    Users of OpenID Connect providers need none: the provider decides how they prove who they are. Roles in projects
+    count with ``for_grants``, and for a user who has no other role.
     """
     sql = (
         "SELECT 1 FROM second_factor_role "
-        f"WHERE role IN (SELECT role FROM user WHERE id = ?1 UNION SELECT role FROM {GRANTS_OF}) "
+        f"WHERE role IN (SELECT role FROM user WHERE id = ?1 UNION SELECT role FROM {GRANTS_OF} "
+        "AND (?2 OR (SELECT role FROM user WHERE id = ?1) = 'none')) "
         "AND NOT EXISTS (SELECT 1 FROM second_factor WHERE user = ?1 AND confirmed) "
         "AND NOT EXISTS (SELECT 1 FROM external_user WHERE user = ?1 AND login = '')"
     )
-    return db.one(sql, (user,)) is not None
+    return db.one(sql, (user, for_grants)) is not None
 
 
 def has_recovery_code(db: Database, user: str, code_hash: str) -> bool:

@@ -155,3 +155,11 @@ def test_upgrade_keeps_users_tokens_and_sessions_and_only_then_allows_the_role_n
         assert all(before.values())
         assert {table: engine.rows(f"SELECT * FROM {table}") for table in before} == before
         engine.run(without_role)
+
+
+def test_administrator_of_a_project_lets_no_new_group_sign_in(cluster: Cluster) -> None:
+    cluster.run(providers.StoreIdentityProvider(name="sso", settings=ProviderSettings(kind="oidc")))
+    cluster.run(cluster.granting("acme", "admin"))
+    cluster.expect_refusal("permission-missing", cluster.granting("acme", "viewer", "group:sso/all"), actor=cluster.ada)
+    cluster.run(cluster.granting("acme", "viewer", "group:sso/all"))
+    assert cluster.run(cluster.granting("acme", "operator", "group:sso/all"), actor=cluster.ada)["role"] == "operator"

@@ -8,6 +8,7 @@ import { time } from "../components/time.js";
 import { toast } from "../components/toast.js";
 import { beginSession, currentUser, get, send } from "../http.js";
 import { number, t } from "../i18n.js";
+import { seesCluster } from "../permissions.js";
 import { caSection } from "./access/cluster_ca.js";
 import { passkeysSection } from "./access/passkeys.js";
 import { factorButtons, factorText } from "./access/second_factor.js";
@@ -103,7 +104,7 @@ async function loadAccount() {
 
 function generalSections() {
   const element = h("div", { class: "stack" });
-  const clusterSections = [defaultModelSection(), retentionSection(), caSection()];
+  const clusterSections = seesCluster() ? [defaultModelSection(), retentionSection(), caSection()] : [];
   let account = null;
   let sessions = [];
   function load() {

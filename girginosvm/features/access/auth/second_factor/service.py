@@ -10,6 +10,7 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, Unauthenticated
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.grant.records import GRANTS_OF
 from girginosvm.features.access.passkey import service as passkeys
 from girginosvm.features.access.passkey.records import passkeys_of
 from girginosvm.state.records import Database, Record
@@ -64,18 +65,21 @@ def missing_app_error(db: Database, user: str) -> Conflict:
     return Conflict("second-factor-missing", detail, hint="girginosvm user passkey --help")
 
 
-def must_set_up(db: Database, user: str) -> bool:
+def must_set_up(db: Database, user: str, *, for_grants: bool = False) -> bool:
     """Return whether the role of a user requires a second factor that the user does not have.
 
-    Users of OpenID Connect providers need none: the provider decides how they prove who they are.
+    Users of OpenID Connect providers need none: the provider decides how they prove who they are. Roles in projects
+    count with ``for_grants``, and for a user who has no other role.
     """
     sql = (
-        "SELECT 1 FROM user JOIN second_factor_role USING (role) WHERE id = ?1 "
+        "SELECT 1 FROM second_factor_role "
+        f"WHERE role IN (SELECT role FROM user WHERE id = ?1 UNION SELECT role FROM {GRANTS_OF} "
+        "AND (?2 OR (SELECT role FROM user WHERE id = ?1) = 'none')) "
         "AND NOT EXISTS (SELECT 1 FROM second_factor WHERE user = ?1 AND confirmed) "
         "AND NOT EXISTS (SELECT 1 FROM passkey WHERE user = ?1) "
         "AND NOT EXISTS (SELECT 1 FROM external_user WHERE user = ?1 AND login = '')"
     )
-    return db.one(sql, (user,)) is not None
+    return db.one(sql, (user, for_grants)) is not None
 
 
 def has_recovery_code(db: Database, user: str, code_hash: str) -> bool:

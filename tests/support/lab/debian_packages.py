@@ -22,9 +22,9 @@ def unpack(work: Path, release: str, packages: tuple[str, ...]) -> None:
         file.unlink()
 
 
-def unpack_kernel(work: Path, release: str) -> str:
-    """Unpack the kernel for virtual machines into a folder below ``work``, and return the name of both."""
-    dependencies = _apt(work, release, "apt-cache", "depends", "linux-image-cloud-amd64")
+def unpack_kernel(work: Path, release: str, flavour: str = "cloud-amd64") -> str:
+    """Unpack a kernel, by default that for VMs, into a folder below ``work``, and return the name of both."""
+    dependencies = _apt(work, release, "apt-cache", "depends", f"linux-image-{flavour}")
     (package,) = re.findall(r"Depends: (linux-image-\d\S+)", dependencies)
     unpack(work, release, (package,))
     return package

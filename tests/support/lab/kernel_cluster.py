@@ -142,11 +142,11 @@ class KernelCluster(Startable):
             return {}
 
 
-def build_guest(directory: Path, *, fills_memory: bool = True) -> Path:
-    """Assemble the guest that counts. Returns a qcow2 image."""
+def build_guest(directory: Path, *, fills_memory: bool = True, source: Path = GUEST) -> Path:
+    """Assemble a guest of one sector, by default the one that counts. Returns a qcow2 image."""
     code, sector, image = directory / "guest.o", directory / "guest.raw", directory / "guest.qcow2"
     for argv in (
-        ("gcc", "-m32", *(() if fills_memory else ("-DQUICK",)), "-c", "-o", code, GUEST),
+        ("gcc", "-m32", *(() if fills_memory else ("-DQUICK",)), "-c", "-o", code, source),
         ("ld", "-m", "elf_i386", "-Ttext", "0x7c00", "--oformat", "binary", "-o", sector, code),
         ("truncate", "-s", "1M", sector),
         ("qemu-img", "convert", "-f", "raw", "-O", "qcow2", sector, image),

@@ -46,6 +46,9 @@ class KernelHost(Startable):
     """One host. Its disks are sparse files."""
 
     boot_timeout_s = 120
+    has_full_kernel = False
+    kernel_options = KERNEL_OPTIONS
+    board_options: tuple[str, ...] = ("-machine", "pc,hpet=off")
 
     def __init__(
         self, state: Path, switch: ReplicationSwitch, name: str, *, memory_mib: int = 768, data_gib: int = 8
@@ -73,7 +76,7 @@ class KernelHost(Startable):
         self._agent = AgentClient(self.state / "agent.sock")
 
     def _start_machine(self) -> None:
-        kernel = kernel_directory()
+        kernel = kernel_directory(is_full=self.has_full_kernel)
         for name in ("files.sock", "files.sock.pid"):  # the last virtiofsd may still hold its lock
             (self.state / name).unlink(missing_ok=True)
         (self.state / "files").mkdir(exist_ok=True)
@@ -142,10 +145,10 @@ class KernelHost(Startable):
             "python": Path(sys.executable).resolve(),
             "modules": kernel / "modules",
         }
-        command_line = " ".join([KERNEL_OPTIONS, *(f"lab_{name}={value}" for name, value in settings.items())])
+        command_line = " ".join([self.kernel_options, *(f"lab_{name}={value}" for name, value in settings.items())])
         memory = f"memory-backend-memfd,id=memory,share=on,size={self._memory_mib}M"
         return (
-            *("-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", "-machine", "pc,hpet=off"),
+            *("-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", *self.board_options),
             *(*processor_options(), "-m", str(self._memory_mib), "-object", memory, "-numa", "node,memdev=memory"),
             *("-kernel", str(kernel / "vmlinuz"), "-initrd", str(kernel / "initramfs"), "-append", command_line),
             *("-serial", f"file:{self.state}/console.log"),

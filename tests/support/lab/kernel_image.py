@@ -9,6 +9,7 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
+import re
 import shutil
 import tempfile
 import time
@@ -18,19 +19,25 @@ from tests.support.lab import debian_packages, guest_image
 
 INIT = Path(__file__).with_name("kernel_initramfs.sh")
 # What the root directory, the network and the agent need. The host itself loads others with modprobe(8).
-MODULES = ("virtio_pci", "virtio_blk", "virtiofs", "overlay", "virtio_net", "virtio_console")
+MODULES = ("virtio_pci", "virtio_blk", "virtiofs", "overlay", "virtio_net", "virtio_console", "crc32c_generic", "ext4")
+# Its other modules, some thousands, would only make the preparation slow.
+KEPT_OF_FULL_KERNEL = re.compile(
+    r"(lib|crypto|virt)/|fs/(ext4|jbd2|mbcache|fuse|overlayfs)|net/(core|802|llc|bridge|netfilter|ipv[46]|sched|tls)"
+    r"|drivers/(virtio|block|char/virtio|vfio|iommu|vhost|dca|i2c/algos|usb/(core|common|host/xhci))"
+    r"|drivers/net/([^/]+$|bonding|ethernet/intel/igb)"
+)
 KEPT_SECONDS = 7 * 24 * 3600  # an older checkout may still use its kernel
 
 
-def kernel_directory() -> Path:
+def kernel_directory(*, is_full: bool = False) -> Path:
     """A directory with ``vmlinuz``, ``initramfs`` and ``modules/<version>``, which is cached until its sources change.
 
-    Preparing it takes about 10 s.
+    Preparing it takes about 10 s. ``is_full``: the kernel for real servers, which has the drivers of their hardware.
     """
     digest = hashlib.sha256(
         b"".join(path.read_bytes() for path in (Path(__file__), INIT, *_other_modules()))
     ).hexdigest()
-    directory = guest_image.CACHE / f"kernel-{digest[:16]}"
+    directory = guest_image.CACHE / f"kernel-{digest[:16]}{'-full' if is_full else ''}"
     if directory.exists():
         return directory
     guest_image.CACHE.mkdir(parents=True, exist_ok=True)
@@ -38,7 +45,7 @@ def kernel_directory() -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not directory.exists():
             with tempfile.TemporaryDirectory(prefix="making-kernel-", dir=guest_image.CACHE) as work:
-                os.replace(_prepare(Path(work)), directory)
+                os.replace(_prepare(Path(work), is_full=is_full), directory)
             for other in guest_image.CACHE.glob("kernel-*"):
                 if other.stat().st_mtime < time.time() - KEPT_SECONDS:
                     shutil.rmtree(other)
@@ -52,11 +59,14 @@ def _other_modules() -> list[Path]:
     return sorted(Path(directory).glob("*.ko")) if directory else []
 
 
-def _prepare(work: Path) -> Path:
+def _prepare(work: Path, *, is_full: bool) -> Path:
     debian_packages.unpack(work, debian_packages.DEBIAN_13, ("busybox-static",))
-    package = debian_packages.unpack_kernel(work, debian_packages.DEBIAN_13)
+    package = debian_packages.unpack_kernel(work, debian_packages.DEBIAN_13, "amd64" if is_full else "cloud-amd64")
     version = package.removeprefix("linux-image-")
     modules = work / package / "usr/lib/modules" / version
+    for file in list(modules.rglob("*.ko.xz")) if is_full else ():
+        if not KEPT_OF_FULL_KERNEL.match(str(file.relative_to(modules / "kernel"))):
+            file.unlink()
     # An emulated processor would take long to decompress them.
     guest_image.run("find", modules, "-name", "*.ko.xz", "-exec", "xz", "--decompress", "{}", "+", cwd=work)
     (work / package / "lib").symlink_to("usr/lib")  # for depmod

@@ -30,6 +30,7 @@ from girginosvm.core.host.warm_standbys import ObservedWarmStandby, WarmStandbyS
 from girginosvm.hypervisor.encryption.interface import Encryption
 from girginosvm.hypervisor.host_network.interface import HostNetworking
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
+from girginosvm.hypervisor.passthrough.interface import Passthrough
 from girginosvm.hypervisor.pool_disks.interface import PoolDisks
 from girginosvm.hypervisor.shared_storage.interface import SharedPools
 from girginosvm.hypervisor.storage_drivers import CloudInitSeeds, Disks, Images, Replicas, Volumes
@@ -278,6 +279,7 @@ class Host(Protocol):
     usage: Usage
     disks: Disks
     pool_disks: PoolDisks
+    passthrough: Passthrough
     warm_standbys: WarmStandbys
     trials: Trials
     networking: HostNetworking

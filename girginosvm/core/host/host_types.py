@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.headroom import Headroom
 from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.host.tuning_types import Tuning
+from girginosvm.core.passthrough import PassedDevice
 
 # The serial numbers of a VM's cloud-init seed and of its drive begin with these.
 SEED_SERIAL: Final = "cidata"
@@ -138,6 +139,7 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     second_iso: str = ""  # as ``iso``, for a drive that does not boot
     boot_targets: tuple[str, ...] = ()  # the disks that the firmware tries, in order; empty: only the first
     smbios_uuid: str = ""  # empty: the guest sees ``id``
+    host_devices: tuple[PassedDevice, ...] = ()  # only in the definition from which a guest boots at once
 
     def with_serials_of(self, used: tuple[DiskSpec, ...]) -> DomainSpec:
         """Let the disks that a guest uses keep their serial numbers, so that none is taken for a removed disk."""
@@ -202,6 +204,7 @@ class ObservedDomain(msgspec.Struct, frozen=True, kw_only=True, rename={"managed
     disconnected_nics: tuple[str, ...] = ()  # by MAC address
     boot_targets: tuple[str, ...] = ()
     smbios_uuid: str = ""
+    host_devices: tuple[str, ...] = ()  # by their addresses on the host
 
 
 class MigrationSpec(msgspec.Struct, frozen=True, kw_only=True):

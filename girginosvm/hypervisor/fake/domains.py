@@ -38,6 +38,7 @@ from girginosvm.hypervisor.fake.replicas import require_primary
 from girginosvm.hypervisor.fake.shared_storage.driver import FakeSharedPools
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.passthrough.fake import require_attachable
 from girginosvm.hypervisor.windows.sata import require_sata_disks_stay
 
 _POLL_S: Final = 0.05  # another process may change the file
@@ -69,6 +70,7 @@ def _defined_domain(spec: DomainSpec, name: str, reboots: int = 0) -> ObservedDo
         disconnected_nics=tuple(nic.mac for nic in spec.nics if not nic.is_connected),
         boot_targets=spec.boot_targets,
         smbios_uuid=spec.smbios_uuid,
+        host_devices=tuple(sorted(device.address for device in spec.host_devices)),
         disks=(*spec.disks, *spec.drives),
         nics=tuple(ObservedNic(nic.mac, nic.bridge, nic.tap, nic.addresses) for nic in spec.nics),
     )
@@ -214,6 +216,7 @@ class FakeDomains:
             else:
                 require_primary(self._state, vm, (disk.path for disk in record.defined.disks))
                 require_acceleration(self._state, record.defined.acceleration)
+                require_attachable(self._state, record.defined.host_devices)
                 record.defined = _with_reboots(record.defined, reboots)
                 processor = started_processor(self._state, record.defined.processor)
                 self.shared_pools.open_disks(vm, (disk.path for disk in record.defined.disks))

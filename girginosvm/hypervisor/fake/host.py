@@ -31,6 +31,8 @@ from girginosvm.hypervisor.host_network.interface import HostNetworking
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
+from girginosvm.hypervisor.passthrough.fake import FakePassthrough
+from girginosvm.hypervisor.passthrough.interface import Passthrough
 from girginosvm.hypervisor.pool_disks.fake import FakePoolDisks
 from girginosvm.hypervisor.pool_disks.interface import PoolDisks
 from girginosvm.hypervisor.shared_storage.interface import SharedPools
@@ -85,6 +87,7 @@ class FakeHost:
         self.guest_probes: GuestProbes = with_failpoints(FakeGuestProbes(self.state, domains), "guest_probes")
         self.disks: Disks = with_failpoints(FakeDisks(self.state), "disks")
         self.pool_disks: PoolDisks = with_failpoints(FakePoolDisks(self.state), "pool_disks")
+        self.passthrough: Passthrough = with_failpoints(FakePassthrough(self.state), "passthrough")
         self.usage: Usage = with_failpoints(FakeUsage(domains), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(FakeWarmStandbys(self.state, domains), "warm_standbys")
         self.networking: HostNetworking = with_failpoints(FakeHostNetworking(self.state), "networking")

@@ -26,6 +26,7 @@ from girginosvm.hypervisor.libvirt.domain_xml import (
 )
 from girginosvm.hypervisor.libvirt.managed_domains import find_running, require_domain, require_managed
 from girginosvm.hypervisor.libvirt.tuning_xml import assign_io_thread, io_threads
+from girginosvm.hypervisor.passthrough.device_xml import ordinary_interfaces
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
 from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
 from girginosvm.hypervisor.shared_disks.stopped import StoppedDisks
@@ -138,7 +139,7 @@ def _devices(definition: str) -> dict[str, ET.Element]:
     """Disks and interfaces, without drives and seed: a running guest keeps those with which it has booted."""
     root = ET.fromstring(definition)
     disks = {disk.findtext("serial", ""): disk for disk in root.iterfind("devices/disk[@device='disk']")}
-    nics = {mac.get("address", ""): nic for nic in root.iterfind("devices/interface") for mac in nic.iterfind("mac")}
+    nics = {mac.get("address", ""): nic for nic in ordinary_interfaces(root) for mac in nic.iterfind("mac")}
     return {key: disk for key, disk in disks.items() if key and not key.startswith(SEED_SERIAL)} | nics
 
 

@@ -31,6 +31,7 @@ from girginosvm.hypervisor.firmware import boot_xml
 from girginosvm.hypervisor.growth.size_xml import add_headroom, parse_memory, parse_vcpu
 from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, add_io_threads, add_nic_queues, set_host_tuning
+from girginosvm.hypervisor.passthrough.device_xml import add_host_device, ordinary_interfaces, parse_host_devices
 from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
 from girginosvm.hypervisor.windows.platform_xml import add_windows_platform, parse_os
 from girginosvm.hypervisor.windows.sata import add_sata_ports
@@ -201,10 +202,12 @@ def _add_devices(devices: ET.Element, spec: DomainSpec) -> None:
     add_sata_ports(devices)
     _add(devices, "controller", type="usb", model="qemu-xhci")
     _add(devices, "controller", type="pci", index=0, model="pcie-root")
-    for index in range(len(spec.disks) + len(spec.nics) + _FIXED_DEVICES + _SPARE_PORTS):
+    for index in range(len(spec.disks) + len(spec.nics) + len(spec.host_devices) + _FIXED_DEVICES + _SPARE_PORTS):
         _add(devices, "controller", type="pci", index=index + 1, model="pcie-root-port")
     for nic in spec.nics:
         _add_nic(devices, nic, spec.limits, spec.nic_model)
+    for device in spec.host_devices:
+        add_host_device(devices, device)
     serial = _add(devices, "serial", type="unix")
     _add(serial, "source", mode="bind", path=spec.serial_socket)
     _add(serial, "log", file=spec.serial_log, append="on")
@@ -312,7 +315,7 @@ def parse_domain(
         acceleration={domain_type: acceleration for acceleration, domain_type in _DOMAIN_TYPES.items()}.get(kind),
         firmware=_parse_firmware(root.find("os")),
         disks=tuple(_parse_disk(disk) for disk in root.iterfind("devices/disk")),
-        nics=tuple(_parse_nic(nic, metadata) for nic in root.iterfind("devices/interface")),
+        nics=tuple(_parse_nic(nic, metadata) for nic in ordinary_interfaces(root)),
         persistent=persistent,
         agent_connected=any(
             target.get("name") == AGENT_CHANNEL and target.get("state") == "connected"
@@ -322,7 +325,7 @@ def parse_domain(
         os=parse_os(root),
         emulated_nics=tuple(
             _attribute(nic, "mac", "address")
-            for nic in root.iterfind("devices/interface")
+            for nic in ordinary_interfaces(root)
             if not _attribute(nic, "model", "type").startswith("virtio")
         ),
         disconnected_nics=tuple(
@@ -330,6 +333,7 @@ def parse_domain(
         ),
         boot_targets=boot_xml.parse_boot_targets(root),
         smbios_uuid=boot_xml.parse_smbios_uuid(root),
+        host_devices=parse_host_devices(root),
         processor=parse_processor(root, has_guest=power in (PowerState.RUNNING, PowerState.PAUSED)),
     )
 

@@ -41,6 +41,8 @@ from girginosvm.hypervisor.net.neighbours import HostNeighbours
 from girginosvm.hypervisor.net.packet_filter import NftPacketFilter
 from girginosvm.hypervisor.net.routing import KernelRouting
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
+from girginosvm.hypervisor.passthrough.driver import SysfsPassthrough
+from girginosvm.hypervisor.passthrough.interface import Passthrough
 from girginosvm.hypervisor.pool_disks.driver import HostPoolDisks
 from girginosvm.hypervisor.pool_disks.interface import PoolDisks
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
@@ -123,6 +125,7 @@ class LibvirtHost:
         self.guest_probes: GuestProbes = with_failpoints(LibvirtGuestProbes(self._connection), "guest_probes")
         self.disks: Disks = with_failpoints(HostDisks(runtime_dir), "disks")
         self.pool_disks: PoolDisks = with_failpoints(HostPoolDisks(), "pool_disks")
+        self.passthrough: Passthrough = with_failpoints(SysfsPassthrough(), "passthrough")
         self.usage: Usage = with_failpoints(LibvirtUsage(self._observer), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(
             LibvirtWarmStandbys(self._connection, gate=gate), "warm_standbys"

@@ -18,7 +18,8 @@ from girginosvm.features.access.quota.records import RESOURCES, Resource, format
 from girginosvm.features.access.quota.service import QuotaLine, quota_of
 from girginosvm.state.tx import Tx
 
-_Removable = Literal["vms", "vcpu", "memory", "disk", "addresses", "snapshots", "backups", "vpcs", "all"]
+_Removable = Literal["vms", "vcpu", "memory", "disk", "addresses", "snapshots", "backups", "vpcs", "devices", "all"]
+_Devices = Annotated[int, msgspec.Meta(ge=0, le=10**7)]
 
 
 def _describe(resource: Resource, limit: int | None) -> str:
@@ -39,6 +40,10 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
     backups: Annotated[int, field("Number of backups, without those of policies.", ge=0, le=10**8)] | None = None
     vpcs: Annotated[int, field("Number of VPCs.", ge=0, le=10**7)] | None = None
     unlimited: Annotated[tuple[_Removable, ...], field("A limit to remove.", max_length=9)] = ()
+    devices: Annotated[_Devices | None, field("Number of PCI and USB devices of hosts.", since=2)] = None
+
+    def needs_version(self) -> int:
+        return len(self.action.levels) if "devices" in self.unlimited else 1
 
     def _new_limits(self) -> dict[Resource, int]:
         limits: dict[Resource, int | None] = {
@@ -50,6 +55,7 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
             "snapshots": self.snapshots,
             "backups": self.backups,
             "vpcs": self.vpcs,
+            "devices": self.devices,
         }
         return {resource: limit for resource, limit in limits.items() if limit is not None}
 
@@ -69,13 +75,14 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
     def _store(self, tx: Tx, customer: str, project: str) -> Quota:
         owner, changes = find_owner(tx, customer, project), []
         limits = self._changed_limits()
-        for line in quota_of(tx, owner):
-            if (limit := limits.get(line.resource, line.limit)) != line.limit:
+        present = {line.resource: line.limit for line in quota_of(tx, owner)}
+        for resource in RESOURCES:
+            if resource in limits and (limit := limits[resource]) != present.get(resource):
                 tx.execute(
                     "INSERT INTO quota VALUES (?, ?, ?, 0, ?) ON CONFLICT DO UPDATE SET maximum = excluded.maximum",
-                    (*owner, line.resource, limit),
+                    (*owner, resource, limit),
                 )
-                changes.append(_describe(line.resource, limit))
+                changes.append(_describe(resource, limit))
         if changes:
             kind, name = ("project", owner.project) if project else ("customer", get_customer(tx, customer).name)
             text = event_text(f"quota.changed.{kind}", name=name, limits=", ".join(changes))
@@ -90,7 +97,7 @@ class _QuotaChange(Command, frozen=True, kw_only=True):
     summary="Set or remove limits of a customer or project",
     audit="change a quota",
     response=Quota,
-    levels=(3,),
+    levels=(3, 4),
     examples=(
         "girginosvm quota set --customer acme --vcpu 64 --memory 256GiB --disk 4TiB",
         "girginosvm quota set --project acme-test --vms 5 --addresses 0",
@@ -121,7 +128,7 @@ class SetQuota(_QuotaChange, frozen=True, kw_only=True):
     summary="Set or remove limits of a customer",
     audit="change the quota of customer {customer}",
     response=Quota,
-    levels=(3,),
+    levels=(3, 4),
 )
 class SetCustomerQuota(_QuotaChange, frozen=True, kw_only=True):
     """As `quota set --customer`."""
@@ -151,6 +158,8 @@ class DefaultQuotaChanged(msgspec.Struct, frozen=True):
 )
 class SetDefaultQuota(_QuotaChange, frozen=True, kw_only=True):
     """Other limits stay as they are. Existing customers keep their quota."""
+
+    devices: Annotated[_Devices | None, field("Number of PCI and USB devices of hosts.")] = None
 
     def apply(self, tx: Tx) -> DefaultQuotaChanged:
         limits = self._changed_limits()

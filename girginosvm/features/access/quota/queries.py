@@ -13,7 +13,7 @@ from girginosvm.features.access.customer.fields import CustomerRef
 from girginosvm.features.access.customer.service import get_customer, get_project
 from girginosvm.features.access.quota.defaults import default_limits
 from girginosvm.features.access.quota.records import RESOURCES, Owner, Resource, unit_of
-from girginosvm.features.access.quota.service import QuotaLine, quota_of, to_line
+from girginosvm.features.access.quota.service import QuotaLine, quota_of, shown_lines, to_line
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
@@ -133,7 +133,7 @@ class ListQuotas(ListQuery, frozen=True, kw_only=True):
 def default_quota(db: Database) -> Quota:
     """Return the limits of a new customer, who uses nothing yet."""
     limits = default_limits(db)
-    return Quota([to_line(resource, 0, limits.get(resource)) for resource in RESOURCES])
+    return Quota(shown_lines(to_line(resource, 0, limits.get(resource)) for resource in RESOURCES))
 
 
 @action(

@@ -8,7 +8,7 @@ from girginosvm.core.parsing.units import format_size
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
-Resource = Literal["vms", "vcpu", "memory", "disk", "addresses", "snapshots", "backups", "vpcs"]
+Resource = Literal["vms", "vcpu", "memory", "disk", "addresses", "snapshots", "backups", "vpcs", "devices"]
 RESOURCES: Final[tuple[Resource, ...]] = get_args(Resource)
 _IN_BYTES: Final = ("memory", "disk")
 
@@ -41,4 +41,5 @@ def describe_resource(resource: Resource) -> Message:
         "snapshots": phrase("snapshots"),
         "backups": phrase("backups"),
         "vpcs": phrase("VPCs"),
+        "devices": phrase("host devices"),
     }[resource]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final, Literal
 
 import msgspec
@@ -49,7 +49,12 @@ def quota_of(db: Database, owner: Owner) -> list[QuotaLine]:
     """Return a line for each resource, also for those without a limit."""
     rows = db.all("SELECT * FROM quota WHERE customer = ? AND project = ? ORDER BY resource", owner)
     stored = {row["resource"]: (row["used"], row["maximum"]) for row in rows}
-    return [to_line(resource, *stored.get(resource, (0, None))) for resource in RESOURCES]
+    return shown_lines(to_line(resource, *stored.get(resource, (0, None))) for resource in RESOURCES)
+
+
+def shown_lines(lines: Iterable[QuotaLine]) -> list[QuotaLine]:
+    """Leave host devices out unless they are used or limited. Few owners have any, and old answers had no such line."""
+    return [line for line in lines if line.resource != "devices" or line.used or line.limit is not None]
 
 
 def customer_quota(db: Database, customer: str) -> list[QuotaLine]:

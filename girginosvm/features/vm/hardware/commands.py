@@ -37,6 +37,7 @@ from girginosvm.features.vm.hardware.project_change import (
     warnings_after_move,
 )
 from girginosvm.features.vm.order.addresses import assign_missing
+from girginosvm.features.vm.passthrough.service import change_plan
 from girginosvm.features.vm.start_order.plan import MAX_AWAITED
 from girginosvm.features.vm.start_order.service import replace_links
 from girginosvm.features.vm.vm import rows, tasks
@@ -298,7 +299,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
     def _change_while_off(
         self, tx: Tx, row: Vm, plan: Plan | None, before: VmOptions, options: VmOptions, memory_bytes: int
     ) -> bool:
-        """Book memory and cores, and check the firmware. Returns whether dedicated cores, Secure Boot or TPM change.
+        """Book memory, cores and host devices, and check the firmware. Returns whether more than the memory changes.
 
         Such a change is refused unless the VM is off: its guest would run on cores that belong to another VM by then.
         """
@@ -319,7 +320,8 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             _require_firmware_on_all_nodes(tx, row, options)
         if options.secure_boot != before.secure_boot:
             forget_variables(tx, self.vm)
-        return changes_cores or changes_firmware
+        changes_devices = self.plan is not None and change_plan(tx, row, self.plan)
+        return changes_cores or changes_firmware or changes_devices
 
     def _set_processor(self, tx: Tx, row: Vm) -> bool:
         """Store the CPU model and the machine type. Returns whether one of them has changed."""

@@ -25,7 +25,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
     Only the list of plans has the other fields. ``snapshots`` and ``backups``: how many of them tenants can make of
     each VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all nodes.
-    ``backup_policies``: the enabled ones that select the plan."""
+    ``devices``: the mapping of each host device. ``backup_policies``: the enabled ones that select the plan."""
 
     name: str
     dedicated: bool
@@ -40,6 +40,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     backups: int | msgspec.UnsetType | None = msgspec.UNSET
     addresses: int | msgspec.UnsetType = msgspec.UNSET
     locations: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    devices: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     backup_policies: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
     @property

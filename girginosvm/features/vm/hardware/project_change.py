@@ -12,6 +12,7 @@ from girginosvm.features.access.customer.service import (
     get_project,
 )
 from girginosvm.features.storage.image.ownership import require_usable_in
+from girginosvm.features.vm.passthrough.service import require_networks_in
 from girginosvm.features.vm.vm.options import (
     end_trunks,
     get_options,
@@ -37,6 +38,7 @@ def check_project_change(tx: Tx, vm: Vm, text: str, new_name: str | None) -> str
     check_name_free(tx, project, new_name or vm.name)
     for iso in get_options(tx, vm.id).isos:
         require_usable_in(tx, iso, project)
+    require_networks_in(tx, vm.id, project)
     network = tx.one(
         "SELECT n, name, project FROM vm_nic JOIN network ON network.id = vm_nic.network "
         "WHERE vm = ? AND project NOT IN ('', ?) ORDER BY n",

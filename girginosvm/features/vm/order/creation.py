@@ -1,10 +1,11 @@
-"""Records what was ordered with a new VM, and gives it its addresses."""
+"""Records what was ordered with a new VM, and gives it its addresses and host devices."""
 
 from __future__ import annotations
 
 from girginosvm.core.parsing.units import GIB
 from girginosvm.features.vm.order import addresses, locations
 from girginosvm.features.vm.order.service import Extras, store_extras
+from girginosvm.features.vm.passthrough.service import give_devices_of_plan
 from girginosvm.features.vm.vm.new_hardware import NewVmFields
 from girginosvm.state.tx import Tx
 
@@ -23,3 +24,4 @@ def record_order(tx: Tx, vm: str, node: str, request: NewVmFields, disk_bytes: i
     if extras.addresses:
         addresses.require_sold_interface(tx, vm)
     addresses.assign_missing(tx, vm, request.plan)
+    give_devices_of_plan(tx, vm, request.plan)

@@ -14,6 +14,7 @@ from girginosvm.features.network.network.records import MAX_SECONDARY_ADDRESSES
 from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.order.fields import MAX_BACKUPS
 from girginosvm.features.vm.order.service import PlanContents, contents_of, store_contents
+from girginosvm.features.vm.passthrough.records import MAX_DEVICES_OF_VM, get_mapping
 from girginosvm.features.vm.snapshot.commands import MAX_SNAPSHOTS
 from girginosvm.state.tx import Tx
 
@@ -22,7 +23,7 @@ from girginosvm.state.tx import Tx
     "POST /v1/plans/{plan}/contents",
     cli="plan contents set",
     permission="plan.change",
-    summary="Set the snapshots, backups, addresses and locations that a plan includes",
+    summary="Set the snapshots, backups, addresses, devices and locations that a plan includes",
     audit="set the contents of plan {plan}",
     response=PlanContents,
     levels=(4,),
@@ -46,6 +47,11 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
         Annotated[tuple[NodeTag, ...], msgspec.Meta(max_length=32)] | None,
         field('Tags of the nodes that its VMs run on; "": all nodes.', flag="location", separated=True, unique=True),
     ] = None
+    devices: Annotated[
+        Annotated[tuple[Annotated[str, msgspec.Meta(max_length=63)], ...], msgspec.Meta(max_length=MAX_DEVICES_OF_VM)]
+        | None,
+        field('Host devices of each new VM, by mapping; gpu,gpu for two; "": none.', flag="device", separated=True),
+    ] = None
     default: Annotated[
         tuple[Literal["snapshots", "backups"], ...], field("A number that gets its default again.", max_length=2)
     ] = ()
@@ -54,6 +60,8 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
         given = {name: value for name in PlanContents.__struct_fields__ if (value := getattr(self, name)) is not None}
         if self.locations:
             given["locations"] = normal_tags(self.locations)
+        if self.devices:
+            given["devices"] = tuple(name.strip().lower() for name in self.devices)
         return {**dict.fromkeys(self.default), **given}
 
     def validate(self) -> None:
@@ -69,6 +77,8 @@ class SetPlanContents(Command, frozen=True, kw_only=True):
                 hint = f"girginosvm node tags NODE --tag {location}"
                 raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/locations", detail),))
         contents = msgspec.structs.replace(before, **self._changes())
+        for mapping in contents.devices:
+            get_mapping(tx, mapping)
         store_contents(tx, name, contents)
         what = ", ".join(f"{key}={_as_text(value)}" for key, value in self._changes().items())
         tx.event("plan.changed", "plan", name, event_text("plan.changed", name=name, what=what))

@@ -13,7 +13,8 @@ CHANGES: Final = (
         1,
         """
 CREATE TABLE plan_content (
-  plan TEXT PRIMARY KEY, snapshots INTEGER, backups INTEGER, addresses INTEGER NOT NULL, locations TEXT NOT NULL
+  plan TEXT PRIMARY KEY, snapshots INTEGER, backups INTEGER, addresses INTEGER NOT NULL, locations TEXT NOT NULL,
+  devices TEXT NOT NULL DEFAULT '[]'
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_extra (
   vm TEXT PRIMARY KEY, addresses INTEGER NOT NULL, disk_gb INTEGER NOT NULL, traffic_gb INTEGER NOT NULL,

@@ -15,6 +15,7 @@ from girginosvm.state.tx import Tx
 
 # The snapshots and backups of a VM whose plan states no number, by whether contracts are strict.
 _DEFAULTS: Final = {True: (3, 3), False: (64, 10)}
+_LISTS: Final = ("locations", "devices")
 # The policies that back up the VMs of a plan.
 _POLICIES: Final = """SELECT name FROM backup_policy WHERE settings ->> 'enabled'
   AND ? IN (SELECT value FROM json_each(settings, '$.selection.plans')) ORDER BY name"""
@@ -22,12 +23,14 @@ _POLICIES: Final = """SELECT name FROM backup_policy WHERE settings ->> 'enabled
 
 class PlanContents(msgspec.Struct, frozen=True, kw_only=True):
     """What a plan includes besides its size. ``snapshots`` and ``backups``: how many of them tenants can make of each
-    VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all nodes."""
+    VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all nodes.
+    ``devices``: the mapping of each host device."""
 
     snapshots: int | None = None
     backups: int | None = None
     addresses: int = 1
     locations: tuple[str, ...] = ()
+    devices: tuple[str, ...] = ()
 
 
 class Extras(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,15 +92,15 @@ def contents_of(db: Database, plan: str) -> PlanContents:
     row = db.one("SELECT * FROM plan_content WHERE plan = ?", (plan,))
     if row is None:
         return PlanContents()
-    return msgspec.convert(row | {"locations": msgspec.json.decode(row["locations"])}, PlanContents)
+    return msgspec.convert(row | {name: msgspec.json.decode(row[name]) for name in _LISTS}, PlanContents)
 
 
 def store_contents(tx: Tx, plan: str, contents: PlanContents) -> None:
     """Replace what a plan states."""
     tx.execute("DELETE FROM plan_content WHERE plan = ?", (plan,))
     if contents != PlanContents():
-        columns = msgspec.structs.asdict(contents) | {"locations": msgspec.json.encode(contents.locations).decode()}
-        tx.insert("plan_content", plan=plan, **columns)
+        lists = {name: msgspec.json.encode(getattr(contents, name)).decode() for name in _LISTS}
+        tx.insert("plan_content", plan=plan, **msgspec.structs.asdict(contents) | lists)
 
 
 def policies_of(db: Database, plan: str) -> tuple[str, ...]:

@@ -26,6 +26,8 @@ from girginosvm.features.network.network import service as networks
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.space import bytes_on_file_system, with_space
 from girginosvm.features.vm.order.addresses import assign_missing
+from girginosvm.features.vm.passthrough.allocation import with_new_devices
+from girginosvm.features.vm.passthrough.service import devices_of_plan, give_devices_of_plan
 from girginosvm.features.vm.snapshot import clone_targets, legacy, service, systems, volumes
 from girginosvm.features.vm.snapshot.changed_disks import later_disks
 from girginosvm.features.vm.snapshot.commands import supports_snapshots
@@ -183,6 +185,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
             excluded=networks.nodes_without(tx, (nic.network for nic in nics_of(tx, self.vm))) if moves else {},
         )
         request = with_requirements(tx, request, get_options(tx, self.vm), pinnings.demand_of(tx, source))
+        request = with_new_devices(tx, request, devices_of_plan(tx, get_options(tx, self.vm).plan))
         request = with_processor(tx, request, processors.get_settings(tx, self.vm))
         save_placement(tx, clone, source.node, 1, nodes.place(tx, *with_space(tx, request, needs), {}).candidates)
         if moves and self.pool:
@@ -233,6 +236,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
         pinnings.book(tx, clone, source.node, demand)
         row_copies.clone_rows(tx, self.vm, clone)
         assign_missing(tx, clone, options.plan)
+        give_devices_of_plan(tx, clone, options.plan)
 
 
 def _pool_before_move(tx: Tx, node: str, final: str, size_bytes: int) -> str:

@@ -21,6 +21,8 @@ from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import Pool
+from girginosvm.features.vm.passthrough.records import mappings_of
+from girginosvm.features.vm.passthrough.service import refuse_saved_memory
 from girginosvm.features.vm.snapshot import instances, legacy, parts, service, standby, systems, volumes
 from girginosvm.features.vm.snapshot.changed_disks import later_disks
 from girginosvm.features.vm.snapshot.former_disks import keep_memory
@@ -75,6 +77,7 @@ def _hardware(tx: Tx, vm: Vm) -> str:
     usual = (vm.vcpu, vm.memory_bytes, vm.firmware, options.iso, options.instance)
     pinning = find_pinning(tx, vm.id, vm.node)
     rare = (*options.for_saved_memory(), pinning and msgspec.json.encode(pinning.layout).decode())
+    rare += tuple(f"device-{name}" for name in mappings_of(tx, vm.id))
     return " ".join(map(str, (*usual, *filter(None, rare), *(f"{nic['mac']}={nic['address']}" for nic in nics))))
 
 
@@ -227,6 +230,8 @@ def plan_snapshot(tx: Tx, vm: Vm, *, name: str = "", note: str = "", memory: boo
                 "VM {vm} has {max_snapshots} snapshots, which is the limit", vm=vm.name, max_snapshots=MAX_SNAPSHOTS
             ),
         )
+    if memory:
+        refuse_saved_memory(tx, vm)
     if memory and not tasks.has_guest(tx, vm.id):
         raise Conflict(
             "vm-off", phrase("VM {vm} has no memory to save: it is off", vm=vm.name), hint=phrase("leave out --memory")

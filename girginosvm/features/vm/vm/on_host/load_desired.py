@@ -22,6 +22,7 @@ from girginosvm.features.replication.shared_disks.records import waiting_vms
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.newer_state import newer_state
 from girginosvm.features.storage.image import service as images
+from girginosvm.features.vm.passthrough.records import devices_of
 from girginosvm.features.vm.start_order.turns import load_turns
 from girginosvm.features.vm.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm, VmSize, decode_running_guest
 from girginosvm.features.vm.vm.options import decode_options
@@ -185,6 +186,8 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
         extras[vm]["memory_files"] = tuple(sorted(context.host_path(row["memory_path"]) for row in rows))
     for vm, tuning in tunings_on(reader, context.node, value if condition == _ONE_VM else "").items():
         extras[vm]["tuning"] = tuning
+    for vm in _group_by_vm(rows_of("vm_device")):
+        extras[vm]["host_devices"] = tuple(devices_of(reader, vm, context.node))
     for vm in waiting_vms(reader, condition, value):
         extras[vm]["awaits_fence"] = True
     for vm, turn in load_turns(reader, condition, value).items():

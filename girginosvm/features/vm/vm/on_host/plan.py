@@ -324,6 +324,8 @@ def _plan_definition(desired: DesiredVm, domain: ObservedDomain | None) -> tuple
         return (Define("not defined"),)
     if domain.generation < desired.generation:
         return (Define(f"generation {domain.generation} is defined"),)
+    if domain.host_devices and not has_guest(domain) and not (desired.host_devices and desired.power == "on"):
+        return (Define("it still has devices of the host"),)
     return ()
 
 
@@ -371,6 +373,7 @@ def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tup
         "iso": options.iso and drive_serial(boots_iso=options.boots_iso) not in serials,
         "nics": {(nic.mac, nic.number in options.disconnected) for nic in desired.nics}
         - {(nic.mac, nic.mac in domain.disconnected_nics) for nic in domain.nics},
+        "host_devices": domain.host_devices and not desired.host_devices,
         "watchdog": options.watchdog != domain.watchdog,
         "second_iso": options.second_iso and SECOND_ISO_SERIAL not in serials,
         "os": options.os != domain.os,

@@ -22,6 +22,7 @@ from girginosvm.core.host.host_types import (
     disk_target,
 )
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
+from girginosvm.core.passthrough import PassedDevice
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.kvm import kvm_status
@@ -30,6 +31,7 @@ from girginosvm.features.replication.firmware import uefi_transfer as uefi
 from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image import service as images
+from girginosvm.features.vm.passthrough.own_host import checked_devices
 from girginosvm.features.vm.repair.root_password_service import split_password
 from girginosvm.features.vm.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
@@ -149,7 +151,7 @@ class StepExecutor:
                 await domains.adopt(vm.id, generation=step.generation, reboots=vm.reported_reboots)
             case plans.Start(is_warm=True):
                 await disk_access(self._context, vm.id, vm.disks).confirm_start(is_warm=True)
-                if not await self._activate_warm_standby(vm):
+                if vm.host_devices or not await self._activate_warm_standby(vm):
                     await self._define(vm)
                     await self._start(vm)
             case plans.Start():
@@ -169,7 +171,14 @@ class StepExecutor:
                 await wait_until_unanswered(self._context, vm.id)
                 await self._remove_files(vm, paths)
 
+    async def _define_with_devices(self, vm: DesiredVm) -> None:
+        """Only this definition has devices of the host, so that no guest gets one that was not checked just before."""
+        if not any(map(plans.has_guest, await self._context.host.domains.observe([vm.id]))):
+            await self._define(vm, await checked_devices(self._context, vm.host_devices))
+
     async def _start(self, vm: DesiredVm) -> None:
+        if vm.host_devices:
+            await self._define_with_devices(vm)
         await disk_access(self._context, vm.id, vm.disks).confirm_start()
         await self._restore_firmware(vm)
         async with self._explaining_kvm():
@@ -201,13 +210,13 @@ class StepExecutor:
         context.log.warning("warm-standby.unusable", vm=vm.name, detail=reason)
         return False
 
-    async def _define(self, vm: DesiredVm) -> None:
+    async def _define(self, vm: DesiredVm, devices: tuple[PassedDevice, ...] = ()) -> None:
         if vm.firmware == Firmware.UEFI:
             await uefi.set_outdated_variables_aside(self._context, vm.id)
         if vm.options.tpm:
             await tpm.set_outdated_tpm_aside(self._context, vm.id)
         async with warm_standbys(self._context).lock(vm.id):
-            domains, spec = self._context.host.domains, self.domain_spec(vm)
+            domains, spec = self._context.host.domains, replace(self.domain_spec(vm), host_devices=devices)
             try:
                 async with self._explaining_kvm():
                     await domains.define(spec)

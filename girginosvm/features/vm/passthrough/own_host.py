@@ -1,0 +1,67 @@
+"""Looks at the devices of this host: for its report, and before a guest gets one."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from girginosvm.core.errors import HostError
+from girginosvm.core.passthrough import PassedDevice, ScannedDevice
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.vm.passthrough.records import WantedDevice
+
+# The VMs whose definitions others have written. Their devices are not booked.
+_OTHER_VMS: Final = """SELECT id FROM vm_foreign WHERE node = ?1 UNION SELECT id FROM vm WHERE node = ?1 AND adopted
+  ORDER BY id"""
+
+
+async def scan(context: NodeContext, booked: Collection[str] = ()) -> list[ScannedDevice]:
+    """Return the devices of this host. The program that has claimed one of those ``booked`` is taken for its guest."""
+    others = await context.read(lambda reader: reader.column(_OTHER_VMS, (context.node,)))
+    domains = await context.host.domains.observe(others) if others else ()
+    owners = {address: domain.name for domain in domains for address in domain.host_devices}
+    devices = []
+    for found in await context.host.passthrough.scan():
+        device, reason = found.device, None
+        if owner := next(filter(None, map(owners.get, (device.address, *device.companions))), ""):
+            reason = phrase("the libvirt definition of VM {name} has it", name=owner)
+        elif found.is_claimed and device.address not in booked:
+            reason = phrase("a program on the host has it")
+        devices.append(replace(found, device=replace(device, reason=device.reason or reason)))
+    return devices
+
+
+async def checked_devices(context: NodeContext, wanted: Sequence[WantedDevice]) -> tuple[PassedDevice, ...]:
+    """Return the booked devices for a guest that boots now. Raises HostError if one is not what was booked.
+
+    After a change of the hardware, the address may be that of the host's own disks, which libvirt would take from it.
+    """
+    present = {found.device.address: found for found in await scan(context)} if wanted else {}
+    passed = []
+    for device in wanted:
+        found = _require_usable(device, present.get(device.address), context.node_name)
+        passed.append(PassedDevice(device.address, found.usb_number, device.mac, device.vlan))
+        passed += map(PassedDevice, found.device.companions)
+    return tuple(passed)
+
+
+def _require_usable(wanted: WantedDevice, found: ScannedDevice | None, node: str) -> ScannedDevice:
+    if not wanted.address:
+        detail = phrase("node {node} has no free device {mapping}", node=node, mapping=wanted.mapping)
+    elif found is None or found.device.hardware_id != wanted.hardware_id:
+        detail = phrase(
+            "the device {mapping} is no longer at {address}", mapping=wanted.mapping, address=wanted.address
+        )
+    elif reason := found.device.reason:
+        detail = phrase(
+            "no VM can have the device {address} of node {node}: {reason}",
+            address=wanted.address,
+            node=node,
+            reason=reason,
+        )
+    else:
+        return found
+    raise HostError("host-device-unusable", detail, hint=f"girginosvm device list --node {node}")

@@ -1,0 +1,108 @@
+"""Reads the PCI and USB devices of a real host from sysfs."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from girginosvm.core.passthrough import USB_PREFIX, ScannedDevice
+from girginosvm.hypervisor.disks.block_devices import SYSFS, read_number, read_text
+from girginosvm.hypervisor.net import iproute
+from girginosvm.hypervisor.passthrough.rules import Hardware, assess
+
+_PCI_NAMES: Final = (Path("/usr/share/hwdata/pci.ids"), Path("/usr/share/misc/pci.ids"))
+_USB_PORT: Final = re.compile(r"\d+-[\d.]+")
+_USB_HUB: Final = "09"
+_MAX_NAME_LENGTH: Final = 80
+
+
+class SysfsPassthrough:
+    """The driver ``Passthrough``."""
+
+    async def scan(self) -> tuple[ScannedDevice, ...]:
+        """See ``Passthrough``."""
+        with_address = {link["ifname"] for link in await iproute.show("address") if link.get("addr_info")}
+        return assess(await asyncio.to_thread(read_hardware, SYSFS, with_address))
+
+
+def read_hardware(sysfs: Path, with_address: Collection[str]) -> list[Hardware]:
+    """Return all PCI devices, and the USB devices that are no hubs. ``with_address`` names network interfaces."""
+    usb = [
+        path
+        for path in sysfs.glob("bus/usb/devices/*")
+        if _USB_PORT.fullmatch(path.name) and read_text(path / "bDeviceClass") not in ("", _USB_HUB)
+    ]
+    plugged = _by_parent(usb)
+    # With multipath, the disks of an NVMe controller are not below it.
+    disks = _by_parent([*sysfs.glob("class/block/*"), *sysfs.glob("class/nvme/*")])
+    # Bonds, bridges and VLANs are the upper devices of their ports.
+    interfaces = _by_parent(
+        path for path in sysfs.glob("class/net/*") if path.name in with_address or any(path.glob("upper_*"))
+    )
+    found = {path.name: _read_pci(path, plugged[path.name]) for path in sysfs.glob("bus/pci/devices/*")}
+    found |= {path.name: _read_usb(path) for path in usb}
+    return [
+        replace(each, disks=tuple(disks[name]), used_interfaces=tuple(interfaces[name])) for name, each in found.items()
+    ]
+
+
+def _by_parent(links: Iterable[Path]) -> defaultdict[str, list[str]]:
+    """Return the names of these devices by the name of each device through which the host reaches them."""
+    names = defaultdict(list)
+    for link in sorted(links):
+        for parent in link.resolve().parent.parts:
+            names[parent].append(link.name)
+    return names
+
+
+def _link_name(link: Path) -> str:
+    try:
+        return link.readlink().name
+    except OSError:
+        return ""
+
+
+def _read_pci(path: Path, usb_ports: list[str]) -> Hardware:
+    vendor, product, pci_class = (read_text(path / name).removeprefix("0x") for name in ("vendor", "device", "class"))
+    group = _link_name(path / "iommu_group")
+    is_isolated = group and read_text(path / "iommu_group/name") != "vfio-noiommu"
+    return Hardware(
+        address=path.name,
+        hardware_id=f"{vendor}:{product}",
+        name=_pci_name(vendor, product)[:_MAX_NAME_LENGTH],
+        pci_class=pci_class,
+        driver=_link_name(path / "driver"),
+        iommu_group=int(group) if is_isolated else None,
+        card=_link_name(path / "physfn"),
+        virtual_functions=read_number(path / "sriov_numvfs"),
+        is_console=bool(read_number(path / "boot_vga")),
+        usb_devices=tuple(USB_PREFIX + port for port in usb_ports),
+    )
+
+
+def _read_usb(path: Path) -> Hardware:
+    return Hardware(
+        address=USB_PREFIX + path.name,
+        hardware_id=f"{read_text(path / 'idVendor')}:{read_text(path / 'idProduct')}",
+        name=f"{read_text(path / 'manufacturer')} {read_text(path / 'product')}".strip()[:_MAX_NAME_LENGTH],
+        usb_number=read_number(path / "devnum"),
+        is_claimed=any(_link_name(interface / "driver") == "usbfs" for interface in path.glob(f"{path.name}:*")),
+    )
+
+
+@cache
+def _pci_name(vendor: str, product: str) -> str:
+    """Return the names of vendor and product, as far as the host's copy of the PCI ID database has them."""
+    text = next((path.read_text("utf-8", "replace") for path in _PCI_NAMES if path.exists()), "")
+    section = re.search(rf"\n{vendor}  (.+)((?:\n[\t#].*)*)", text)
+    if section is None:
+        return ""
+    line = re.search(rf"\n\t{product}  (.+)", section[2])
+    return f"{section[1]} {line[1]}" if line else section[1]

@@ -117,6 +117,7 @@ FEATURES: Final = (
     "administration.network_change.feature",
     "network.encryption.feature",
     "transfer.host_import.feature",
+    "vm.passthrough.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

@@ -24,6 +24,7 @@ from girginosvm.features.replication.reserve import service as reserve
 from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.vm.migration.planning.addresses import vms_with_same_address
 from girginosvm.features.vm.order.locations import within_location_of
+from girginosvm.features.vm.passthrough.allocation import plan_devices, with_devices
 from girginosvm.features.vm.vm.records import Vm, nics_of
 from girginosvm.features.vm.vm.requirements import with_processor, with_requirements
 from girginosvm.features.vm.vm.service import group_members_by_node
@@ -32,12 +33,13 @@ from girginosvm.state.tx import Tx
 
 
 class Bookings:
-    """The memory, the space and the dedicated cores that a dry run has given to earlier VMs, by node."""
+    """The memory, the space, the dedicated cores and the devices that a dry run has given to earlier VMs, by node."""
 
     def __init__(self) -> None:
         self.memory = Counter[str]()
         self.space: defaultdict[str, Counter[str]] = defaultdict(Counter)
         self.cores: defaultdict[str, list[Booking]] = defaultdict(list)
+        self.devices: dict[str, list[str]] = {}
 
 
 def place(
@@ -50,6 +52,7 @@ def place(
     demand = pinnings.demand_of(db, vm)
     offers = pinnings.offers(db, demand, vm.id, earlier.cores) if demand else {}
     request, spaces = with_space(db, _request(db, vm, backup, node, offers), needs, earlier.space)
+    request = with_devices(db, request, vm.id, earlier.devices)
     members = group_members_by_node(db, vm.project, vm.anti_affinity, without_vm=vm.id, with_copies=True)
     owed = Counter(reserve.taken_over(db, vm.node, "node"))
 
@@ -69,6 +72,7 @@ def place(
             raise
     if isinstance(pinning := offers.get(result.node), Pinning):
         earlier.cores[result.node].append(Booking(pinning, vm.memory_bytes))
+    plan_devices(db, vm.id, result.node, earlier.devices)
     return result, takes_reserve
 
 

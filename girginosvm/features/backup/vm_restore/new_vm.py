@@ -43,6 +43,7 @@ from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected_vms
 from girginosvm.features.vm.order import locations
 from girginosvm.features.vm.order.addresses import assign_missing
+from girginosvm.features.vm.passthrough.arrivals import restore_devices_of_plan
 from girginosvm.features.vm.schedule.service import insert_schedule
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.desired_state import tap_name
@@ -139,7 +140,7 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     if not plan.returns:  # a VM that returns is not refused for want of free addresses
         assign_missing(tx, vm, spec.options.plan)
     task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
-    remarks = [*plan.remarks, *_lost_trunks(tx, plan)]
+    remarks = [*plan.remarks, *_lost_trunks(tx, plan), *restore_devices_of_plan(tx, vm, spec.options.plan)]
     if plan.returns:
         remarks += _lost_addresses(tx, spec)
         remarks += lost_settings.give_to_restored(tx, vm, spec.settings, backup.taken_at_ms)

@@ -39,6 +39,7 @@ from girginosvm.features.vm.expected_vm.service import require_name_not_reserved
 from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.order.locations import within
 from girginosvm.features.vm.order.restores import locations_for
+from girginosvm.features.vm.passthrough.arrivals import nodes_to_avoid
 from girginosvm.features.vm.vm.records import find_vm
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import group_members_by_node
@@ -132,6 +133,7 @@ def placement_inputs(
         node=node,
         group=spec.anti_affinity,
         required=not spec.anti_affinity_soft,
+        avoided=nodes_to_avoid(db, spec.options.plan, spec.settings if plan.returns else None),
         excluded=networks.nodes_to_avoid(db, [network.id for network in plan.networks.values()], named=node),
     )
     request = within(db, request, plan.locations)

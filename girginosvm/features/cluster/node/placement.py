@@ -41,6 +41,7 @@ FILTERS: Final = (
     "cpu-incompatible",
     "network-unavailable",
     "numa-node-full",
+    "host-device-short",
     "pool-unknown",
     "pool-faulty",
     "memory-short",

@@ -378,7 +378,7 @@ def _placement_error(result: PlacementResult) -> Problem:
             return HostError("pool-faulty", detail)
         case "memory-short" if any(candidate.message_code == "memory-reserved" for candidate in candidates):
             return ResourceExhausted(code, detail, hint=RESERVE_HINT)
-        case "memory-short" | "numa-node-full" | "pool-full":
+        case "memory-short" | "numa-node-full" | "host-device-short" | "pool-full":
             return ResourceExhausted(code, detail)
         case "cpu-incompatible" if any(candidate.message_code == "cpu-unknown" for candidate in candidates):
             return Unavailable("cpu-incompatible", detail, retry_after_s=2)

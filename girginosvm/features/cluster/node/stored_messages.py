@@ -49,6 +49,8 @@ STORED_MESSAGES: Final = {
     "numa-memory": "has too little memory on a NUMA node with enough processors: {free} free, {asked} requested",
     "huge-pages": "has too few huge pages on a NUMA node with enough processors: {free} free, {asked} requested",
     "more-numa-node-full": "other nodes without a NUMA node that is large enough: {count}",
+    "host-device": "has no free device {mapping}",
+    "more-host-device-short": "other nodes without a free device: {count}",
     "network-faulty": "cannot set up network {network}: {why}",
     "network-no-link": "has no link in network {network}",
     "address-taken": "has another VM with the address {address}",

@@ -18,6 +18,7 @@ from girginosvm.features.replication.reserve import service as reserve
 from girginosvm.features.storage.image import service as images
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.vm.migration.planning.target_choice import place
+from girginosvm.features.vm.passthrough.allocation import missing_device
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm, disks_of
 from girginosvm.features.vm.vm.requirements import missing_firmware
@@ -79,6 +80,7 @@ def _check_needs(db: Reader | Tx, vm: Vm, standby: str) -> Iterator[PlacementMes
     for network in sorted({nic.network.id for nic in interfaces_of(db, vm.id)}):
         if excluded := networks.nodes_without(db, [network]).get(standby):
             yield excluded[1]
+    yield missing_device(db, vm.id, standby)
     if demand := pinnings.demand_of(db, vm):
         offer = pinnings.offers(db, demand, vm.id).get(standby)
         yield offer if isinstance(offer, PlacementMessage) else None

@@ -73,5 +73,5 @@ def _can_wait(vm: DesiredVm) -> bool:
     """Whether QEMU can be started in advance. swtpm would begin with a state that the VM does not have."""
     if vm.power != "on" or vm.deletion or vm.adopted or vm.options.tpm or vm.iso_waiting_for:
         return False
-    # QEMU cannot attach a SATA disk later.
-    return vm.options.disk_bus == "virtio"
+    # QEMU cannot attach a SATA disk later. With a host device, it would take all memory of the guest at once.
+    return vm.options.disk_bus == "virtio" and not vm.host_devices

@@ -68,6 +68,7 @@ _SENTENCES: Final[dict[str, Message | str]] = {
 # These codes alone would tell how the cluster is built, or what its operators do.
 _OTHER_CODES: Final = {
     "memory-short": _NO_CAPACITY.code,
+    "host-device-short": _NO_CAPACITY.code,
     "numa-node-full": _NO_CAPACITY.code,
     "outside-location": _NO_CAPACITY.code,
     "pool-full": _NO_CAPACITY.code,

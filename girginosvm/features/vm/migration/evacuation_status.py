@@ -28,6 +28,7 @@ from girginosvm.features.vm.migration.planning.addresses import address_conflict
 from girginosvm.features.vm.migration.planning.checks import require_ready
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.migration.planning.target_choice import group_members, migration_request
+from girginosvm.features.vm.passthrough.allocation import plan_devices, with_devices
 from girginosvm.features.vm.vm.records import UnmanagedVm, Vm
 from girginosvm.features.vm.vm.responses import PlacementReason
 from girginosvm.state.reader import Reader
@@ -256,6 +257,7 @@ class _Planner:
     def __init__(self, reader: Reader) -> None:
         self._reader = reader
         self._moved: list[str] = []
+        self._devices: dict[str, list[str]] = {}
         self._memory: Counter[str] = Counter()
         self._disks: defaultdict[str, Counter[str]] = defaultdict(Counter)  # by node and pool
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
@@ -276,6 +278,7 @@ class _Planner:
         """Reserve a node for a VM. Returns why the VM cannot move, what it waits for (without a code), or None."""
         try:
             request = migration_request(self._reader, row, target=target, moved=self._moved)
+            request = with_devices(self._reader, request, row.id, self._devices)
             needs = space_needed(self._reader, row, target=request.node)
             request, pools = with_space(self._reader, request, needs, self._disks)
         except Problem as problem:
@@ -290,6 +293,7 @@ class _Planner:
         if failure := recent_failure(self._reader, row.id):
             return _Reason(code=failure.problem_code, detail=failure.problem, retry_at=rfc3339(failure.retry_at_ms))
         self._moved.append(row.id)
+        plan_devices(self._reader, row.id, result.node, self._devices)
         self._memory[result.node] += request.memory_bytes
         self._disks[result.node] += needs
         if row.anti_affinity:

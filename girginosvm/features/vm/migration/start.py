@@ -39,6 +39,7 @@ from girginosvm.features.vm.migration.planning.checks import (
 )
 from girginosvm.features.vm.migration.planning.space import bytes_beside_first_disk, copied_disks, new_pools, space_for
 from girginosvm.features.vm.migration.planning.target_choice import group_members, place, reserved_memory, urgent_target
+from girginosvm.features.vm.passthrough.service import refuse_live_migration
 from girginosvm.features.vm.snapshot.parts import bytes_by_disk
 from girginosvm.features.vm.snapshot.service import require_keepable_snapshots
 from girginosvm.features.vm.vm import rows
@@ -77,6 +78,7 @@ def start_migration(
         row = _keep_guest_off(tx, row)
     elif not is_handover:
         require_running(tx, row)
+        refuse_live_migration(tx, row)
     require_reachable(tx, row)
     require_other_node(tx, row, target)
     standby = only_target(tx, row, target=target, pool=pool)

@@ -13,6 +13,7 @@ from girginosvm.core.host.tuning_types import Tuning
 from girginosvm.core.storage.disks import DiskAbilities
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.cluster.processor.compatibility import ProcessorSettings
+from girginosvm.features.vm.passthrough.records import WantedDevice
 from girginosvm.features.vm.start_order.plan import Turn
 from girginosvm.features.vm.vm.options import VmOptions
 from girginosvm.features.vm.vm.records import StoredTask
@@ -112,6 +113,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     firewall_revision: int = 0
     options: VmOptions = VmOptions()
     tuning: Tuning | None = None
+    host_devices: tuple[WantedDevice, ...] = ()
     processor: ProcessorSettings = ProcessorSettings()
     reports_processor: bool = False  # true from feature level 3 on, unless it was adopted
     iso_waiting_for: Message | None = None  # why the ISO image is not on this node yet

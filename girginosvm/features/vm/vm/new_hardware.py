@@ -22,6 +22,8 @@ from girginosvm.features.storage.image.windows_drivers import find_driver_iso
 from girginosvm.features.vm.hardware.plan_service import get_plan
 from girginosvm.features.vm.order import locations
 from girginosvm.features.vm.order.fields import ExtraAddresses, ExtraBackups, ExtraDisk, ExtraTraffic
+from girginosvm.features.vm.passthrough.allocation import with_new_devices
+from girginosvm.features.vm.passthrough.service import devices_of_plan
 from girginosvm.features.vm.vm.options import VmOptions, platform_of
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import disk_bytes
@@ -312,4 +314,5 @@ def placement_request(db: Reader | Tx, request: NewVmFields, hardware: NewHardwa
     )
     locations.require_choosable(db, request.plan, request.location, node=request.node)
     needs = locations.within(db, needs, locations.allowed_locations(db, request.plan, request.location))
+    needs = with_new_devices(db, needs, devices_of_plan(db, request.plan))
     return with_processor(db, with_requirements(db, needs, hardware.options, hardware.demand), hardware.processor)

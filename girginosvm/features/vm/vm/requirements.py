@@ -16,6 +16,7 @@ from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.allocation import Demand
 from girginosvm.features.cluster.processor.compatibility import ProcessorSettings
+from girginosvm.features.vm.passthrough.allocation import with_devices
 from girginosvm.features.vm.vm.options import VmOptions
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -26,8 +27,9 @@ def with_requirements(
 ) -> PlacementRequest:
     """Return the request with all nodes excluded that lack the Secure Boot, TPM or dedicated cores that a VM needs.
 
-    ``vm`` is the ID of the VM, if it exists already.
+    ``vm`` is the ID of the VM, if it exists already. Its host devices then count, too.
     """
+    request = with_devices(db, request, vm)
     excluded, in_huge_pages = dict(request.excluded), set()
     if options.secure_boot or options.tpm:
         for node, capabilities in capabilities_by_node(db).items():

@@ -21,7 +21,8 @@ def generate(tx: Tx, vm: str, nic: int) -> str:
     for attempt in range(256):
         digest = hashlib.sha256(f"{vm}/{nic}/{attempt}".encode()).digest()
         mac = "52:54:00:" + ":".join(f"{byte:02x}" for byte in digest[:3])
-        if tx.one("SELECT 1 FROM vm_nic WHERE mac = ?", (mac,)) is None and not expected_leases.has_mac(tx, mac):
+        sql = "SELECT 1 FROM vm_nic WHERE mac = ?1 UNION SELECT 1 FROM vm_device WHERE mac = ?1"
+        if tx.one(sql, (mac,)) is None and not expected_leases.has_mac(tx, mac):
             return mac
     raise ResourceExhausted("macs-exhausted", phrase("no free MAC address was found in 256 attempts"))
 
@@ -45,6 +46,7 @@ def check_chosen(tx: Database, text: str, *, present: str = "") -> str:
         raise Invalid("mac-invalid", detail, errors=(field_error("/mac", detail),))
     holder = tx.value(
         "SELECT min(name) FROM (SELECT name FROM vm_nic JOIN vm ON vm.id = vm_nic.vm WHERE mac = ?1 "
+        "UNION SELECT name FROM vm_device JOIN vm ON vm.id = vm_device.vm WHERE mac = ?1 "
         "UNION SELECT name FROM vm_foreign WHERE instr(nics, ?1) "
         "UNION SELECT name FROM lease JOIN expected_vm USING (vm) WHERE mac = ?1 "
         "UNION SELECT name FROM lease6 JOIN expected_vm USING (vm) WHERE mac = ?1)",

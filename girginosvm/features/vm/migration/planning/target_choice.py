@@ -29,6 +29,7 @@ from girginosvm.features.vm.migration.planning.addresses import vms_with_same_ad
 from girginosvm.features.vm.migration.planning.checks import only_target, require_movable
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.order.locations import within_location_of
+from girginosvm.features.vm.passthrough.service import refuse_live_migration
 from girginosvm.features.vm.snapshot.service import snapshot_bytes
 from girginosvm.features.vm.vm.capacity import booked_size
 from girginosvm.features.vm.vm.options import get_options
@@ -127,6 +128,8 @@ def migration_request(
         or urgent_target(reader, row, uses_reserve=uses_reserve)
     )
     is_off = can_hand_over(reader, row) or moves_offline(reader, row)
+    if not is_off:
+        refuse_live_migration(reader, row)
     request = placement_request(reader, row, target=target, pool=pool, live=not is_off)
     if not uses_reserve:
         request = _with_free_addresses(reader, row, _with_uplinks(reader, row, request))

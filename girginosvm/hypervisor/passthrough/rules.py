@@ -96,7 +96,7 @@ def _use_by_host(found: Hardware) -> Message | None:
 
 
 def _lack_of_isolation(found: Hardware, others: list[Hardware]) -> Message | None:
-    """A guest can reach all devices of an IOMMU group. So a group has to be one card, which its first function names."""
+    """A guest can reach all devices of an IOMMU group. So a group must be one card, named by its first function."""
     if found.iommu_group is None:
         return phrase("the IOMMU of the host is off")
     for other in others:

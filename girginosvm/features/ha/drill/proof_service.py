@@ -14,6 +14,7 @@ from girginosvm.features.ha.drill.proof_records import KIND, DrillRun, Result, f
 from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.shared_disks.records import has_only_fenced_disks
+from girginosvm.features.vm.passthrough.service import refuse_live_migration
 from girginosvm.features.vm.schedule.attached_actions import Depth
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.records import Vm
@@ -35,6 +36,8 @@ def require_prepared(tx: Tx, vm: Vm, depth: Depth) -> None:
             else phrase("the disks of VM {name} are not replicated", name=vm.name)
         )
         raise NotFound("not-replicated", detail, hint=hint)
+    if depth == "switch":
+        refuse_live_migration(tx, vm)
     if depth == "compare" and not tx.value("SELECT verifiable FROM replica_set WHERE vm = ?", (vm.id,)):
         detail = phrase("the copies of VM {name} are from before release 0.3.0, and cannot be compared", name=vm.name)
         raise Conflict("drill-failed", detail, hint=clauses([f"girginosvm ha unprepare {vm.name}", hint]))

@@ -13,8 +13,8 @@ from girginosvm.features.cluster.node.placement_types import PlacementRequest
 from girginosvm.features.vm.passthrough.records import IS_MAPPED, devices_of, mappings_of
 from girginosvm.state.records import Database
 
-# The addresses that a preview has given to earlier VMs, by node.
-Planned = Mapping[str, Collection[str]]
+# The node that a preview has given to each earlier VM; empty for one that goes wherever the present VM goes.
+Planned = Mapping[str, str]
 _NOTHING: Final[Planned] = MappingProxyType({})
 _FREE: Final = f"""SELECT h.address FROM device_mapping m JOIN node ON node.id = ?1
   JOIN host_device h ON h.node = ?1 AND h.is_usable AND {IS_MAPPED} WHERE m.name = ?2
@@ -67,15 +67,14 @@ def with_new_devices(db: Database, request: PlacementRequest, mappings: Sequence
 
 def with_devices(db: Database, request: PlacementRequest, vm: str, planned: Planned = _NOTHING) -> PlacementRequest:
     """Return the request with all nodes excluded that cannot give an existing VM its devices."""
-    nodes = db.column("SELECT id FROM node ORDER BY id") if mappings_of(db, vm) else []
-    reasons = {node: _shortage(db, node, still_needed(db, vm, node), planned.get(node, ())) for node in nodes}
-    return _excluding(request, {node: reason for node, reason in reasons.items() if reason})
-
-
-def plan_devices(db: Database, vm: str, node: str, planned: dict[str, list[str]]) -> None:
-    """Add the devices that a VM would take on a node to those that a preview has given away."""
-    taken = planned.setdefault(node, [])
-    taken += choose(db, node, still_needed(db, vm, node), taken)
+    reasons = {}
+    for node in db.column("SELECT id FROM node ORDER BY id") if mappings_of(db, vm) else ():
+        taken: list[str] = []
+        for other in (other for other, target in planned.items() if target in ("", node) and other != vm):
+            taken += choose(db, node, still_needed(db, other, node), taken)
+        if reason := _shortage(db, node, still_needed(db, vm, node), taken):
+            reasons[node] = reason
+    return _excluding(request, reasons)
 
 
 def _excluding(request: PlacementRequest, reasons: Mapping[str, PlacementMessage]) -> PlacementRequest:

@@ -19,8 +19,8 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, to_record
 from girginosvm.state.sqlite import Row
 
-_DEVICES: Final = f"""SELECT node.name || '/' || h.address AS id, 0 AS created_index, node.name AS node, h.address, h.kind,
-  h.hardware_id, h.report, ifnull(h.report ->> 'name', '') AS name, h.report ->> 'iommu_group' AS iommu_group,
+_DEVICES: Final = f"""SELECT node.name || '/' || h.address AS id, 0 AS created_index, node.name AS node, h.address,
+  h.kind, h.hardware_id, h.report, ifnull(h.report ->> 'name', '') AS name, h.report ->> 'iommu_group' AS iommu_group,
   ifnull(vm.name, '') AS vm, ifnull(vm.id, '') AS vm_id,
   ifnull((SELECT group_concat(m.name, ' ') FROM device_mapping m WHERE {IS_MAPPED}), '') AS mappings,
   CASE WHEN h.node IN (SELECT node FROM node_away) THEN 'unknown' WHEN NOT h.is_usable THEN 'unusable'

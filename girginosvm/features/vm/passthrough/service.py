@@ -107,13 +107,13 @@ def change_plan(tx: Tx, vm: Vm, plan: str) -> bool:
 
 
 def refuse_live_migration(db: Database, vm: Vm) -> None:
-    """Raise Conflict ``migration-unsupported`` if a VM has a device, whose state QEMU cannot take along."""
+    """Raise Conflict ``host-device-attached`` if a VM has a device, whose state QEMU cannot take along."""
     if names := mappings_of(db, vm.id):
         detail = phrase(
             "VM {name} moves only while it is off: it has the host device {mapping}", name=vm.name, mapping=names[0]
         )
         hint = phrase("shut it down first: girginosvm vm stop {name}", name=vm.name)
-        raise Conflict("migration-unsupported", detail, hint=hint)
+        raise Conflict("host-device-attached", detail, hint=hint)
 
 
 def refuse_saved_memory(db: Database, vm: Vm) -> None:

@@ -45,3 +45,4 @@ class PassedDevice(msgspec.Struct, frozen=True):
     usb_number: int = 0
     mac: str = ""
     vlan: int = 0
+    function: int = 0  # above 0, the guest sees it on the card of the device before it

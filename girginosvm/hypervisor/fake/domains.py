@@ -28,6 +28,7 @@ from girginosvm.core.storage.write_gate import AWAITS_RECORD
 from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.guest_state import GuestStates
+from girginosvm.hypervisor.fake.passthrough import require_attachable
 from girginosvm.hypervisor.fake.processors import (
     defined_processor,
     grown_guest,
@@ -38,7 +39,6 @@ from girginosvm.hypervisor.fake.replicas import require_primary
 from girginosvm.hypervisor.fake.shared_storage.driver import FakeSharedPools
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph
 from girginosvm.hypervisor.fake.state import FakeHostState
-from girginosvm.hypervisor.passthrough.fake import require_attachable
 from girginosvm.hypervisor.windows.sata import require_sata_disks_stay
 
 _POLL_S: Final = 0.05  # another process may change the file

@@ -21,6 +21,7 @@ from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY, FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.overlays import FakeOverlays
+from girginosvm.hypervisor.fake.passthrough import FakePassthrough
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.shared_storage.driver import FakeSharedPools
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -31,7 +32,6 @@ from girginosvm.hypervisor.host_network.interface import HostNetworking
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.network_drivers import Bridges, Connections, Neighbours, PacketFilter, Routing
-from girginosvm.hypervisor.passthrough.fake import FakePassthrough
 from girginosvm.hypervisor.passthrough.interface import Passthrough
 from girginosvm.hypervisor.pool_disks.fake import FakePoolDisks
 from girginosvm.hypervisor.pool_disks.interface import PoolDisks

@@ -31,7 +31,7 @@ from girginosvm.hypervisor.firmware import boot_xml
 from girginosvm.hypervisor.growth.size_xml import add_headroom, parse_memory, parse_vcpu
 from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, add_io_threads, add_nic_queues, set_host_tuning
-from girginosvm.hypervisor.passthrough.device_xml import add_host_device, ordinary_interfaces, parse_host_devices
+from girginosvm.hypervisor.passthrough.device_xml import add_host_devices, ordinary_interfaces, parse_host_devices
 from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
 from girginosvm.hypervisor.windows.platform_xml import add_windows_platform, parse_os
 from girginosvm.hypervisor.windows.sata import add_sata_ports
@@ -202,12 +202,11 @@ def _add_devices(devices: ET.Element, spec: DomainSpec) -> None:
     add_sata_ports(devices)
     _add(devices, "controller", type="usb", model="qemu-xhci")
     _add(devices, "controller", type="pci", index=0, model="pcie-root")
-    for index in range(len(spec.disks) + len(spec.nics) + len(spec.host_devices) + _FIXED_DEVICES + _SPARE_PORTS):
+    for index in range(len(spec.disks) + len(spec.nics) + _FIXED_DEVICES + _SPARE_PORTS):
         _add(devices, "controller", type="pci", index=index + 1, model="pcie-root-port")
     for nic in spec.nics:
         _add_nic(devices, nic, spec.limits, spec.nic_model)
-    for device in spec.host_devices:
-        add_host_device(devices, device)
+    add_host_devices(devices, spec.host_devices)
     serial = _add(devices, "serial", type="unix")
     _add(serial, "source", mode="bind", path=spec.serial_socket)
     _add(serial, "log", file=spec.serial_log, append="on")

@@ -26,14 +26,14 @@ _MAX_NAME_LENGTH: Final = 80
 class SysfsPassthrough:
     """The driver ``Passthrough``."""
 
-    async def scan(self) -> tuple[ScannedDevice, ...]:
+    async def scan(self, uplink: str) -> tuple[ScannedDevice, ...]:
         """See ``Passthrough``."""
         with_address = {link["ifname"] for link in await iproute.show("address") if link.get("addr_info")}
-        return assess(await asyncio.to_thread(read_hardware, SYSFS, with_address))
+        return assess(await asyncio.to_thread(read_hardware, SYSFS, {*with_address, uplink}))
 
 
-def read_hardware(sysfs: Path, with_address: Collection[str]) -> list[Hardware]:
-    """Return all PCI devices, and the USB devices that are no hubs. ``with_address`` names network interfaces."""
+def read_hardware(sysfs: Path, in_use: Collection[str]) -> list[Hardware]:
+    """Return all PCI devices, and the USB devices that are no hubs. ``in_use`` names network interfaces."""
     usb = [
         path
         for path in sysfs.glob("bus/usb/devices/*")
@@ -44,7 +44,7 @@ def read_hardware(sysfs: Path, with_address: Collection[str]) -> list[Hardware]:
     disks = _by_parent([*sysfs.glob("class/block/*"), *sysfs.glob("class/nvme/*")])
     # Bonds, bridges and VLANs are the upper devices of their ports.
     interfaces = _by_parent(
-        path for path in sysfs.glob("class/net/*") if path.name in with_address or any(path.glob("upper_*"))
+        path for path in sysfs.glob("class/net/*") if path.name in in_use or any(path.glob("upper_*"))
     )
     found = {path.name: _read_pci(path, plugged[path.name]) for path in sysfs.glob("bus/pci/devices/*")}
     found |= {path.name: _read_usb(path) for path in usb}

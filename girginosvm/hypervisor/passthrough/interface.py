@@ -10,6 +10,9 @@ from girginosvm.core.passthrough import ScannedDevice
 class Passthrough(Protocol):
     """It only reads. libvirt takes a device from the host's driver when a guest starts, and returns it afterwards."""
 
-    async def scan(self) -> tuple[ScannedDevice, ...]:
-        """Return the devices in the order of their addresses, without bridges, hubs and parts of the chipset."""
+    async def scan(self, uplink: str) -> tuple[ScannedDevice, ...]:
+        """Return the devices in the order of their addresses, without bridges, hubs and parts of the chipset.
+
+        The interface ``uplink`` counts as used, also while it carries no network yet.
+        """
         ...

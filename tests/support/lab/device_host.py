@@ -12,6 +12,7 @@ from tests.support.lab.kernel_network import ReplicationSwitch
 
 GUEST = Path(__file__).with_name("device_guest.S")
 EDU, CARD, FUNCTION, TABLET = "1234:11e8", "8086:10c9", "8086:10ca", "056a:0000"
+SECOND_FUNCTION = "1b36:0005"
 CARD_INTERFACE = "eth2"
 # Without udev, nothing else loads the drivers.
 SET_UP = f"""
@@ -22,7 +23,7 @@ echo 2 >/sys/class/net/{CARD_INTERFACE}/device/sriov_numvfs
 
 
 class DeviceHost(KernelHost):
-    """Its ``edu`` has another address on each host. A second one shares its IOMMU group with a disk."""
+    """Its ``edu`` has another address on each host, and a second function. Another one shares its group with a disk."""
 
     boot_timeout_s = 600
     has_full_kernel = True
@@ -40,11 +41,12 @@ class DeviceHost(KernelHost):
 
     def _qemu_options(self, kernel: Path) -> tuple[str, ...]:
         devices = (
-            f"edu,addr={self.edu_address[-4:]}",
+            f"edu,addr={self.edu_address[-4:]},multifunction=on",
+            f"pci-testdev,addr={self.edu_address[-4:-1]}1",
             "edu,addr=18.0,multifunction=on",
             "virtio-blk-pci,addr=18.1,drive=empty",
-            "pcie-root-port,id=port,addr=19.0,chassis=1",
-            "igb,bus=port",
+            "pcie-root-port,id=card,addr=19.0,chassis=1",
+            "igb,bus=card",
             "qemu-xhci,addr=1a.0",
             "usb-wacom-tablet",
         )
@@ -57,6 +59,8 @@ class DeviceHost(KernelHost):
 
 class DeviceNode(PatientNode):
     """girginosvm and libvirt in such a host."""
+
+    start_script = f"export GIRGINOSVM_UPLINK={CARD_INTERFACE}{PatientNode.start_script}"
 
     def __init__(self, state: Path, switch: ReplicationSwitch, number: int) -> None:
         self.host = self.kernel = DeviceHost(state / f"h{number}", switch, f"h{number}", memory_mib=2048)

@@ -13,8 +13,7 @@ CHANGES: Final = (
         1,
         """
 CREATE TABLE plan_content (
-  plan TEXT PRIMARY KEY, snapshots INTEGER, backups INTEGER, addresses INTEGER NOT NULL, locations TEXT NOT NULL,
-  devices TEXT NOT NULL DEFAULT '[]'
+  plan TEXT PRIMARY KEY, snapshots INTEGER, backups INTEGER, addresses INTEGER NOT NULL, locations TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_extra (
   vm TEXT PRIMARY KEY, addresses INTEGER NOT NULL, disk_gb INTEGER NOT NULL, traffic_gb INTEGER NOT NULL,
@@ -24,4 +23,5 @@ CREATE TABLE vm_location (vm TEXT PRIMARY KEY, location TEXT NOT NULL) STRICT, W
 """,
         level=4,
     ),
+    SchemaChange(2, "ALTER TABLE plan_content ADD COLUMN devices TEXT NOT NULL DEFAULT '[]';", level=4),
 )

@@ -11,7 +11,6 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.fields import Name
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.vm.passthrough import service
 from girginosvm.features.vm.passthrough.allocation import nodes_without
 from girginosvm.features.vm.passthrough.mappings import insert_mapping, store_places
@@ -53,6 +52,11 @@ def restore_devices_of_plan(tx: Tx, vm: str, plan: str) -> list[Message]:
     return [remark for device in wanted if (remark := restore_device(tx, vm, device, from_plan=True))]
 
 
+def _member_name(tx: Tx, node: str) -> str:
+    """A node brings its VMs before it has reported itself, so only its row as a member has its name."""
+    return str(tx.value("SELECT name FROM member WHERE id = ?", (node,)) or node)
+
+
 def store_brought_device(tx: Tx, row: Row) -> None:
     """Insert a device of a VM that joins. Its mapping gets another name if that means other devices in this cluster."""
     wanted = str(row.get("mapping", ""))
@@ -60,7 +64,7 @@ def store_brought_device(tx: Tx, row: Row) -> None:
     for name in chain([wanted], (f"{wanted[:58]}-{number}" for number in count(2))):
         mapping = find_mapping(tx, name)
         if mapping is None:  # it begins without devices, and gets those that the VMs of the node have
-            insert_mapping(tx, name, *kind, [f"{nodes.node_name(tx, get_vm(tx, row['vm']).node)}/none"])
+            insert_mapping(tx, name, *kind, [f"{_member_name(tx, get_vm(tx, row['vm']).node)}/none"])
         if mapping is None or (mapping.hardware_id, mapping.network) == kind:
             tx.insert("vm_device", **row | {"mapping": name})
             return
@@ -72,5 +76,5 @@ def store_brought_booking(tx: Tx, row: Row) -> None:
     tx.insert("device_booking", **row)
     name = tx.value("SELECT mapping FROM vm_device WHERE vm = ? AND n = ?", (row["vm"], row["n"]))
     if (mapping := find_mapping(tx, name or "")) and mapping.only:
-        node = nodes.node_name(tx, row["node"])
+        node = _member_name(tx, row["node"])
         store_places(tx, mapping.name, {*mapping.only, f"{node}/{row['address']}"} - {f"{node}/none"})

@@ -10,6 +10,7 @@ from collections import Counter
 from typing import Final
 
 from girginosvm.core.action import Command
+from girginosvm.core.texts.messages import event_text
 from girginosvm.features.access.quota.records import Owner, Resource
 from girginosvm.features.access.quota.service import change_use
 from girginosvm.features.replication.protection.service import NODES
@@ -22,12 +23,15 @@ _NODES_OF_VM: Final = f"""SELECT node FROM vm WHERE id = ?1 UNION SELECT target 
   UNION SELECT node FROM {NODES} WHERE vm = ?1"""
 _HAS_GUEST: Final = """SELECT 1 FROM vm JOIN vm_found f ON f.vm = vm.id
   WHERE vm.id = ? AND vm.node = ? AND f.state IN ('running', 'paused')"""
+_VANISHED: Final = """SELECT b.vm, b.n, b.address, d.mapping, vm.name FROM device_booking b
+  JOIN vm_device d USING (vm, n) JOIN vm ON vm.id = b.vm WHERE b.node = ? AND NOT EXISTS (SELECT 1 FROM host_device h
+    WHERE h.node = b.node AND h.address = b.address AND h.hardware_id = d.hardware_id) ORDER BY b.vm, b.n"""
 _COUNT_USE: Final = """INSERT INTO device_use SELECT vm.id, ifnull(p.customer, ''), vm.project, count(*)
   FROM device_check c CROSS JOIN vm ON vm.id = c.id CROSS JOIN vm_device d ON d.vm = vm.id
   LEFT JOIN project p ON p.name = vm.project GROUP BY vm.id"""
 # An owner that was deleted has no quota any more.
-_COUNTED_USE: Final = """SELECT (SELECT id FROM customer WHERE id = of_customer) AS customer, of_project, devices
-  FROM device_check CROSS JOIN device_use USING (id) ORDER BY id"""
+_COUNTED_USE: Final = """SELECT (SELECT id FROM customer WHERE id = u.customer) AS customer, project, devices
+  FROM device_check CROSS JOIN device_use u USING (id) ORDER BY id"""
 
 
 def nodes_of(db: Database, vm: str) -> list[str]:
@@ -66,6 +70,16 @@ def book(tx: Tx, vm: str, node: str) -> None:
             )
 
 
+def release_vanished(tx: Tx, node: str, node_name: str) -> None:
+    """Release the addresses at which a node has reported no device, or another one, and write an event for each."""
+    for row in tx.all(_VANISHED, (node,)):
+        tx.execute("DELETE FROM device_booking WHERE node = ? AND address = ?", (node, row["address"]))
+        text = event_text(
+            "vm.host-device-lost", node=node_name, name=row["name"], mapping=row["mapping"], address=row["address"]
+        )
+        tx.event("vm.host-device-lost", "vm", row["vm"], text)
+
+
 def check_vms_of(tx: Tx, node: str) -> None:
     """Have the bookings on a node checked at the end of this command."""
     tx.execute(
@@ -87,7 +101,7 @@ def _update_quotas(tx: Tx, command: Command) -> None:
 def _counted_use(tx: Tx) -> Counter[tuple[Owner, Resource]]:
     use = Counter[tuple[Owner, Resource]]()
     for row in tx.all(_COUNTED_USE):
-        use[Owner(project=row["of_project"]), "devices"] += row["devices"]
+        use[Owner(project=row["project"]), "devices"] += row["devices"]
         if row["customer"]:
             use[Owner(customer=row["customer"]), "devices"] += row["devices"]
     return use

@@ -20,14 +20,11 @@ from girginosvm.state.tx import Tx
 
 _UNFILTERED: Final = (
     "A virtual function bypasses the host: the VM's firewall, the protection against spoofed IP addresses, speed "
-    "limits and traffic counts do not apply to it."
+    "limits and traffic counts do not apply to it, and a failover does not close it on the old host."
 )
 _MAY_STILL_RUN: Final = (
     "Its node is unreachable. If the guest still runs there, it keeps the device until it is stopped."
 )
-_VANISHED: Final = """SELECT b.vm, b.n, b.address, d.mapping, vm.name FROM device_booking b
-  JOIN vm_device d USING (vm, n) JOIN vm ON vm.id = b.vm WHERE b.node = ? AND NOT EXISTS (SELECT 1 FROM host_device h
-    WHERE h.node = b.node AND h.address = b.address AND h.hardware_id = d.hardware_id) ORDER BY b.vm, b.n"""
 
 
 class VmDeviceChanged(msgspec.Struct, frozen=True):
@@ -132,9 +129,6 @@ class ReportHostDevices(Command, frozen=True, kw_only=True):
             columns = (self.node, each.address, each.kind, each.hardware_id, each.card, int(each.reason is None))
             report = msgspec.json.encode(each).decode()
             tx.execute("INSERT OR REPLACE INTO host_device VALUES (?, ?, ?, ?, ?, ?, ?)", (*columns, report))
-        for row in tx.all(_VANISHED, (self.node,)):
-            tx.execute("DELETE FROM device_booking WHERE node = ? AND address = ?", (self.node, row["address"]))
-            values = {key: row[key] for key in ("name", "mapping", "address")}
-            tx.event("vm.host-device-lost", "vm", row["vm"], event_text("vm.host-device-lost", node=name, **values))
+        bookings.release_vanished(tx, self.node, name)
         bookings.check_vms_of(tx, self.node)
         return {"node": self.node}

@@ -32,6 +32,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     admin_permissions=("passthrough.change",),
     holdings=(
+        Holding("device_use", customer=Keep(), project=Keep()),  # its rows go with the devices of their VM
         Holding("host_device", node=Delete()),
         Holding(
             "device_mapping",

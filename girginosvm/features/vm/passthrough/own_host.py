@@ -24,7 +24,7 @@ async def scan(context: NodeContext, booked: Collection[str] = ()) -> list[Scann
     domains = await context.host.domains.observe(others) if others else ()
     owners = {address: domain.name for domain in domains for address in domain.host_devices}
     devices = []
-    for found in await context.host.passthrough.scan():
+    for found in await context.host.passthrough.scan(context.settings.uplink):
         device, reason = found.device, None
         if owner := next(filter(None, map(owners.get, (device.address, *device.companions))), ""):
             reason = phrase("the libvirt definition of VM {name} has it", name=owner)
@@ -44,7 +44,7 @@ async def checked_devices(context: NodeContext, wanted: Sequence[WantedDevice]) 
     for device in wanted:
         found = _require_usable(device, present.get(device.address), context.node_name)
         passed.append(PassedDevice(device.address, found.usb_number, device.mac, device.vlan))
-        passed += map(PassedDevice, found.device.companions)
+        passed += (PassedDevice(address, function=n) for n, address in enumerate(found.device.companions, 1))
     return tuple(passed)
 
 

@@ -11,8 +11,8 @@ from girginosvm.features.vm.passthrough.own_host import scan
 from girginosvm.features.vm.passthrough.records import MAX_DEVICES_OF_NODE, reported_devices
 from girginosvm.state.reader import Reader
 
-# While the cluster cannot take the report, the database is read this often.
-_WAIT_S: Final = 2.0
+# While the cluster does not know this node, the database is read this often.
+_WAIT_S: Final = 0.5
 
 
 class HostDeviceReconciler:
@@ -28,6 +28,8 @@ class HostDeviceReconciler:
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Compare the host's devices with the stored ones, and report them if they differ."""
         context, node = self._context, self._context.node
+        if not await context.read(lambda reader: reader.has_table("host_device")):
+            return None
         if (booked := await context.read(self._booked_addresses)) is None:
             return _WAIT_S
         found = [each.device for each in await scan(context, booked)]
@@ -39,8 +41,8 @@ class HostDeviceReconciler:
         return None
 
     def _booked_addresses(self, reader: Reader) -> frozenset[str] | None:
-        """Return None while the cluster does not know this node or the report."""
+        """Return None while the cluster does not know this node."""
         node = (self._context.node,)
-        if not (reader.has_table("host_device") and reader.one("SELECT 1 FROM node WHERE id = ?", node)):
+        if not reader.one("SELECT 1 FROM node WHERE id = ?", node):
             return None
         return frozenset(reader.column("SELECT address FROM device_booking WHERE node = ? ORDER BY address", node))

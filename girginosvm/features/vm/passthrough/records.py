@@ -13,7 +13,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.records import Database, Record
 
 MAX_DEVICES_OF_VM: Final = 16
-MAX_DEVICES_OF_NODE: Final = 1024
+MAX_DEVICES_OF_NODE: Final = 1000
 MappingRef = Annotated[str, field("Name of the mapping.", resource="device-mapping", min_length=1, max_length=63)]
 # The SQL condition under which the device ``h`` of ``node`` belongs to the mapping ``m``.
 IS_MAPPED: Final = """h.hardware_id = m.hardware_id AND (h.kind = 'vf') = (m.network <> '') AND (m.places = '[]'
@@ -63,6 +63,8 @@ def get_mapping(db: Database, name: str) -> StoredMapping:
 
 def devices_of(db: Database, vm: str, node: str = "") -> list[WantedDevice]:
     """Return the devices of a VM in the order of their numbers, with their addresses on ``node``."""
+    if not mappings_of(db, vm):  # at feature level 1, networks have no VLAN to select
+        return []
     return db.load(
         WantedDevice,
         "SELECT d.*, ifnull(vlan, 0) AS vlan, ifnull(network.name, '') AS network_name, "

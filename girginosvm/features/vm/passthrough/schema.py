@@ -29,12 +29,12 @@ CREATE TABLE device_booking (
 ) STRICT, WITHOUT ROWID;
 CREATE UNIQUE INDEX device_booking_address ON device_booking (node, address);
 CREATE TABLE device_use (
-  id TEXT PRIMARY KEY, of_customer TEXT NOT NULL, of_project TEXT NOT NULL, devices INTEGER NOT NULL
+  id TEXT PRIMARY KEY, customer TEXT NOT NULL, project TEXT NOT NULL, devices INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE device_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 """
 _IF_IT_HAS_DEVICES: Final = "SELECT vm FROM vm_device WHERE vm = {}"
-_OF_PROJECT: Final = "SELECT id FROM device_use WHERE of_project = {}.name"
+_OF_PROJECT: Final = "SELECT id FROM device_use WHERE project = {}.name"
 _OF_NODE: Final = """SELECT vm FROM vm_device d WHERE EXISTS (SELECT 1 FROM vm WHERE id = d.vm AND node = old.node)
   OR EXISTS (SELECT 1 FROM replica WHERE vm = d.vm AND node = old.node)"""
 _TRIGGERS: Final = {

@@ -171,18 +171,15 @@ class StepExecutor:
                 await wait_until_unanswered(self._context, vm.id)
                 await self._remove_files(vm, paths)
 
-    async def _define_with_devices(self, vm: DesiredVm) -> None:
-        """Only this definition has devices of the host, so that no guest gets one that was not checked just before."""
-        if not any(map(plans.has_guest, await self._context.host.domains.observe([vm.id]))):
-            await self._define(vm, await checked_devices(self._context, vm.host_devices))
-
     async def _start(self, vm: DesiredVm) -> None:
-        if vm.host_devices:
-            await self._define_with_devices(vm)
+        """Only the definition for a boot has devices of the host, so no guest gets one that was not just checked."""
+        domains, may_boot = self._context.host.domains, True
+        if vm.host_devices and (may_boot := not any(map(plans.has_guest, await domains.observe([vm.id])))):
+            await self._define(vm, await checked_devices(self._context, vm.host_devices))
         await disk_access(self._context, vm.id, vm.disks).confirm_start()
         await self._restore_firmware(vm)
         async with self._explaining_kvm():
-            await self._context.host.domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests)
+            await domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests, may_boot=may_boot)
 
     @asynccontextmanager
     async def _explaining_kvm(self) -> AsyncIterator[None]:

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.passthrough import USB_PREFIX, ScannedDevice
@@ -16,11 +17,13 @@ from girginosvm.hypervisor.passthrough.rules import Hardware, assess
 _CARD: Final = "0000:01:00.0"
 _FUNCTION: Final = {"hardware_id": "8086:10ca", "name": "Fake virtual function", "pci_class": "0200", "card": _CARD}
 _GPU: Final = {"hardware_id": "10de:2235", "name": "Fake GPU", "pci_class": "0302"}
+_IDLE_INTERFACES: Final = {"eth2": "0000:02:00.0"}
 _BUILT_IN: Final[dict[str, dict[str, object]]] = {
     "0000:00:17.0": {"hardware_id": "8086:2922", "name": "Fake SATA controller", "iommu_group": 1, "disks": ["sda"]},
     _CARD: {"hardware_id": "8086:10c9", "name": "Fake network card", "iommu_group": 2, "used_interfaces": ["eth0"]},
     "0000:01:10.0": {**_FUNCTION, "iommu_group": 3},
     "0000:01:10.2": {**_FUNCTION, "iommu_group": 4},
+    "0000:02:00.0": {"hardware_id": "8086:10c9", "name": "Fake network card", "iommu_group": 7},
     "0000:41:00.0": {**_GPU, "iommu_group": 5},
     "0000:81:00.0": {**_GPU, "iommu_group": 6},
     "usb-1-2": {"hardware_id": "0529:0001", "name": "Fake licence key", "usb_number": 2},
@@ -33,10 +36,12 @@ class FakePassthrough:
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
 
-    async def scan(self) -> tuple[ScannedDevice, ...]:
+    async def scan(self, uplink: str) -> tuple[ScannedDevice, ...]:
         """See ``Passthrough``."""
         await self._state.apply_faults("passthrough.scan")
-        return assess(_hardware(self._state))
+        card = _IDLE_INTERFACES.get(uplink)
+        hardware = _hardware(self._state)
+        return assess([replace(each, used_interfaces=(uplink,)) if each.address == card else each for each in hardware])
 
 
 def _hardware(state: FakeHostState) -> list[Hardware]:

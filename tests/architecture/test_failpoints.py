@@ -26,6 +26,7 @@ DRIVER_FILES = (
     "hypervisor/firmware/",
     "hypervisor/guest_probe/",
     "hypervisor/host_network/",
+    "hypervisor/passthrough/",
     "hypervisor/pool_disks/",
     "hypervisor/trial/",
     "hypervisor/warm_standby/",

@@ -25,7 +25,7 @@ FEW_ROWS, MANY_ROWS = 250, 1000
 SMALL_TABLES = {
     *("member", "node"),  # one row for each node
     *("machine_state", "migration"),  # one row, and one for each schema change
-    "traffic_volume",  # at most one row for each plan
+    *("traffic_volume", "plan_content"),  # at most one row for each plan
 }
 _VALUES = {"INTEGER": "k", "BLOB": "CAST(k AS BLOB)"}
 _TEXT = "printf('%08d', k)"

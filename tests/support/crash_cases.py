@@ -445,7 +445,7 @@ CRASH_CASES = (
         "agent start",
         "agent/facts.observe agent/facts.kvm agent/facts.capabilities agent/facts.processor "
         "agent/images.remove_leftovers agent/volumes.remove_leftovers "
-        "agent/volumes.facts agent/propose agent/usage.read agent/disks.scan",
+        "agent/volumes.facts agent/propose agent/usage.read agent/disks.scan agent/passthrough.scan",
         restart_agent,
     ),
     CrashCase("long log", "raft/journal.roll raft/journal.drop raft/machine.checkpoint", fill_log),

@@ -28,6 +28,7 @@ from tests.support.recorded_backup_policies import record_backup_policies, recor
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_checklist import record_checklist
 from tests.support.recorded_customers import record_customers
+from tests.support.recorded_devices import record_devices
 from tests.support.recorded_disk_owners import record_disk_owners
 from tests.support.recorded_encryption import record_encryption
 from tests.support.recorded_exports import record_exports
@@ -89,6 +90,7 @@ def record_log(engine: Engine) -> None:
         record_disk_owners,
         record_vm_changes,
         record_guest_probes,
+        record_devices,
         record_start_order,
         record_placement_rules,
         record_scripts,

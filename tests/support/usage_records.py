@@ -46,7 +46,7 @@ def check_usage(reader: Reader) -> None:
         for resource, amount in use.amounts().items():
             for owner in filter(any, ((use.customer, ""), ("", use.project))):
                 sums[*owner, resource] += amount
-    stored = reader.all("SELECT * FROM quota WHERE used <> 0")
+    stored = reader.all("SELECT * FROM quota WHERE used <> 0 AND resource <> 'devices'")  # they have no intervals
     assert {(row["customer"], row["project"], row["resource"]): row["used"] for row in stored} == +sums
 
 

@@ -187,6 +187,7 @@ export default {
   "resource.addresses": "Public IPv4 addresses",
   "resource.snapshots": "Snapshots",
   "resource.backups": "Backups",
+  "resource.devices": "GPUs and other devices",
   "resource.vpcs": "Private networks",
   "quota.title": "What you use",
   "quota.say": "VMs count also while they are off. Your provider can raise the limits.",

@@ -187,6 +187,7 @@ export default {
   "resource.addresses": "Genel IPv4 adresi",
   "resource.snapshots": "Anlık görüntü",
   "resource.backups": "Yedek",
+  "resource.devices": "GPU ve diğer aygıtlar",
   "resource.vpcs": "Özel ağ",
   "quota.title": "Kullanımınız",
   "quota.say": "Kapalı sanal makineler de sayılır. Sınırları sağlayıcınız yükseltebilir.",

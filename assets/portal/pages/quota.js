@@ -63,7 +63,7 @@ export function planOption(plan, quota, vm = null) {
   return {
     value: plan.name,
     title: plan.name,
-    text: [sizeText(plan), plan.dedicated && t("plan.dedicated"), ...includedTexts(plan.included)].filter(Boolean).join(" · "),
+    text: [sizeText(plan), plan.dedicated && t("plan.dedicated"), ...plan.devices, ...includedTexts(plan.included)].filter(Boolean).join(" · "),
     obstacle: list && t("quota.exceeds", { list }),
   };
 }

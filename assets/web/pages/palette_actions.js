@@ -39,6 +39,7 @@ const VM_TABS = [
   ["snapshots", "copy"],
   ["backups", "backups"],
   ["schedules", "operations"],
+  ["devices", "nodes"],
   ["start-order", "operations"],
   ["history", "events"],
 ];

@@ -16,6 +16,7 @@ from tests.simulation.walk.choices import (
     is_replicated,
     runs,
 )
+from tests.simulation.walk.devices import DEVICE_COMMANDS, DEVICES_PREPARED_BY
 from tests.simulation.walk.incidents import place_of_pool
 from tests.simulation.walk.interfaces import INTERFACE_COMMANDS, change_network
 from tests.simulation.walk.placement_rules import RULE_COMMANDS
@@ -300,6 +301,7 @@ COMMANDS = {
     "AddInterface": (2, lambda c: _of_vm(is_own)(c) | {"network": c.network()}),
     "RemoveInterface": (3, _remove_interface),
     **INTERFACE_COMMANDS,
+    **DEVICE_COMMANDS,
     **RULE_COMMANDS,
     "CreateSnapshot": (3, lambda c: _of_vm(can_have_snapshots, memory=_EITHER)(c) | {"name": c.name("snap")}),
     "RevertSnapshot": (4, _of_snapshot),
@@ -394,6 +396,7 @@ INCIDENTS = {
 
 # Actions that are possible only after others. A walk that looks for one of them favours those others, too.
 PREPARED_BY = {
+    **DEVICES_PREPARED_BY,
     **dict.fromkeys(("CreateVm", "CloneVm", "define_unmanaged_vm"), ("DestroyVm",)),
     **dict.fromkeys(("AttachDisk", "DeleteDisk", "ForgetDisk"), ("RebuildVm",)),
     **dict.fromkeys(("RevertSnapshot", "DeleteSnapshot"), ("CreateSnapshot",)),

@@ -15,6 +15,7 @@ _EVENTS_OF_NODES = {
     "vm.copy-returned",
     "vm.return-remark",
     *("vm.start-order-timeout", "vm.start-order-ended"),
+    *("vm.host-device-lost", "device-mapping.created"),
     "group.brought",
     "group.differs",
     "network.replaced",

@@ -20,6 +20,7 @@ from girginosvm.hypervisor.fake.guest_probes import FakeGuestProbes
 from girginosvm.hypervisor.fake.leases import FakeFrameFilter
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.overlays import FakeOverlays
+from girginosvm.hypervisor.fake.passthrough import FakePassthrough
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices, FakeGuestAgents
 from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
 from girginosvm.hypervisor.host_network.fake import FakeHostNetworking
@@ -52,6 +53,7 @@ class Host:
         self.firmware = FakeFirmwareStates(state, self.domains)
         self.guest_probes = FakeGuestProbes(state, self.domains)
         self.disk_exports = FakeDiskExports(state, self.domains, self.replicas)
+        self.passthrough = FakePassthrough(state)
         self.overlays = FakeOverlays(state)
         self.warm_standbys = FakeWarmStandbys(state, self.domains)
         self.trials, self.usage = drivers.Trials(self), drivers.Usage(self)

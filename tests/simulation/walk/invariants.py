@@ -8,6 +8,7 @@ from pathlib import Path
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.features.vm.snapshot.changed_disks import disks_inside
+from tests.simulation.walk.devices import check_devices
 from tests.simulation.walk.placement_rules import wrong_members
 from tests.support.fake_network import answered_addresses
 from tests.support.fleet import outdated_vms
@@ -35,6 +36,7 @@ def find_violations(cluster):
     )
     violations += [f"nodes: {vm.name} is on no node" for vm in cluster.vms() if vm.node not in names]
     violations += _check_leases(cluster)
+    violations += check_devices(cluster)
     violations += wrong_members(cluster)
     violations += _check_shared_pools(cluster)
     check_usage(cluster.engine.reader)

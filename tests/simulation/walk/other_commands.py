@@ -3,7 +3,7 @@
 # Each of these has to succeed in a sequence of ``rare_reports.py``.
 SENT_BY_NODES = {
     *("FoundCluster", "DescribeMember", "RecordJoinToken", "AdmitMember", "BringVm", "ImportDisk", "ReportAway"),
-    *("ReportNode", "ReportProcessor", "ReportPool", "ReportDisk", "RecordImage", "ReportImage"),
+    *("ReportNode", "ReportProcessor", "ReportHostDevices", "ReportPool", "ReportDisk", "RecordImage", "ReportImage"),
     "ReportUefiVariables",
     *("ReportDiskCopied", "AdvanceClone", "BookConversion", "CommitConversion"),
     *("ReportVm", "ReportForeign", "ReportAdoptedVm", "ReportTask", "RunSchedule"),

@@ -255,6 +255,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "pool_disks",
             "host_packages",
             *("host-run-coordinator", "host-run"),
+            "passthrough",
         ],
     ]
 

@@ -1,4 +1,4 @@
-// A node: its state and the reasons for it, its actions, and the tabs with its summary and its log.
+// A node: its state and the reasons for it, its actions, and the tabs with its summary, its devices and its log.
 import { cluster, memberOf, watchCluster } from "../../cluster_state.js";
 import { h, icon, shape } from "../../components/dom.js";
 import { graphs } from "../../components/graphs.js";
@@ -27,6 +27,7 @@ import {
   numaSection,
   vmsSection,
 } from "./node_sections.js";
+import { passthroughTab } from "./passthrough.js";
 import { loadProcessor, processorSection } from "./processors.js";
 
 const fingerprints = new WeakMap();
@@ -100,21 +101,19 @@ function summaryTab({ name }) {
 const logTab = (node) =>
   isAllowed("nodelog.read") ? nodeLog(node.id) : { element: h("p", { class: "secondary" }, t("nodelog.admins-only")) };
 
-/** The links to the tabs; nothing for a user who may open only one. */
-function tabLinks(name, isLog) {
-  const link = (text, href, isCurrent) => h("a", { class: "tab", href, "aria-current": isCurrent && "page" }, text);
-  if (!isLog && !isAllowed("nodelog.read")) return "";
-  return h(
-    "nav",
-    { class: "tabs node-tabs", "aria-label": name },
-    link(t("tab.summary"), to("nodes", name), !isLog),
-    link(t("tab.log"), to("nodes", name, "log"), isLog),
-  );
+const TABS = { summary: summaryTab, devices: passthroughTab, log: logTab };
+
+/** The links to the tabs that the user may open. */
+function tabLinks(name, current) {
+  const address = (tab) => (tab === "summary" ? to("nodes", name) : to("nodes", name, tab));
+  const link = (tab) => h("a", { class: "tab", href: address(tab), "aria-current": tab === current && "page" }, t(`tab.${tab}`));
+  const tabs = Object.keys(TABS).filter((tab) => tab !== "log" || tab === current || isAllowed("nodelog.read"));
+  return h("nav", { class: "tabs node-tabs", "aria-label": name }, tabs.map(link));
 }
 
-/** The page of the node called `name`. `tabName`: "log", or nothing for the summary. */
+/** The page of the node called `name`. `tabName`: "devices", "log", or nothing for the summary. */
 export function nodePage(name, tabName) {
-  const isLog = tabName === "log";
+  const current = Object.hasOwn(TABS, tabName) ? tabName : "summary";
   const top = h("div");
   const element = h("div", { class: "page" });
   let tab = null;
@@ -126,8 +125,8 @@ export function nodePage(name, tabName) {
         h("p", { class: "secondary" }, loadState("nodes").loaded ? t("node.gone", { name }) : t("loading")),
       );
     const vms = [...rowsOf("vms").values()].filter((vm) => vm.node === node.name || vm.node === node.id);
-    tab ??= (isLog ? logTab : summaryTab)(node);
-    if (top.parentNode !== element) element.replaceChildren(top, tabLinks(name, isLog), tab.element);
+    tab ??= TABS[current](node);
+    if (top.parentNode !== element) element.replaceChildren(top, tabLinks(name, current), tab.element);
     replaceContent(top, heading(node, vms), stateReasons(node, vms));
     tab.draw?.(node, vms);
   }
@@ -146,7 +145,7 @@ export function nodePage(name, tabName) {
     element,
     crumbs: () => [
       [t("place.nodes"), to("nodes")],
-      ...(isLog ? [[name, to("nodes", name)], [t("tab.log"), ""]] : [[name, ""]]),
+      ...(current === "summary" ? [[name, ""]] : [[name, to("nodes", name)], [t(`tab.${current}`), ""]]),
     ],
     end() {
       stops.forEach((stop) => stop());

@@ -18,10 +18,10 @@ const hasValues = (values) => Object.keys(values).length > 0;
 
 /** An emptied number of snapshots or backups gets its default again. */
 export function changeContents(plan) {
-  const fields = ["snapshots", "backups", "addresses", "locations"];
-  const present = (name) => (name === "locations" ? plan.locations.join("\n") : String(plan[name] ?? ""));
+  const fields = ["snapshots", "backups", "addresses", "locations", "devices"];
+  const present = (name) => (Array.isArray(plan[name]) ? plan[name].join("\n") : String(plan[name] ?? ""));
   function adjust(values) {
-    const chosen = { snapshots: null, backups: null, locations: [], ...values, addresses: values.addresses ?? 1 };
+    const chosen = { snapshots: null, backups: null, locations: [], devices: [], ...values, addresses: values.addresses ?? 1 };
     const changed = fields.filter((name) => String(chosen[name]) !== String(plan[name]));
     const emptied = changed.filter((name) => chosen[name] === null);
     const filled = changed.filter((name) => chosen[name] !== null).map((name) => [name, chosen[name]]);

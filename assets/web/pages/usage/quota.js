@@ -52,7 +52,12 @@ const formOf = (lines) => ({
   placeholders: byField(lines, () => () => t("quota.unlimited")),
 });
 
-function changeQuota(owner, name, lines) {
+/** A quota has a line for host devices only if they are used or limited, but its form always has their field. */
+const withDevices = (lines) =>
+  lines.some((line) => line.resource === "devices") ? lines : [...lines, { resource: "devices", limit: null, used: 0 }];
+
+function changeQuota(owner, name, present) {
+  const lines = withDevices(present);
   keyedDialog(
     "SetQuota",
     "quota.change",
@@ -123,8 +128,10 @@ export async function proposeQuota() {
   };
 }
 
-const changeDefault = (lines) =>
+function changeDefault(present) {
+  const lines = withDevices(present);
   keyedDialog("SetDefaultQuota", "quota.default", {}, { formOptions: formOf(lines), adjust: (values) => changesOf(lines, values) });
+}
 
 /** Open the dialog that changes the quota of new customers. */
 export const editDefaultQuota = async () => changeDefault((await get(DEFAULT_PATH)).items);

@@ -44,9 +44,9 @@ function deletePlan({ name }) {
 }
 
 /** What a plan states besides its size. */
-function contentsTexts({ snapshots = null, backups = null, addresses, locations = [], backup_policies: policies = [] }) {
+function contentsTexts({ snapshots = null, backups = null, addresses, locations = [], devices = [], backup_policies: policies = [] }) {
   const counts = { snapshots, backups, addresses: addresses > 1 ? addresses : null };
-  const lists = { locations, policies };
+  const lists = { devices, locations, policies };
   return [
     ...Object.entries(counts).map(([name, n]) => n !== null && t(`vm-plan.${name}`, { n: number(n) })),
     ...Object.entries(lists).map(([name, list]) => list.length > 0 && t(`vm-plan.${name}`, { names: list.join(", ") })),

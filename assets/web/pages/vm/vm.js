@@ -67,13 +67,14 @@ const TABS = {
   backups: lazyTab("backup/vm_backups_tab.js", "backupsTab"),
   exports: exportsTab,
   schedules: lazyTab("vm/vm_schedules.js", "schedulesTab"),
+  devices: lazyTab("vm/vm_passthrough.js", "devicesTab"),
   "start-order": lazyTab("vm/vm_start_order.js", "startOrderTab"),
   availability: availabilityTab,
   history: eventsTab,
 };
 const CONSOLE_TABS = ["console", "serial"];
-const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "exports", "schedules", "start-order", "availability"];
-const NOT_FOR_ADOPTED = ["snapshots", "backups", "exports"];
+const MANAGED_TABS = ["console", "graphs", "traffic", "firewall", "snapshots", "backups", "exports", "schedules", "devices", "start-order", "availability"];
+const NOT_FOR_ADOPTED = ["snapshots", "backups", "exports", "devices"];
 const WATCHED_LISTS = ["nodes", "leases", "networks", "forwards", "replicas", "pools", "probes", "operations"];
 // These can change without an event about the VM.
 const QUIET_TABLES = ["vm_restart", "snapshot"];

@@ -245,7 +245,7 @@ class ReverseNames(msgspec.Struct, frozen=True):
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """A size of VMs. ``dedicated``: it has cores of its own. ``disk_gb``: 0 if the image decides.
-    ``locations``: those to choose from; empty: there is no choice."""
+    ``locations``: those to choose from; empty: there is no choice. ``devices``: a name for each GPU or other device."""
 
     name: str
     vcpu: int
@@ -254,6 +254,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     dedicated: bool
     locations: tuple[str, ...]
     included: Contents
+    devices: tuple[str, ...]
 
 
 class Image(msgspec.Struct, frozen=True):

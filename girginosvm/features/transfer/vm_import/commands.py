@@ -29,7 +29,7 @@ def refuse_unprepared() -> NoReturn:
     "POST /v1/imports",
     cli="vm import",
     permission="import.create",
-    summary="Import a VM from files, from Proxmox, ESXi or libvirt, or from a physical host",
+    summary="Import from files, Proxmox, ESXi, libvirt or bare metal",
     audit="import VM {name}",
     response=OperationStarted,
     status=202,

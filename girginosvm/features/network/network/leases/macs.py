@@ -21,8 +21,8 @@ def generate(tx: Tx, vm: str, nic: int) -> str:
     for attempt in range(256):
         digest = hashlib.sha256(f"{vm}/{nic}/{attempt}".encode()).digest()
         mac = "52:54:00:" + ":".join(f"{byte:02x}" for byte in digest[:3])
-        sql = "SELECT 1 FROM vm_nic WHERE mac = ?1 UNION SELECT 1 FROM vm_device WHERE mac = ?1"
-        if tx.one(sql, (mac,)) is None and not expected_leases.has_mac(tx, mac):
+        taken = tx.one("SELECT 1 FROM vm_nic WHERE mac = ?1 UNION SELECT 1 FROM vm_device WHERE mac = ?1", (mac,))
+        if taken is None and not expected_leases.has_mac(tx, mac):
             return mac
     raise ResourceExhausted("macs-exhausted", phrase("no free MAC address was found in 256 attempts"))
 

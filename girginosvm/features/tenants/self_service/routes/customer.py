@@ -29,6 +29,7 @@ def _describe_plan(reader: Reader, plan: Plan) -> responses.Plan:
         disk_gb=plan.disk_gb,
         dedicated=plan.dedicated,
         locations=contents_of(reader, plan.name).locations,
+        devices=contents_of(reader, plan.name).devices,
         included=msgspec.convert(included_with(reader, plan.name), responses.Contents, from_attributes=True),
     )
 

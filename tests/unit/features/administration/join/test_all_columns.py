@@ -79,6 +79,8 @@ COMPARED_ELSEWHERE = {
     "port_forward_range",
     "start_order",
     "vm_pinning",
+    "vm_device",
+    "device_booking",
     "vm_suspension",
     "vm_task",
     "vm_migration",

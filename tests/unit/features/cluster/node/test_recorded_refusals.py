@@ -117,6 +117,7 @@ from girginosvm.features.vm.vm.tasks import ReportTask
 from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.event_chain import first_broken_event
 from tests.support.feature_engine import FACTS, NODE, Engine
+from tests.support.recorded_devices import report_gpu
 
 # All reports of a node, sent by another one.
 HARDWARE = AdoptedHardware(vcpu=1, memory_bytes=2**20, firmware="bios", disks=())
@@ -229,6 +230,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
         image_name="",
     ),
     "ReportRelease": lambda: ReportRelease(node=NODE, release="0.2.0", level=2),
+    "ReportHostDevices": lambda: report_gpu("0000:41:00.0"),
     "ReportProcessor": lambda: ReportProcessor(node=NODE, processor=PROCESSOR),
     "ReportUefiVariables": lambda: ReportUefiVariables(vm="v", node=NODE, generation=1),
     "ReportImport": lambda: ReportImport(vm="v", node=NODE, task=1),

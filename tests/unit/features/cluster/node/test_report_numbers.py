@@ -37,6 +37,7 @@ from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.vm.reports import ReportUnmanagedVms, ReportVm
 from girginosvm.hypervisor.fake.processors import PROCESSOR
 from tests.support.feature_engine import FACTS, NODE, Engine
+from tests.support.recorded_devices import report_gpu
 from tests.support.shared_pools import pool_command
 
 # Not numbered: trust only grows, the leader repeats its reports on reachability, and disks are measured and deleted
@@ -153,6 +154,10 @@ SUBJECTS: dict[str, tuple[Says, str]] = {
     "ReportRelease": (
         lambda engine, vm, value, n: ReportRelease(node=NODE, release="0", level=value, sequence=n),
         "SELECT level AS value FROM node_release",
+    ),
+    "ReportHostDevices": (
+        lambda engine, vm, value, n: report_gpu(str(value), n),
+        "SELECT CAST(address AS INTEGER) AS value FROM host_device",
     ),
     "ReportProcessor": (
         lambda engine, vm, value, n: ReportProcessor(

@@ -116,7 +116,8 @@ def test_guest_sees_the_devices_of_another_host_after_a_move(cluster: KernelClus
 
 def test_start_does_not_take_a_member_of_a_bond_from_the_host(cluster: KernelCluster) -> None:
     cluster.run(f"{VM}/stop", force=True)
-    shell(cluster, "h2", "modprobe --all igbvf bonding; ip link set eth3 master bond0; ip link set eth4 master bond0")
+    shell(cluster, "h2", "modprobe igbvf; ip link add bond0 type bond")
+    shell(cluster, "h2", "ip link set eth3 master bond0; ip link set eth4 master bond0")
     with pytest.raises(LabError, match="the host uses its interface eth"):
         cluster.run(f"{VM}/start")
     assert shell(cluster, "h2", "cat /sys/class/net/bond0/bonding/slaves").split() == ["eth3", "eth4"]

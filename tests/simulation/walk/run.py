@@ -137,7 +137,7 @@ class Run:
         of_member = [vm for vm in self.cluster.vms() if vm.node == fields["member"]] if name == "RemoveMember" else []
         answer = await self.cluster.execute(command, request.user, reason=request.reason)
         result = msgspec.to_builtins(answer.value) or {}
-        if "vms" in fields and "source" not in fields:
+        if "vms" in fields and "source" not in fields and "operation" in result:
             parts = self.cluster.list("ListBatchResults", operation=result["operation"])
             name, vms = command.single.action.name, {part.vm: vms[part.vm] for part in parts if not part.refusal}
         if name == "AttachDisk":

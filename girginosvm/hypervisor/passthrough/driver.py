@@ -40,8 +40,10 @@ def read_hardware(sysfs: Path, in_use: Collection[str]) -> list[Hardware]:
         if _USB_PORT.fullmatch(path.name) and read_text(path / "bDeviceClass") not in ("", _USB_HUB)
     ]
     plugged = _by_parent(usb)
-    # With multipath, the disks of an NVMe controller are not below it.
-    disks = _by_parent([*sysfs.glob("class/block/*"), *sysfs.glob("class/nvme/*")])
+    # With multipath, the disks of an NVMe controller are not below it, and a path that is down has none.
+    disks = _by_parent(
+        path for kind in ("block", "nvme", "fc_host", "sas_host") for path in sysfs.glob(f"class/{kind}/*")
+    )
     # Bonds, bridges and VLANs are the upper devices of their ports.
     interfaces = _by_parent(
         path for path in sysfs.glob("class/net/*") if path.name in in_use or any(path.glob("upper_*"))
@@ -72,6 +74,7 @@ def _link_name(link: Path) -> str:
 def _read_pci(path: Path, usb_ports: list[str]) -> Hardware:
     vendor, product, pci_class = (read_text(path / name).removeprefix("0x") for name in ("vendor", "device", "class"))
     group = _link_name(path / "iommu_group")
+    ports = list(path.glob("physfn/net/*"))
     is_isolated = group and read_text(path / "iommu_group/name") != "vfio-noiommu"
     return Hardware(
         address=path.name,
@@ -81,6 +84,7 @@ def _read_pci(path: Path, usb_ports: list[str]) -> Hardware:
         driver=_link_name(path / "driver"),
         iommu_group=int(group) if is_isolated else None,
         card=_link_name(path / "physfn"),
+        lacks_link=bool(ports) and not any(read_number(port / "carrier") for port in ports),
         virtual_functions=read_number(path / "sriov_numvfs"),
         is_console=bool(read_number(path / "boot_vga")),
         usb_devices=tuple(USB_PREFIX + port for port in usb_ports),

@@ -31,6 +31,7 @@ class Hardware(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     driver: str = ""
     iommu_group: int | None = None
     card: str = ""
+    lacks_link: bool = False  # its ``card`` is down, or has no cable
     virtual_functions: int = 0
     is_console: bool = False
     disks: tuple[str, ...] = ()
@@ -63,6 +64,8 @@ def assess(hardware: Sequence[Hardware]) -> tuple[ScannedDevice, ...]:
 
 def _describe(found: Hardware, others: list[Hardware]) -> ScannedDevice:
     reason = _use_by_host(found) or (None if found.kind == "usb" else _lack_of_isolation(found, others))
+    if found.lacks_link and not reason:
+        reason = phrase("its card {address} has no link", address=found.card)
     device = HostDevice(
         address=found.address,
         kind=found.kind,

@@ -19,6 +19,7 @@ SET_UP = f"""
 modprobe --all vfio_pci vfio_iommu_type1 igb xhci_pci 8021q
 ip link set {CARD_INTERFACE} addrgenmode none up
 echo 2 >/sys/class/net/{CARD_INTERFACE}/device/sriov_numvfs
+until grep -q 1 /sys/class/net/{CARD_INTERFACE}/carrier; do sleep 1; done
 """
 
 

@@ -1,7 +1,7 @@
 """Keeps the bookings and the quotas of devices right after every command, so that no way to move a VM can forget them.
 
 A VM has devices on its node, on the target of its move and on its standby node. A device that is not free stays
-unbooked until one is. Only a quota refuses a command here: placement has refused the node before, where that is right.
+unbooked until one is. That refuses no command here: placement has refused the node before, where that is right.
 """
 
 from __future__ import annotations
@@ -10,9 +10,12 @@ from collections import Counter
 from typing import Final
 
 from girginosvm.core.action import Command
+from girginosvm.core.errors import Invalid
 from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.service import customer_of_project
 from girginosvm.features.access.quota.records import Owner, Resource
-from girginosvm.features.access.quota.service import change_use
+from girginosvm.features.access.quota.service import change_use, is_held_by_quotas
 from girginosvm.features.replication.protection.service import NODES
 from girginosvm.features.vm.passthrough.allocation import choose, is_unusable
 from girginosvm.features.vm.passthrough.records import devices_of
@@ -20,12 +23,14 @@ from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 _NODES_OF_VM: Final = f"""SELECT node FROM vm WHERE id = ?1 UNION SELECT target FROM vm_migration WHERE vm = ?1
-  UNION SELECT node FROM {NODES} WHERE vm = ?1"""
+  UNION SELECT node FROM {NODES} WHERE vm = ?1 UNION SELECT target FROM clone_target WHERE vm = ?1"""
 _HAS_GUEST: Final = """SELECT 1 FROM vm JOIN vm_found f ON f.vm = vm.id
   WHERE vm.id = ? AND vm.node = ? AND f.state IN ('running', 'paused')"""
 _VANISHED: Final = """SELECT b.vm, b.n, b.address, d.mapping, vm.name FROM device_booking b
   JOIN vm_device d USING (vm, n) JOIN vm ON vm.id = b.vm WHERE b.node = ? AND NOT EXISTS (SELECT 1 FROM host_device h
     WHERE h.node = b.node AND h.address = b.address AND h.hardware_id = d.hardware_id) ORDER BY b.vm, b.n"""
+_WITH_NEW_CUSTOMER: Final = """SELECT u.id, u.project FROM device_check CROSS JOIN device_use u USING (id)
+  JOIN project p ON p.name = u.project WHERE p.customer <> u.customer ORDER BY u.id"""
 _COUNT_USE: Final = """INSERT INTO device_use SELECT vm.id, ifnull(p.customer, ''), vm.project, count(*)
   FROM device_check c CROSS JOIN vm ON vm.id = c.id CROSS JOIN vm_device d ON d.vm = vm.id
   LEFT JOIN project p ON p.name = vm.project GROUP BY vm.id"""
@@ -50,8 +55,21 @@ def update_changed_vms(tx: Tx, command: Command) -> None:
     for vm in tx.column(changed):
         for node in nodes_of(tx, vm):
             book(tx, vm, node)
+    for vm, project in tx.mapping(_WITH_NEW_CUSTOMER).items() if is_held_by_quotas(type(command)) else ():
+        require_vlans(tx, vm, project)
     _update_quotas(tx, command)
     tx.execute("DELETE FROM device_check WHERE true")
+
+
+def require_vlans(db: Database, vm: str, project: str) -> None:
+    """Raise Invalid ``network-invalid`` if a customer would get a virtual function on which it can set any VLAN tag."""
+    untagged = [device.mapping for device in devices_of(db, vm) if device.mac and not device.vlan]
+    if untagged and customer_of_project(db, project):
+        detail = phrase(
+            "a customer cannot have the virtual function {mapping}: its network has no VLAN to confine it",
+            mapping=untagged[0],
+        )
+        raise Invalid("network-invalid", detail)
 
 
 def book(tx: Tx, vm: str, node: str) -> None:

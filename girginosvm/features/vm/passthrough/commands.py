@@ -20,7 +20,7 @@ from girginosvm.state.tx import Tx
 
 _UNFILTERED: Final = (
     "A virtual function bypasses the host: the VM's firewall, the protection against spoofed IP addresses, speed "
-    "limits and traffic counts do not apply to it, and a failover does not close it on the old host."
+    "limits and traffic counts do not apply to it, and the VM does not fail over automatically."
 )
 _MAY_STILL_RUN: Final = (
     "Its node is unreachable. If the guest still runs there, it keeps the device until it is stopped."

@@ -8,10 +8,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.passthrough import PassedDevice, ScannedDevice
+from girginosvm.core.passthrough import HostDevice, PassedDevice, ScannedDevice
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.vm.passthrough.records import WantedDevice
+from girginosvm.features.vm.vm.on_host.plan import has_guest
 
 # The VMs whose definitions others have written. Their devices are not booked.
 _OTHER_VMS: Final = """SELECT id FROM vm_foreign WHERE node = ?1 UNION SELECT id FROM vm WHERE node = ?1 AND adopted
@@ -32,6 +33,22 @@ async def scan(context: NodeContext, booked: Collection[str] = ()) -> list[Scann
             reason = phrase("a program on the host has it")
         devices.append(replace(found, device=replace(device, reason=device.reason or reason)))
     return devices
+
+
+async def mark_held(context: NodeContext, devices: list[HostDevice]) -> list[HostDevice]:
+    """Give a reason to each device that a guest still has although it was released while this node was cut off."""
+    if not await context.read(lambda reader: reader.one("SELECT 1 FROM device_mapping LIMIT 1")):
+        return devices
+    guests = filter(has_guest, await context.host.domains.observe())
+    sql = "SELECT address, vm FROM device_booking WHERE node = ? ORDER BY address"
+    booked = await context.read(lambda reader: reader.mapping(sql, (context.node,)))
+    reasons = {
+        address: phrase("the guest of {name} has it until it is stopped", name=guest.name)
+        for guest in guests
+        for address in guest.host_devices
+        if booked.get(address) != guest.id
+    }
+    return [replace(device, reason=device.reason or reasons.get(device.address)) for device in devices]
 
 
 async def checked_devices(context: NodeContext, wanted: Sequence[WantedDevice]) -> tuple[PassedDevice, ...]:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.passthrough.commands import ReportHostDevices
-from girginosvm.features.vm.passthrough.own_host import scan
+from girginosvm.features.vm.passthrough.own_host import mark_held, scan
 from girginosvm.features.vm.passthrough.records import MAX_DEVICES_OF_NODE, reported_devices
 from girginosvm.state.reader import Reader
 
@@ -19,7 +20,7 @@ class HostDeviceReconciler:
     """Looks at the host once a minute."""
 
     name = "passthrough"
-    watched_tables = ("device_mapping",)
+    watched_tables = ("device_mapping", *own_vms("device_booking"))
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:
@@ -32,7 +33,7 @@ class HostDeviceReconciler:
             return None
         if (booked := await context.read(self._booked_addresses)) is None:
             return _WAIT_S
-        found = [each.device for each in await scan(context, booked)]
+        found = await mark_held(context, [each.device for each in await scan(context, booked)])
         # A host with too many leaves out virtual functions first, and never what is booked.
         found.sort(key=lambda device: (device.address not in booked, device.kind == "vf"))
         devices = tuple(sorted(found[:MAX_DEVICES_OF_NODE], key=lambda device: device.address))

@@ -44,6 +44,8 @@ _TRIGGERS: Final = {
     "vm_changed": ("UPDATE OF node, project, generation ON vm", _IF_IT_HAS_DEVICES.format("new.id")),
     "move_begun": ("INSERT ON vm_migration", _IF_IT_HAS_DEVICES.format("new.vm")),
     "move_ended": ("DELETE ON vm_migration", _IF_IT_HAS_DEVICES.format("old.vm")),
+    "clone_begun": ("INSERT ON clone_target", _IF_IT_HAS_DEVICES.format("new.vm")),
+    "clone_ended": ("DELETE ON clone_target", _IF_IT_HAS_DEVICES.format("old.vm")),
     "standby_added": ("INSERT ON replica", _IF_IT_HAS_DEVICES.format("new.vm")),
     "standby_changed": ("UPDATE OF removing, node ON replica", _IF_IT_HAS_DEVICES.format("new.vm")),
     "standby_removed": ("DELETE ON replica", _IF_IT_HAS_DEVICES.format("old.vm")),

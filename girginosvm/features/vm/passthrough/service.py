@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from girginosvm.core.errors import Conflict, Invalid, ResourceExhausted
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.network.network.leases import macs
@@ -48,7 +49,7 @@ def delete_device(tx: Tx, vm: str, number: int) -> None:
 
 
 def require_networks_in(db: Database, vm: str, project: str) -> None:
-    """Raise Invalid ``network-invalid`` if a virtual function of a VM is in the network of another project."""
+    """Raise Invalid ``network-invalid`` if a virtual function of a VM is in a network that the project may not use."""
     sql = "SELECT name, project FROM vm_device d JOIN network ON network.id = d.network WHERE d.vm = ?"
     if network := db.one(f"{sql} AND project NOT IN ('', ?) ORDER BY d.n", (vm, project)):
         detail = phrase(
@@ -58,6 +59,7 @@ def require_networks_in(db: Database, vm: str, project: str) -> None:
             other_project=project,
         )
         raise Invalid("network-invalid", detail)
+    bookings.require_vlans(db, vm, project)
 
 
 def require_booked(tx: Tx, vm: str) -> None:
@@ -123,3 +125,15 @@ def refuse_saved_memory(db: Database, vm: Vm) -> None:
             "cannot save the memory of VM {name}: it has the host device {mapping}", name=vm.name, mapping=names[0]
         )
         raise Conflict("snapshot-unsupported", detail, hint=phrase("leave out --memory"))
+
+
+def failover_obstacles(db: Database, vm: str) -> tuple[Message, ...]:
+    """Return why no node may take a VM over by itself: no lease closes a virtual function."""
+    functions = dict.fromkeys(device.mapping for device in devices_of(db, vm) if device.mac)
+    return tuple(
+        phrase(
+            "cannot close the virtual function {mapping} of the old guest; if its host is off, use `vm recover`",
+            mapping=name,
+        )
+        for name in functions
+    )

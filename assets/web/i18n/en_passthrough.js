@@ -42,7 +42,7 @@ export default {
   "passthrough.of-vm.note": "A VM with a device moves only while it is off, and its snapshots have no memory.",
   "passthrough.on-standby": "{address} on the standby node",
   "passthrough.from-plan": "From its plan",
-  "passthrough.unfiltered": "A virtual function bypasses the VM's firewall, its speed limit and its traffic count.",
+  "passthrough.unfiltered": "A virtual function bypasses the VM's firewall, its speed limit and its traffic count. It prevents an automatic failover.",
   "passthrough.choose": "Choose a mapping",
   "passthrough.no-mapping": "There is no mapping yet",
   "field.passthrough-mapping": "Mapping",

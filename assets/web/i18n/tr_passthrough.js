@@ -42,7 +42,7 @@ export default {
   "passthrough.of-vm.note": "Aygıtı olan sanal makine yalnızca kapalıyken taşınır; anlık görüntüleri belleği içermez.",
   "passthrough.on-standby": "Standby düğümde {address}",
   "passthrough.from-plan": "Plana dahil",
-  "passthrough.unfiltered": "Sanal işlevin trafiği güvenlik duvarından geçmez, hız sınırına uymaz ve sayılmaz.",
+  "passthrough.unfiltered": "Sanal işlevin trafiği güvenlik duvarından geçmez, hız sınırına uymaz ve sayılmaz. Otomatik yük devretme yapılmaz.",
   "passthrough.choose": "Eşleme seçin",
   "passthrough.no-mapping": "Henüz eşleme yok",
   "field.passthrough-mapping": "Eşleme",

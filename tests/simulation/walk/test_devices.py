@@ -1,8 +1,11 @@
 """VMs with devices of their hosts, together with the other features. Each fake host has two GPUs, two virtual functions
 and a USB key. After each step the walk checks that guests, bookings and quotas agree."""
 
+from unittest.mock import patch
+
 import pytest
 
+from girginosvm.features.cluster.node import service as nodes
 from tests.simulation.walk.devices import FUNCTION, GPU, KEY, devices_of_guest
 from tests.simulation.walk.rebooting_hosts import run_with_hosts
 from tests.simulation.walk.run import Run
@@ -69,6 +72,7 @@ async def test_vm_moves_only_while_off_and_only_to_a_free_device(run):
 @with_destination
 async def test_start_never_takes_what_the_host_has_got_since_its_report(run, change):
     await create(run, "gpu", start=False)
+    await run.do("wait", seconds=5)  # the node looks at its devices after a booking
     change_hardware(run, "h1", {FIRST: change})
     await run.do("StartVm", vm="db")
     await run.do("wait", seconds=2)
@@ -187,7 +191,9 @@ async def test_plan_gives_devices_to_new_vms_clones_and_restored_copies(run):
     assert await run.do("RemoveDeviceMapping", mapping="gpu") == "device-mapping-in-use"
     await create(run, plan="render")
     assert await run.do("CloneVm", vm="db", name="copy") == "host-device-short"
-    await step(run, "CloneVm", vm="db", name="copy", node="h2")
+    assert await run.do("CloneVm", vm="db", name="copy", node="h2") == ""
+    assert (f"h2/{FIRST}", "reserved") in bookings(run)
+    await run.settle()
     assert guest(run, "copy") == ("h2", [FIRST, SECOND])
     assert await run.do("CreateVm", name="third", image="linux", plan="render") == "host-device-short"
     saved = await back_up(run, "db")
@@ -271,6 +277,64 @@ async def test_mapping_takes_input_as_lspci_shows_it_and_refuses_the_rest(run):
         assert await run.do("CreateDeviceMapping", name="wrong", **fields) == code
     assert await run.do("ChangeDeviceMapping", mapping="gpu", only=["h2"]) == "device-mapping-in-use"
     assert await run.do("RemoveDeviceMapping", mapping="gpu") == "device-mapping-in-use"
+
+
+async def add_functions(run, vlan):
+    await step(run, "AddNetwork", name="direct", bridge="br20", vlan=vlan, cidr="10.20.0.0/24")
+    await add_mappings(run)
+    assert await run.do("CreateDeviceMapping", name="fast", hardware_id=FUNCTION, network="direct") == ""
+
+
+@with_destination
+async def test_vm_with_a_function_is_taken_over_only_by_a_user(run):
+    await add_functions(run, vlan=20)
+    await create(run, "fast")
+    await run.do("ArmHa")
+    await step(run, "PrepareVm", vm="db")
+    assert "cannot close the virtual function fast" in what_if(run, "h1")
+    await run.do("cause_failover", vm="db")
+    assert run.find_vm("db").node == "h1"
+    assert await run.do("RecoverVm", vm="db", live=False) == ""
+    await run.do("wait", seconds=30)
+    assert guest(run) == ("h2", ["0000:01:10.0"])
+
+
+@with_destination
+async def test_customer_gets_no_function_without_a_vlan(run):
+    await give_to_customer(run)
+    await add_functions(run, vlan=0)
+    await create(run, "fast", project="team", start=False)
+    await run.do("AddPlan", name="direct", vcpu=1, memory_mb=256)
+    await run.do("SetPlanContents", plan="direct", devices=["fast"])
+    assert await run.do("CreateVm", name="sold", image="linux", plan="direct", project="acme") == "network-invalid"
+    assert await run.do("ChangeVm", vm="db", project="acme") == "network-invalid"
+    assert await run.do("ChangeProject", project="team", customer="acme") == "network-invalid"
+
+
+@with_destination
+async def test_restored_function_keeps_its_mac_address_beside_the_devices_of_a_plan(run):
+    await add_functions(run, vlan=20)
+    await create(run, "fast", start=False)
+    await run.do("AddPlan", name="render", vcpu=1, memory_mb=256)
+    await run.do("SetPlanContents", plan="render", devices=["gpu"])
+    await step(run, "ChangeVm", vm="db", plan="render")
+    vm, saved = run.find_vm("db").id, await back_up(run, "db")
+    before = run.cluster.list("ListVmDevices", vm=vm)
+    await step(run, "DestroyVm", vm="db", purge=True)
+    await restore(run, saved)
+    assert run.cluster.list("ListVmDevices", vm=vm) == before
+
+
+@with_destination
+async def test_released_device_that_a_guest_still_has_is_not_given_away(run):
+    await create(run, "gpu")
+    await create(run, name="other", start=False)
+    with patch.object(nodes, "unreachable_name", return_value="h1"):
+        assert await run.do("RemoveVmDevice", vm="db", device="gpu") == ""
+    assert await run.do("AddVmDevice", vm="other", mapping="gpu") == ""
+    await run.do("wait", seconds=5)
+    assert (guest(run), bookings(run)) == (("h1", [FIRST]), [(f"h1/{SECOND}", "booked")])
+    await step(run, "StopVm", vm="db")
 
 
 @pytest.mark.soak

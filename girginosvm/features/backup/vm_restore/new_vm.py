@@ -140,13 +140,14 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     if not plan.returns:  # a VM that returns is not refused for want of free addresses
         assign_missing(tx, vm, spec.options.plan)
     task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
-    remarks = [*plan.remarks, *_lost_trunks(tx, plan), *restore_devices_of_plan(tx, vm, spec.options.plan)]
+    remarks = [*plan.remarks, *_lost_trunks(tx, plan)]
     if plan.returns:
         remarks += _lost_addresses(tx, spec)
         remarks += lost_settings.give_to_restored(tx, vm, spec.settings, backup.taken_at_ms)
         lost_settings.record_remarks(tx, vm, remarks)
         if spec.nics and is_rehearsal(tx):
             remarks.append(phrase("it has the addresses of its original: start it only in a network that is cut off"))
+    remarks += restore_devices_of_plan(tx, vm, spec.options.plan)  # after the saved ones, which keep their numbers
     if has_changed_hands(tx, backup):
         removals.leave_customer(tx, vm)
     return get_vm(tx, vm), task, remarks

@@ -28,6 +28,7 @@ from girginosvm.features.replication.shared_disks.service import takeover_obstac
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
+from girginosvm.features.vm.passthrough.service import failover_obstacles
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -157,7 +158,9 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
 def _complete_facts(db: Reader | Tx, row: WatchedVm, facts: FailoverFacts) -> FailoverFacts:
     """Add what the standby node lacks, and what is known about its copy after a failure."""
     facts = msgspec.structs.replace(
-        facts, unmet_needs=unmet_needs(db, get_vm(db, row.id), row.standby), lacks_tpm=tpm.is_missing(db, row.id)
+        facts,
+        unmet_needs=unmet_needs(db, get_vm(db, row.id), row.standby) + failover_obstacles(db, row.id),
+        lacks_tpm=tpm.is_missing(db, row.id),
     )
     if row.unreachable_at_ms is None:
         return facts

@@ -49,6 +49,7 @@ def test_gpu_goes_to_a_vm_with_its_sound_and_without_its_bridge(tmp_path):
         ("0302", {"driver": "nvidia"}, "graphics driver nvidia"),
         ("0300", {"boot_vga": 1}, "console"),
         ("0108", {"child": "nvme/nvme0"}, "disk nvme0"),
+        ("0c04", {"child": "fc_host/host3"}, "host3"),
         ("0107", {"child": "block/sda"}, "disk sda"),
         ("0200", {"child": "net/uplink"}, "interface uplink"),
         ("0200", {"sriov_numvfs": 4}, "has virtual functions"),
@@ -72,3 +73,11 @@ def test_group_with_another_card_or_the_chipset_is_not_offered(tmp_path, address
     add(tmp_path, FIRST, "0302")
     add(tmp_path, address, pci_class)
     assert address in str(first_device(tmp_path).reason)
+
+
+def test_virtual_function_is_offered_only_while_its_card_has_a_link(tmp_path):
+    port = add(tmp_path, OTHER, "0200", group=1, child="net/uplink")
+    link(add(tmp_path, FIRST, "0200") / "physfn", port.parents[1])
+    assert str(first_device(tmp_path).reason) == f"its card {OTHER} has no link"
+    (port / "carrier").write_text("1\n")
+    assert first_device(tmp_path).reason is None

@@ -26,7 +26,7 @@ SMALL_TABLES = {
     *("member", "node"),  # one row for each node
     *("machine_state", "migration"),  # one row, and one for each schema change
     *("user", "token", "session", "sign_in_source"),  # of the staff; tenants have tables of their own
-    "traffic_volume",  # at most one row for each plan
+    *("traffic_volume", "plan_content"),  # at most one row for each plan
 }
 _VALUES = {"INTEGER": "k", "BLOB": "CAST(k AS BLOB)"}
 _TEXT = "printf('%08d', k)"

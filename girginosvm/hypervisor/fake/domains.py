@@ -28,6 +28,7 @@ from girginosvm.core.storage.write_gate import AWAITS_RECORD
 from girginosvm.hypervisor.disk_switch import require_defined_disks, still_copying
 from girginosvm.hypervisor.fake.backup_jobs import BackupJobs
 from girginosvm.hypervisor.fake.guest_state import GuestStates
+from girginosvm.hypervisor.fake.passthrough import require_attachable
 from girginosvm.hypervisor.fake.processors import (
     defined_processor,
     grown_guest,
@@ -69,6 +70,7 @@ def _defined_domain(spec: DomainSpec, name: str, reboots: int = 0) -> ObservedDo
         disconnected_nics=tuple(nic.mac for nic in spec.nics if not nic.is_connected),
         boot_targets=spec.boot_targets,
         smbios_uuid=spec.smbios_uuid,
+        host_devices=tuple(sorted(device.address for device in spec.host_devices)),
         disks=(*spec.disks, *spec.drives),
         nics=tuple(ObservedNic(nic.mac, nic.bridge, nic.tap, nic.addresses) for nic in spec.nics),
     )
@@ -214,6 +216,7 @@ class FakeDomains:
             else:
                 require_primary(self._state, vm, (disk.path for disk in record.defined.disks))
                 require_acceleration(self._state, record.defined.acceleration)
+                require_attachable(self._state, record.defined.host_devices)
                 record.defined = _with_reboots(record.defined, reboots)
                 processor = started_processor(self._state, record.defined.processor)
                 self.shared_pools.open_disks(vm, (disk.path for disk in record.defined.disks))

@@ -24,6 +24,7 @@ from girginosvm.features.replication.reserve import service as reserve
 from girginosvm.features.storage.pool.space import with_space
 from girginosvm.features.vm.migration.planning.addresses import vms_with_same_address
 from girginosvm.features.vm.order.locations import within_location_of
+from girginosvm.features.vm.passthrough.allocation import with_devices
 from girginosvm.features.vm.placement_rule.service import with_rules
 from girginosvm.features.vm.vm.records import Vm, nics_of
 from girginosvm.features.vm.vm.requirements import with_processor, with_requirements
@@ -52,6 +53,7 @@ def place(
     demand = pinnings.demand_of(db, vm)
     offers = pinnings.offers(db, demand, vm.id, earlier.cores) if demand else {}
     request, spaces = with_space(db, _request(db, vm, backup, node, offers), needs, earlier.space)
+    request = with_devices(db, request, vm.id, earlier.nodes)
     request = with_rules(db, request, vm.id, "failover", earlier.nodes)
     members = group_members_by_node(db, vm.project, vm.anti_affinity, without_vm=vm.id, with_copies=True)
     owed = Counter(reserve.taken_over(db, vm.node, "node"))

@@ -42,6 +42,7 @@ from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected_vms
 from girginosvm.features.vm.order import locations
 from girginosvm.features.vm.order.addresses import assign_missing
+from girginosvm.features.vm.passthrough.arrivals import restore_devices_of_plan
 from girginosvm.features.vm.schedule.service import insert_schedule
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.desired_state import tap_name
@@ -145,6 +146,7 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
         lost_settings.record_remarks(tx, vm, remarks)
         if spec.nics and is_rehearsal(tx):
             remarks.append(phrase("it has the addresses of its original: start it only in a network that is cut off"))
+    remarks += restore_devices_of_plan(tx, vm, spec.options.plan)  # after the saved ones, which keep their numbers
     if has_changed_hands(tx, backup):
         removals.leave_customer(tx, vm)
     return get_vm(tx, vm), task, remarks

@@ -42,6 +42,7 @@ FILTERS: Final = (
     "cpu-incompatible",
     "network-unavailable",
     "numa-node-full",
+    "host-device-short",
     "pool-unknown",
     "pool-faulty",
     "memory-short",

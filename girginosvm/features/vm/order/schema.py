@@ -23,4 +23,5 @@ CREATE TABLE vm_location (vm TEXT PRIMARY KEY, location TEXT NOT NULL) STRICT, W
 """,
         level=4,
     ),
+    SchemaChange(2, "ALTER TABLE plan_content ADD COLUMN devices TEXT NOT NULL DEFAULT '[]';", level=4),
 )

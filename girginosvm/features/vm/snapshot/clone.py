@@ -26,6 +26,8 @@ from girginosvm.features.network.network import service as networks
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.space import bytes_on_file_system, with_space
 from girginosvm.features.vm.order.addresses import assign_missing
+from girginosvm.features.vm.passthrough.allocation import with_new_devices
+from girginosvm.features.vm.passthrough.service import devices_of_plan, give_devices_of_plan
 from girginosvm.features.vm.placement_rule.selection import NewVm
 from girginosvm.features.vm.placement_rule.service import with_rules_for_new
 from girginosvm.features.vm.snapshot import clone_targets, legacy, service, systems, volumes
@@ -185,6 +187,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
             excluded=networks.nodes_without(tx, (nic.network for nic in nics_of(tx, self.vm))) if moves else {},
         )
         request = with_requirements(tx, request, get_options(tx, self.vm), pinnings.demand_of(tx, source))
+        request = with_new_devices(tx, request, devices_of_plan(tx, get_options(tx, self.vm).plan))
         labels = NewVm(source.project, msgspec.json.decode(source.tags), get_options(tx, self.vm).plan)
         request = with_rules_for_new(tx, request, labels)
         request = with_processor(tx, request, processors.get_settings(tx, self.vm))
@@ -237,6 +240,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
         pinnings.book(tx, clone, source.node, demand)
         row_copies.clone_rows(tx, self.vm, clone)
         assign_missing(tx, clone, options.plan)
+        give_devices_of_plan(tx, clone, options.plan)
 
 
 def _pool_before_move(tx: Tx, node: str, final: str, size_bytes: int) -> str:

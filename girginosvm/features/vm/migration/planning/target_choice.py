@@ -30,6 +30,8 @@ from girginosvm.features.vm.migration.planning.checks import only_target, requir
 from girginosvm.features.vm.migration.planning.companions import PlannedMoves, with_companions
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.order.locations import within_location_of
+from girginosvm.features.vm.passthrough.allocation import with_devices
+from girginosvm.features.vm.passthrough.service import refuse_live_migration
 from girginosvm.features.vm.placement_rule.book import Purpose
 from girginosvm.features.vm.placement_rule.service import with_rules
 from girginosvm.features.vm.snapshot.service import snapshot_bytes
@@ -160,8 +162,11 @@ def _own_request(
         or urgent_target(reader, row, uses_reserve=uses_reserve)
     )
     is_off = can_hand_over(reader, row) or moves_offline(reader, row)
+    if not is_off:
+        refuse_live_migration(reader, row)
     purpose: Purpose = "failover" if uses_reserve else "move"
     request = placement_request(reader, row, purpose, target=target, pool=pool, live=not is_off, planned=planned.nodes)
+    request = with_devices(reader, request, row.id, {vm: planned.nodes.get(vm, "") for vm in moved})
     if not uses_reserve:
         request = _with_free_addresses(reader, row, _with_uplinks(reader, row, request))
     return msgspec.structs.replace(

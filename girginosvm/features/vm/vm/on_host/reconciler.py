@@ -104,6 +104,7 @@ class VmReconciler:
         "pool",
         "image_copy",
         *own_vms("vm", "vm_disk", "vm_nic", "vm_migration", "vm_leftover", "vm_task", "disk_client"),
+        *own_vms("vm_device", "device_booking"),
     )
     resync_s = 30.0
 

@@ -22,6 +22,7 @@ from girginosvm.core.host.host_types import (
     disk_target,
 )
 from girginosvm.core.host.warm_standbys import WarmStandbySpec
+from girginosvm.core.passthrough import PassedDevice
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.kvm import kvm_status
@@ -30,6 +31,7 @@ from girginosvm.features.replication.firmware import uefi_transfer as uefi
 from girginosvm.features.replication.protection.closed_interfaces import wait_for_old_guest
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image import service as images
+from girginosvm.features.vm.passthrough.own_host import checked_devices
 from girginosvm.features.vm.repair.root_password_service import split_password
 from girginosvm.features.vm.vm.desired_state import DesiredDisk, DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
@@ -149,7 +151,7 @@ class StepExecutor:
                 await domains.adopt(vm.id, generation=step.generation, reboots=vm.reported_reboots)
             case plans.Start(is_warm=True):
                 await disk_access(self._context, vm.id, vm.disks).confirm_start(is_warm=True)
-                if not await self._activate_warm_standby(vm):
+                if vm.host_devices or not await self._activate_warm_standby(vm):
                     await self._define(vm)
                     await self._start(vm)
             case plans.Start():
@@ -170,10 +172,14 @@ class StepExecutor:
                 await self._remove_files(vm, paths)
 
     async def _start(self, vm: DesiredVm) -> None:
+        """Only the definition for a boot has devices of the host, so no guest gets one that was not just checked."""
+        domains, may_boot = self._context.host.domains, True
+        if vm.host_devices and (may_boot := not any(map(plans.has_guest, await domains.observe([vm.id])))):
+            await self._define(vm, await checked_devices(self._context, vm.host_devices))
         await disk_access(self._context, vm.id, vm.disks).confirm_start()
         await self._restore_firmware(vm)
         async with self._explaining_kvm():
-            await self._context.host.domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests)
+            await domains.start(vm.id, generation=vm.generation, reboots=vm.reboot_requests, may_boot=may_boot)
 
     @asynccontextmanager
     async def _explaining_kvm(self) -> AsyncIterator[None]:
@@ -201,13 +207,13 @@ class StepExecutor:
         context.log.warning("warm-standby.unusable", vm=vm.name, detail=reason)
         return False
 
-    async def _define(self, vm: DesiredVm) -> None:
+    async def _define(self, vm: DesiredVm, devices: tuple[PassedDevice, ...] = ()) -> None:
         if vm.firmware == Firmware.UEFI:
             await uefi.set_outdated_variables_aside(self._context, vm.id)
         if vm.options.tpm:
             await tpm.set_outdated_tpm_aside(self._context, vm.id)
         async with warm_standbys(self._context).lock(vm.id):
-            domains, spec = self._context.host.domains, self.domain_spec(vm)
+            domains, spec = self._context.host.domains, replace(self.domain_spec(vm), host_devices=devices)
             try:
                 async with self._explaining_kvm():
                     await domains.define(spec)

@@ -41,6 +41,7 @@ async def test_vm_and_host_count_their_waits(subject: tuple[Driver, Usage]) -> N
     vm, host = counters[spec.id], counters[""]
     assert (vm.io_wait_ns or 0) > 0
     assert (vm.steal_ns or 0) > 0
+    assert vm.resident_bytes > 0
     assert (vm.memory_needed_bytes is None) == isinstance(driver, QemuDriver)
     assert host.io_wait_ns == pytest.approx(before[0], abs=abs(after[0] - before[0]) + 10**9)
     assert before[1] <= (host.steal_ns or 0) <= after[1]

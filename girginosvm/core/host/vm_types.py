@@ -79,6 +79,7 @@ class Counters(msgspec.Struct, frozen=True, kw_only=True):
     steal_ns: int | None = None  # that processors were ready to run, and had to wait for a real one
     memory_needed_bytes: int | None = None  # without caches; of a VM: only if its guest has reported it just now
     uptime_s: int | None = None  # of a VM: also the time on other hosts before a live migration
+    resident_bytes: int = 0  # of a VM: the host's memory that its QEMU occupies, without huge pages
     interfaces: tuple[tuple[str, int, int], ...] = ()  # of a VM: each tap device, with the bytes received and sent
 
 

@@ -85,7 +85,7 @@ class FakeHost:
         self.guest_probes: GuestProbes = with_failpoints(FakeGuestProbes(self.state, domains), "guest_probes")
         self.disks: Disks = with_failpoints(FakeDisks(self.state), "disks")
         self.pool_disks: PoolDisks = with_failpoints(FakePoolDisks(self.state), "pool_disks")
-        self.usage: Usage = with_failpoints(FakeUsage(domains), "usage")
+        self.usage: Usage = with_failpoints(FakeUsage(domains, self.state), "usage")
         self.warm_standbys: WarmStandbys = with_failpoints(FakeWarmStandbys(self.state, domains), "warm_standbys")
         self.networking: HostNetworking = with_failpoints(FakeHostNetworking(self.state), "networking")
         self.trials: Trials = with_failpoints(FakeTrials(self.state, domains, replicas), "trials")

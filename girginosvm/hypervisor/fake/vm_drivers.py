@@ -256,21 +256,29 @@ class FakeGuestAgents:
 
 
 class FakeUsage:
-    """Each running VM has a constant load that follows from its id. The host is the real one."""
+    """Each running VM has a constant load that follows from its id, unless the section ``cpu_percent`` has one for it.
 
-    def __init__(self, domains: FakeDomains) -> None:
-        self._domains = domains
+    The host has 8 processors and 32 GiB, and little load besides its guests. Its other counters are the real ones.
+    """
+
+    def __init__(self, domains: FakeDomains, state: FakeHostState | None = None) -> None:
+        self._domains, self._state = domains, state
+        self._cpu_ns: dict[str, int] = {}
+        self._read_ms = 0
 
     async def read(self) -> dict[str, Counters]:
         """See ``Usage``."""
-        counters, now_ms = {"": read_host_counters()}, time.monotonic_ns() // 10**6
-        uptimes_s = self._domains.uptimes_s()
-        for domain in await self._domains.observe():
+        counters, domains, now_ms = {}, await self._domains.observe(), time.monotonic_ns() // 10**6
+        uptimes_s, chosen = self._domains.uptimes_s(), self._state.section("cpu_percent") if self._state else {}
+        passed_ms, self._read_ms, host_percent = now_ms - self._read_ms, now_ms, 10
+        for domain in domains:
             if domain.power is PowerState.RUNNING and not is_hung(domain):
                 percent = 1 + zlib.crc32(domain.id.encode()) % 50
+                busy_percent = domain.vcpu * chosen.get(domain.id, percent)
+                host_percent += busy_percent
                 counters[domain.id] = Counters(
                     cpus=domain.vcpu,
-                    cpu_ns=now_ms * domain.vcpu * percent * 10**4,
+                    cpu_ns=self._count_cpu(domain.id, passed_ms, busy_percent),
                     memory_used_bytes=domain.memory_bytes * percent // 100,
                     memory_bytes=domain.memory_bytes,
                     read_bytes=now_ms * percent * 40,
@@ -281,6 +289,20 @@ class FakeUsage:
                     steal_ns=now_ms * domain.vcpu * percent * 500,
                     memory_needed_bytes=domain.memory_bytes * percent // 100,
                     uptime_s=uptimes_s.get(domain.id),
+                    resident_bytes=domain.memory_bytes * percent // 100,
                     interfaces=tuple((nic.tap, now_ms * percent * 5, now_ms * percent * 10) for nic in domain.nics),
                 )
-        return counters
+        used_bytes = min(32 << 30, (1 << 30) + sum(each.resident_bytes for each in counters.values()))
+        host = msgspec.structs.replace(
+            read_host_counters(),
+            cpus=8,
+            cpu_ns=self._count_cpu("", passed_ms, min(800, host_percent)),
+            memory_bytes=32 << 30,
+            memory_used_bytes=used_bytes,
+            memory_needed_bytes=used_bytes,
+        )
+        return {"": host} | counters
+
+    def _count_cpu(self, key: str, ms: int, percent: int) -> int:
+        self._cpu_ns[key] = self._cpu_ns.get(key, 0) + ms * percent * 10**4
+        return self._cpu_ns[key]

@@ -83,6 +83,7 @@ def _counters(values: dict[str, Any], uptime: int | None) -> Counters:
         steal_ns=sum(delays_ns) if delays_ns else None,
         memory_needed_bytes=used_bytes if is_reported else None,
         uptime_s=uptime,
+        resident_bytes=values.get("balloon.rss", 0) << 10,
         interfaces=tuple(
             (values[f"net.{number}.name"], values[f"net.{number}.rx.bytes"], values[f"net.{number}.tx.bytes"])
             for number in range(values.get("net.count", 0))

@@ -1,7 +1,7 @@
 """Runs girginosvm with guests that seem to work: ``python -m tests.support.pictures.busy_release raft|agent ...``.
 
-A fake host gives each VM a constant load, and reports the load of the computer that runs it as its own. Here the load
-of a VM varies with the time, that of a host is the sum of its VMs, and all have run for days.
+A fake host gives each VM a constant load. Here the load of a VM varies with the time,
+that of a host is the sum of its VMs, and all have run for days.
 """
 
 from __future__ import annotations

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from tests.benchmarks import (
     alert_rules,
+    balance,
     center_backup,
     ceph,
     cluster_load,
@@ -65,6 +66,7 @@ BENCHMARKS = {
     "rest": "writes over HTTP to three nodes, beside etcd",
     "stages": "stages of one write",
     "place": "placement among 300 nodes",
+    "balance": "a plan for 256 nodes and 10,000 VMs; a simulated week, beside simpler ways to balance",
     "fleet": "concurrent creates on three nodes, and a joining node",
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",
@@ -110,6 +112,7 @@ _IN_FOLDER = (
 )
 _WITHOUT_FOLDER = (
     ("alerts", alert_rules),
+    ("balance", balance),
     ("hold", held_changes),
     ("boot", vm_boot),
     ("login", vm_login),

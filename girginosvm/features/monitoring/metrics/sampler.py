@@ -11,6 +11,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.vm_types import Counters
 from girginosvm.features.monitoring.metrics import history_files
+from girginosvm.features.monitoring.metrics.recent import recent_needs
 from girginosvm.features.monitoring.metrics.requests import Load, PresentLoad
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -118,7 +119,9 @@ class Sampler:
         path.write_bytes(msgspec.msgpack.encode((sample.monotonic_ms, present)))
         os.replace(path, path.with_suffix(""))
         if sample.monotonic_ms - self._stored.monotonic_ms >= _STORE_INTERVAL_MS:
-            loads, self._stored = _loads(self._stored, sample), sample
+            old = self._stored
+            recent_needs(self._context).add(old.counters, sample.counters, old.monotonic_ms, sample.monotonic_ms)
+            loads, self._stored = _loads(old, sample), sample
             self._store(loads, self._context.clock.wall_ms() // 1000)
 
     def _store(self, loads: dict[str, Load], time_s: int) -> None:

@@ -13,7 +13,7 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 
 # So many migrations run from and to one node at a time. More would share its network and disks, and each would take
-# longer. The outcome of ``MoveForDrill`` depends on this number.
+# longer. The outcomes of ``MoveForDrill`` and ``StartBalanceMove`` depend on this number.
 _MAX_PARALLEL: Final = 2
 # If its last migration has failed, a VM is tried again after this time.
 _RETRY_MS: Final = 10 * 60 * 1000
@@ -25,7 +25,7 @@ _RECENT_FAILURE: Final = """SELECT problem_code, problem, finished_at_ms + ?2 AS
 class Urgency(enum.Enum):
     """What a move gives way to. Only a routine one waits for a backup; the others cancel it."""
 
-    ROUTINE = enum.auto()  # a return or a drill, which waits for all work on its VM, and for urgent moves
+    ROUTINE = enum.auto()  # a return, a drill or balancing, which waits for all work on its VM, and for urgent moves
     REQUESTED = enum.auto()  # a user wants the node empty
     URGENT = enum.auto()  # the VM cannot stay on its node
 
@@ -65,6 +65,11 @@ def count_migrations(db: Database, node: str, other: str = "") -> int:
     """Return the number of migrations from or to a node, or either of two."""
     sql = "SELECT count(*) FROM vm_migration WHERE source IN (?1, ?2) OR target IN (?1, ?2)"
     return int(db.value(sql, (node, other or node)))
+
+
+def has_free_slot(db: Database, node: str) -> bool:
+    """Return whether a further migration from or to a node may begin."""
+    return count_migrations(db, node) < _MAX_PARALLEL
 
 
 def have_free_slot(db: Database, node: str, other: str) -> bool:

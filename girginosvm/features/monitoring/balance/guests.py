@@ -1,0 +1,107 @@
+"""Reads what the move of a VM would copy, and why balancing leaves a VM where it is."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.core.storage.disks import is_drbd_device_sql
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
+from girginosvm.features.monitoring.balance.records import DAY_MS, HOUR_MS
+from girginosvm.features.replication.protection.service import NODES
+from girginosvm.features.shared import activity
+from girginosvm.state.reader import Reader
+from girginosvm.state.records import Record
+from girginosvm.state.tx import Tx
+
+STAY_TAG: Final = "no-balance"
+LEAVES_SNAPSHOTS: Final = phrase("it would leave snapshots behind")
+# The VMs that return to another node by themselves, after a maintenance or a failover.
+RETURNS: Final = """SELECT r.vm, r.node AS home FROM (
+    SELECT vm, node FROM vm_home UNION ALL SELECT vm, node FROM former_node JOIN failback_vm USING (vm)) r
+  JOIN vm away ON away.id = r.vm AND away.node <> r.node JOIN node ON node.id = r.node"""
+_IS_LOCAL: Final = "pool NOT IN (SELECT pool FROM shared_pool)"
+_MOVES: Final = """SELECT 1 FROM balance_vm b CROSS JOIN balance_move m ON m.number = b.move
+  LEFT JOIN operation o ON o.id = b.operation WHERE b.vm = vm.id"""
+_MIGRATIONS: Final = f"""SELECT 1 FROM operation o WHERE o.subject_id = vm.id AND o.kind = 'vm.migrate'
+  AND o.finished_at_ms > ?2 - {DAY_MS}"""
+_GUESTS: Final = f"""SELECT vm.id, iif(vm.project = 'default', '', vm.project || '/') || vm.name AS name, vm.node,
+  vm.memory_bytes, ifnull(f.state, '') AS state,
+  ifnull((SELECT huge_bytes FROM vm_pinning p WHERE p.vm = vm.id AND p.node = vm.node), 0) AS huge_bytes,
+  (SELECT ifnull(sum(size_bytes), 0) FROM vm_disk d WHERE d.vm = vm.id AND {_IS_LOCAL})
+    + (SELECT ifnull(sum(booked_bytes), 0) FROM snapshot s WHERE s.vm = vm.id AND {_IS_LOCAL}) AS local_bytes,
+  EXISTS (SELECT 1 FROM vm_disk d WHERE d.vm = vm.id AND {is_drbd_device_sql("d.path")}) AS is_replicated,
+  ifnull((SELECT min(r.node) FROM {NODES} r WHERE r.vm = vm.id AND r.node <> vm.node), '') AS standby,
+  EXISTS (SELECT 1 FROM json_each(vm.tags) WHERE value = '{STAY_TAG}' COLLATE NOCASE) AS is_tagged,
+  vm.doomed <> '' OR ifnull(f.generation, 0) < vm.generation OR {activity.has_work("vm.id", *activity.ALL_WORK)}
+    OR (f.state = 'running' AND vm.power = 'off') OR vm.id IN ({TEMPORARY_VMS})
+    OR vm.id IN (SELECT vm FROM drill_run UNION ALL SELECT vm FROM clone_target) AS is_busy,
+  vm.id IN (SELECT vm FROM ({RETURNS})) AS returns,
+  EXISTS ({_MOVES} AND m.state = 'started' AND o.state IS NOT 'failed'
+    AND ifnull(o.finished_at_ms, m.at_ms) > ?2 - {DAY_MS}) AS was_balanced,
+  EXISTS ({_MOVES} AND m.state <> 'waiting' AND ifnull(o.finished_at_ms, m.at_ms) > ?2 - {HOUR_MS}) AS was_tried,
+  EXISTS ({_MIGRATIONS} AND o.state = 'done' AND o.actor_id <> '') AS was_moved_by_user,
+  EXISTS ({_MIGRATIONS} AND o.state = 'failed') AS has_failed
+FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE {{column}} = ?1 ORDER BY vm.name, vm.id"""
+
+
+class Guest(Record, frozen=True, kw_only=True):
+    """A VM, as balancing sees it. ``local_bytes``: its disks and snapshots outside shared pools."""
+
+    id: str
+    name: str
+    node: str
+    memory_bytes: int
+    state: str
+    huge_bytes: int
+    local_bytes: int
+    is_replicated: bool
+    standby: str
+    is_tagged: bool
+    is_busy: bool
+    returns: bool
+    was_balanced: bool
+    was_tried: bool
+    was_moved_by_user: bool
+    has_failed: bool
+
+    @property
+    def runs(self) -> bool:
+        """Whether its node has last reported it as running."""
+        return self.state == "running"
+
+    @property
+    def cost_bytes(self) -> int:
+        """What its migration copies, with memory and disks at their full sizes."""
+        return (self.memory_bytes if self.runs else 0) + (0 if self.is_replicated else self.local_bytes)
+
+    def obstacle(self) -> Message | None:
+        """Return why balancing does not move it now, or None."""
+        if self.is_tagged:
+            return phrase("it has the tag {tag}", tag=STAY_TAG)
+        if self.was_balanced:
+            return phrase("balancing has moved it in the last 24 hours")
+        if self.was_tried:
+            return phrase("its move has failed or was dropped in the last hour")
+        if self.returns:
+            return phrase("it is going to return to its former node")
+        if self.is_busy or self.state not in ("running", "stopped"):
+            return phrase("it is paused, has crashed, or is busy with other work, such as a backup")
+        return None
+
+    def load_obstacle(self) -> Message | None:
+        """Return why it moves only for a broken rule, or None."""
+        if self.was_moved_by_user:
+            return phrase("a user has moved it in the last 24 hours")
+        return phrase("a migration of it has failed in the last 24 hours") if self.has_failed else None
+
+
+def guests_on(db: Reader, node: str) -> list[Guest]:
+    """Return the VMs of a node in the order of their names."""
+    return db.load(Guest, _GUESTS.format(column="vm.node"), (node, db.log_time_ms))
+
+
+def find_guest(db: Reader | Tx, vm: str) -> Guest | None:
+    """Return the VM with this ID, or None."""
+    return db.load_one(Guest, _GUESTS.format(column="vm.id"), (vm, db.log_time_ms))

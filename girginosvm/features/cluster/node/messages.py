@@ -86,6 +86,7 @@ MESSAGES: Final = {
     "adopted": "had the VM when it was adopted",
     "brought": "joined the cluster with this VM",
     "left": "has the VM now",
+    "busy": "is suitable, too, but its load is high",
     # Counts of the nodes beyond the first ones. These are whole sentences.
     "more-fit": "other suitable nodes: {count}",
     "more-elsewhere": "other nodes that were not requested: {count}",

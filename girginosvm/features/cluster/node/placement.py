@@ -75,6 +75,7 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
     provisioned_bytes: int = 0
     idle_huge_bytes: int = 0
     failover_bytes: int = 0
+    busy_level: int = 0  # 0: quiet or not known; 1: busy; 2: short of processor time or memory
     firmwares: tuple[str, ...] = ()
     unschedulable: PlacementMessage | None = None
     report_age_ms: int = 0
@@ -92,8 +93,8 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
     """Choose the node for a VM.
 
     Of the nodes that can take it, the best one has the fewest VMs of its anti-affinity group in the failure domain,
-    then on the node itself, then the smallest share of provisioned memory, then the lowest id. Nodes that the request
-    avoids come last, and before them those that placement rules speak against.
+    then on the node itself, then the lowest load, then the smallest share of provisioned memory, then the lowest id.
+    Nodes that the request avoids come last, and before them those that placement rules speak against.
     """
     fitting: list[Candidate] = []
     rejected: list[CandidateResult] = []
@@ -112,6 +113,7 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
             request.unwanted.get(candidate.id, (0,))[0],
             members[candidate.failure_domain],
             len(candidate.group_members.names),
+            candidate.busy_level,
             _memory_share(request, candidate),
             candidate.id,
         )
@@ -241,6 +243,8 @@ def _score_reason(request: PlacementRequest, node: Candidate, rank: int, count: 
     group in its failure domain."""
     if broken := request.unwanted.get(node.id, (0, None))[1]:
         return broken
+    if rank and node.busy_level:
+        return PlacementMessage("busy")
     values: dict[str, str | int] = {"share": _memory_share(request, node) // 10_000}
     code = "could" if rank else "asked" if request.node else "only" if count == 1 else "best"
     if code == "best":

@@ -336,6 +336,7 @@ def _candidates(
         "LEFT JOIN node_away ON node_away.node = node.id ORDER BY node.id",
     )
     no_members, idle_huge, reserved = GroupMembers(), idle_huge_bytes(db), reserved_by_node(db)
+    busy = db.mapping("SELECT node, level FROM node_busy ORDER BY node")
     return tuple(
         Candidate(
             id=row.id,
@@ -346,6 +347,7 @@ def _candidates(
             provisioned_bytes=row.booked_bytes,
             idle_huge_bytes=idle_huge.get(row.id, 0),
             failover_bytes=reserved.get(row.id, 0),
+            busy_level=busy.get(row.id, 0),
             firmwares=_TEXT_LIST.decode(row.firmwares),
             unschedulable=unschedulable.get(row.id),
             unreachable_ms=-1

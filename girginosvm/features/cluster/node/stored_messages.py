@@ -78,6 +78,7 @@ STORED_MESSAGES: Final = {
     "adopted": "had it when it was adopted",
     "brought": "brought it into the cluster",
     "left": "has the VM now",
+    "busy": "is suitable, too, but its load is high",
     "more-fit": "more nodes that could take it: {count}",
     "more-elsewhere": "more nodes that are not the one that was asked for: {count}",
     "more-node-cordoned": "more nodes that take no new machines: {count}",

@@ -17,6 +17,7 @@ const ADMIN_ACTIONS = [
   "center.certificate",
   "event.retain",
   "ha.arm",
+  "balance.configure",
   "plan.change",
   "offer.change",
   "module.change",

@@ -108,6 +108,7 @@ FEATURES: Final = (
     "tenants.port_offer.feature",
     "monitoring.checklist.feature",
     "monitoring.incident.feature",
+    "monitoring.balance.feature",
     "storage.shared_pool.feature",
     "replication.shared_disks.feature",
     "ha.shared_standby.feature",

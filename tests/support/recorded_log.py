@@ -25,6 +25,7 @@ from tests.support.recorded_alert_channels import record_alert_channels
 from tests.support.recorded_alerts import record_alerts
 from tests.support.recorded_backup_copies import record_backup_copies, record_final_deletions
 from tests.support.recorded_backup_policies import record_backup_policies, record_expired_backups
+from tests.support.recorded_balancing import record_balancing
 from tests.support.recorded_center_backups import record_center_backups
 from tests.support.recorded_checklist import record_checklist
 from tests.support.recorded_customers import record_customers
@@ -85,6 +86,7 @@ def record_log(engine: Engine) -> None:
         record_racks,
         record_sizes,
         record_migrations,
+        record_balancing,
         record_unmanaged_vms,
         record_disk_owners,
         record_vm_changes,

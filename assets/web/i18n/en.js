@@ -1426,6 +1426,7 @@ export default {
   "checked.work": "Background tasks",
   "checked.settings": "Settings",
   "selftest.title": "Acceptance test",
+  "balance.title": "Balancing",
   "selftest.say": "It tries pools, networks, migration, replication and backups on your hardware, with small VMs of its own.",
   "selftest.state.never": "The acceptance test has not run yet.",
   "selftest.state.failed": "The cluster has failed the acceptance test.",

@@ -1426,6 +1426,7 @@ export default {
   "checked.work": "Arka plan görevleri",
   "checked.settings": "Ayarlar",
   "selftest.title": "Kabul testi",
+  "balance.title": "Yük dengeleme",
   "selftest.say": "Havuzları, ağları, taşımayı, replikasyonu ve yedeklemeyi kendi küçük sanal makineleriyle donanımınızda dener.",
   "selftest.state.never": "Kabul testi henüz çalıştırılmadı.",
   "selftest.state.failed": "Küme kabul testini geçemedi.",

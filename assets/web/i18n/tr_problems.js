@@ -187,6 +187,7 @@ export default {
   "title.host-key-unconfirmed": "SSH sunucu anahtarı onaylanmadı",
   "title.host-needs-repair": "Sunucuda eksik kurulmuş paketler var",
   "title.host-run-active": "Sunuculardaki çalışma henüz bitmedi",
+  "title.balance-waits": "Dengeleme beklemek zorunda",
   "title.host-run-costs-quorum": "Küme, çoğunluk için bu düğüme ihtiyaç duyuyor",
   "title.host-run-none": "Sunucularda süren bir çalışma yok",
   "title.host-run-stalled": "Sunuculardaki çalışma çok uzun süre bekledi",

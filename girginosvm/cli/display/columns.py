@@ -156,7 +156,8 @@ TEXT_LISTS: Final[dict[str, tuple[tuple[str, ...], str, str]]] = {
     "by_hand": ((), "command", "what"),
     "next_commands": ((), "command", "what"),
     "affected_vms": (("name", "state"), "says", "next"),
-    **dict.fromkeys(("lost", "still_to_do"), ((), "says", "")),
+    "moves": (("name",), "says", "expected"),
+    **dict.fromkeys(("lost", "still_to_do", "not_solved"), ((), "says", "")),
     "report": (("state",), "says", "next"),
 }
 # The columns of nested lists.

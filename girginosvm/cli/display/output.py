@@ -94,6 +94,10 @@ class Console:
             from girginosvm.cli.display.incident_view import readable_incident  # other commands do not need it
 
             shown = readable_incident(value)
+        if invocation.is_table and invocation.command["name"] in ("balance plan", "balance apply", "balance status"):
+            from girginosvm.cli.display.balance_view import readable_balance  # other commands do not need it
+
+            shown = readable_balance(invocation.command["name"], value)
         if invocation.is_table:
             shown = without_needless_fields(invocation.command["name"], shown)
         if form == "csv" and invocation.command["name"].endswith(" availability"):

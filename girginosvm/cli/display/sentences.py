@@ -144,6 +144,8 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
     "storage pool rm": "The storage pool {pool} was removed. Its directory or volume group stays.",
 }
 _CLUSTER: Final[dict[str, str | dict[str, str]]] = {
+    "balance set": {"auto": "Automatic balancing is on.", "": "Automatic balancing is off."},
+    "balance cancel": {"dropped": "Waiting moves that were dropped: {dropped}.", "": "No move was waiting."},
     "center certificate acme": "The certificate is being ordered. To follow that: girginosvm center certificate show",
     "center certificate rm": "The centers use certificates of the cluster's own CA.",
     "center certificate set": "The centers use the certificate for {names}, valid until {valid_until}.",
@@ -380,6 +382,7 @@ ONLY_SHOWING: Final = frozenset(
     {
         *(f"vm import-host {verb}" for verb in ("scan", "start", "finish", "resume")),
         "backup key show",
+        "balance apply",
         "ha drill",
         "node host-key",
         "vm console",

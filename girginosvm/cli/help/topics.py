@@ -12,7 +12,7 @@ from girginosvm.cli.parsing.aliases import uniform_name
 TOPICS: Final[dict[str, tuple[str, ...]]] = {
     "VMs and images": ("vm", "image", "ssh-key", "plan", "schedule", "placement", "export", "cpu-model"),
     "Monitoring": ("event", "operation", "alert", "retention"),
-    "Nodes and cluster": ("node", "membership", "update", "cluster", "center", "witness", "installation"),
+    "Nodes and cluster": ("node", "balance", "membership", "update", "cluster", "center", "witness", "installation"),
     "Networks and firewall": ("net", "fw", "vpc", "ipam", "rdns", "arpguard"),
     "Storage and backups": ("storage", "backup", "restore"),
     "High availability": ("ha", "drbd"),

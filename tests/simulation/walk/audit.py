@@ -36,6 +36,7 @@ _EVENTS_OF_NODES = {
     "vm.new-copy-given-up",
     "vm.old-guest-ended",
     "vm.standby-set",
+    *("balance.planned", "balance.move-began"),
     "node.replication-address",
     *("recovery-key.joined", "vm.backup-purged", "vm.backup-undeleted"),
     *("vm.restore-test-passed", "vm.restore-test-unconfirmed", "vm.restore-test-failed"),

@@ -11,11 +11,16 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.hypervisor.fake.pools import FakePlaces
+from tests.simulation.walk import balancing
 from tests.support.shared_pools import CEPH, NFS, pool_command
 
 
 async def wait(run, seconds):
     await asyncio.sleep(seconds)
+
+
+async def crowd_node(run, node, seconds=0.3):
+    await balancing.crowd_node(run, node, seconds)
 
 
 async def guests_write(run):

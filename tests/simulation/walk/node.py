@@ -14,6 +14,7 @@ from girginosvm.daemon.agent.controllers import ControllerManager, feature_recon
 from girginosvm.daemon.agent.reporter import Reporter
 from girginosvm.features.administration.cluster_selftest.queries import AskSelftestGuest
 from girginosvm.features.ha.failover.queries import CheckCopies
+from girginosvm.features.monitoring.balance.queries import ShowRecentLoad
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.shared_pool.requests import TryPool
@@ -109,6 +110,8 @@ class Node:
             return self._ask(node, request, CheckGuests(checks=unquote(request.path.partition("=")[2])))
         if request.path.startswith(CheckCopies.action.path):
             return self._ask(node, request, CheckCopies())
+        if "/recent-load" in request.path:
+            return self._ask(node, request, ShowRecentLoad(node=node))
         if request.path.startswith(TryPool.action.path):
             return self._ask(node, request, TryPool(step=unquote(request.path.partition("=")[2])))
         if request.path.startswith("/v1/membership/"):

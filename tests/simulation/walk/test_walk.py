@@ -11,6 +11,7 @@ from girginosvm.features.registry import REGISTRY
 from tests.simulation.replay_seed import run_with_hash_seeds
 from tests.simulation.walk.actions import COMMANDS, INCIDENTS
 from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_REPORTS
+from tests.simulation.walk.balancing import BALANCE_COMMANDS, BALANCE_REPORTS
 from tests.simulation.walk.exports import EXPORT_COMMANDS
 from tests.simulation.walk.imports import IMPORT_COMMANDS, IMPORT_REPORTS
 from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
@@ -67,6 +68,7 @@ def test_every_command_is_in_the_walk_or_has_a_reason():
     left_out = [command for names in LEFT_OUT.values() for name in names for command in features.get(name, [name])]
     of_backups = [*BACKUP_COMMANDS, *BACKUP_REPORTS, *RESTORE_COMMANDS, *RESTORE_REPORTS, *EXPORT_COMMANDS]
     of_backups += [*IMPORT_COMMANDS, *IMPORT_REPORTS, *RECOVERY_COMMANDS, "PromoteVm", *SHARED_REPORTS]
+    of_backups += [*BALANCE_COMMANDS, *BALANCE_REPORTS]
     assert sorted([*COMMANDS, *SENT_BY_NODES, *of_backups, *left_out]) == sorted(REGISTRY.commands)
 
 

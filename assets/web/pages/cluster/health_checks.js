@@ -34,6 +34,7 @@ const checkLine = (check) =>
     ),
   );
 
+const balanceLink = () => h("a", { class: "btn compact", href: to("cluster", "balance") }, t("balance.title"));
 const selftestLink = () =>
   isAllowed("selftest.read") && h("a", { class: "btn compact", href: to("cluster", "selftest") }, t("selftest.title"));
 
@@ -55,7 +56,7 @@ export function healthChecks() {
     { class: "section health-checks" },
     h("div", { class: "section-head" }, h("h2", {}, t("doctor.title")), names.length > 1 && choice, source, repeatButton),
     body,
-    h("p", { class: "pad btns" }, bundleButton(), selftestLink()),
+    h("p", { class: "pad btns" }, bundleButton(), selftestLink(), balanceLink()),
   );
   function checkOther({ target }) {
     path = `/v1/doctor?node=${encodeURIComponent(target.value)}`;

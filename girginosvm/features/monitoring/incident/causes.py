@@ -15,7 +15,7 @@ from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.shared.update_turns import nodes_in_turn
 from girginosvm.features.storage.shared_pool.service import UNCLAIMED
 from girginosvm.state.reader import Reader
-from girginosvm.state.records import Record
+from girginosvm.state.records import Database, Record
 
 # A host that has gone off on purpose is missed only by VMs that should run. One in maintenance may take them down with
 # it, so it counts only if it has vanished while a guest was running.
@@ -68,6 +68,12 @@ def find_causes(reader: Reader, seen: Sightings) -> list[IncidentCause]:
     """Return all that is lost: the quorum first, then nodes, then pools, each with the most VMs first."""
     nodes = _lost_nodes(reader, seen)
     return [*_lost_quorum(seen), *nodes, *_lost_pools(reader, {node.name for node in nodes})]
+
+
+def is_anything_lost(db: Database) -> bool:
+    """Return whether the database alone shows an incident: a node or a storage pool is missed."""
+    away = {row.id: row.is_excused for row in db.load(_Node, _NODES) if row.is_unresponsive}
+    return not all(away.values()) or any(row.is_missed and row.node not in away for row in db.load(_Pool, _POOLS))
 
 
 def _lost_quorum(seen: Sightings) -> list[IncidentCause]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import sys
 import time
 from random import Random
@@ -15,7 +16,7 @@ from random import Random
 import msgspec
 
 from girginosvm.core.parsing.units import GIB
-from girginosvm.daemon.agent.main import _SWITCH_INTERVAL_S
+from girginosvm.daemon.agent.main import _GC_THRESHOLDS, _SWITCH_INTERVAL_S
 from girginosvm.features.monitoring.balance.figures import NodeFigures, gauge_of
 from girginosvm.features.monitoring.balance.handlers import HANDLERS
 from girginosvm.features.monitoring.balance.queries import RecentLoad, ShowBalancePlan
@@ -100,13 +101,15 @@ async def _measure_plans(engine: Engine, readers: ReaderPool, vm: str) -> None:
 
 
 def measure_plan() -> None:
-    interval_s = sys.getswitchinterval()
+    interval_s, thresholds = sys.getswitchinterval(), gc.get_threshold()
+    gc.set_threshold(*_GC_THRESHOLDS)
     sys.setswitchinterval(_SWITCH_INTERVAL_S)
     try:
         with contextlib.closing(Engine()) as engine, contextlib.closing(ReaderPool(engine.path)) as readers:
             asyncio.run(_measure_plans(engine, readers, _fill(engine)))
     finally:
         sys.setswitchinterval(interval_s)
+        gc.set_threshold(*thresholds)
 
 
 def measure_weeks(peak_percent: int) -> None:

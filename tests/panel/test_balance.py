@@ -24,8 +24,8 @@ def node(tmp_path_factory):
         first, second = start("n1").ready(), start("n2").ready()
         add_users(first)
         first.upload_image("tiny", create_qcow2(folder / "tiny.qcow2"))
-        for name, vcpu, tags in (("web", 2, []), ("db", 2, ["no-balance"]), ("build", 6, [])):
-            fields = {"name": name, "image": "tiny", "vcpu": vcpu, "tags": tags, "disk_gb": vcpu**2}
+        for name, vcpu, tags in (("web", 2, []), ("db", 2, ["no-balance"]), ("build", 8, [])):
+            fields = {"name": name, "image": "tiny", "vcpu": vcpu, "tags": tags}
             run_operation(first, "POST", "/v1/vms", fields)
         with FakeHostState(first.root / "var/lib/girginosvm/fake-host.json").edit("cpu_percent") as percents:
             percents.update({vm["id"]: 100 for vm in first.call("GET", "/v1/vms")["items"]})
@@ -50,7 +50,7 @@ def test_page_is_accessible(open_panel, look):
 
 def test_viewer_sees_the_reasons_and_can_change_nothing(open_panel):
     page = open_panel("#/cluster/balance", role="viewer")
-    for text in ("n1 → n2", "node n1 is short of processor time", "db · it has the tag no-balance"):
+    for text in ("n1 → n2", "shortage of processor time on node n1", "db · it has the tag no-balance"):
         expect(page.locator(".balance-plan")).to_contain_text(text)
     expect(page.locator(".balance").get_by_role("button")).to_have_text(["Plan again"])
 

@@ -24,7 +24,7 @@ def _move(vm: str, name: str) -> PlannedMove:
         vm_ids=(vm,),
         vms=(name,),
         cause="cpu",
-        reason_said=phrase("node {node} is short of processor time ({percent} % needed)", node="h1", percent=120),
+        reason_said=phrase("shortage of processor time on node {node} ({percent} % needed)", node="h1", percent=120),
         cost_bytes=1 << 30,
         source=LoadChange(id=NODE, name="h1", cpu_before=120, cpu_after=95, memory_before=50, memory_after=49),
         target=LoadChange(id="n2", name="h2", cpu_before=5, cpu_after=30, memory_before=20, memory_after=21),

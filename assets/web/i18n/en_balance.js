@@ -55,7 +55,7 @@ export default {
   "field.balance-time_zone": "Time zone",
   "hint.balance-time_zone": "Such as Europe/Istanbul.",
   "field.balance-minutes": "Minutes",
-  "hint.balance-minutes": "How long a shortage has to last, from 1 to 10.",
+  "hint.balance-minutes": "How long a shortage has to last.",
   "field.balance-place_by_load": "Place new VMs by load",
   "hint.balance-place_by_load": "A busy node is chosen only if no quieter one is as suitable.",
 };

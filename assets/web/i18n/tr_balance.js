@@ -55,7 +55,7 @@ export default {
   "field.balance-time_zone": "Saat dilimi",
   "hint.balance-time_zone": "Örneğin Europe/Istanbul.",
   "field.balance-minutes": "Dakika",
-  "hint.balance-minutes": "Darboğazın en az ne kadar sürmesi gerektiği; 1 ile 10 arası.",
+  "hint.balance-minutes": "Darboğazın en az ne kadar sürmesi gerektiği.",
   "field.balance-place_by_load": "Yeni sanal makineleri yüke göre yerleştir",
   "hint.balance-place_by_load": "Yoğun bir düğüm, ancak aynı ölçüde uygun daha sakin bir düğüm yoksa seçilir.",
 };

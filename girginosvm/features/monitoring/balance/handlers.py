@@ -21,7 +21,7 @@ from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.cluster.processor.pinning_service import decode_pinning
 from girginosvm.features.monitoring.balance.commands import SetBalance
 from girginosvm.features.monitoring.balance.figures import HostLayout, NodeFigures, summarize
-from girginosvm.features.monitoring.balance.plan_types import Plan
+from girginosvm.features.monitoring.balance.plan_types import Plan, PlannedMove
 from girginosvm.features.monitoring.balance.queries import ApplyBalance, RecentLoad, ShowBalancePlan, ShowRecentLoad
 from girginosvm.features.monitoring.balance.records import load_policy
 from girginosvm.features.monitoring.balance.reports import RecordBalancePlan
@@ -102,7 +102,9 @@ async def _apply(context: NodeContext, request: ApplyBalance, actor: Actor) -> B
     found, asked_ms = await present_survey(context)
     plan = _only(found.plan, set(request.vms)) if request.vms else found.plan
     if plan.moves:
-        await propose_as_user(RecordBalancePlan(moves=tuple(plan.moves), is_automatic=False, measured_at_ms=asked_ms))
+        command = RecordBalancePlan(moves=tuple(plan.moves), is_automatic=False, measured_at_ms=asked_ms)
+        recorded = (await propose_as_user(command))["moves"]  # for a repeated request, those of the first one
+        plan = msgspec.structs.replace(plan, moves=msgspec.convert(recorded, list[PlannedMove]))
     return describe_plan(plan, found.nodes, None)
 
 

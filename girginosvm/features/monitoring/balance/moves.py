@@ -24,6 +24,7 @@ from girginosvm.state.tx import Tx
 
 CHANGED: Final = phrase("the cluster has changed since the plan was made")
 _KEPT_MOVES: Final = 1000
+_OLDEST: Final = "SELECT number FROM balance_move WHERE number <= ? AND at_ms < ? ORDER BY number LIMIT 2"
 _OPERATION: Final = "SELECT max(id) FROM operation WHERE subject_id = ? AND state = 'running' AND kind = 'vm.migrate'"
 
 
@@ -44,8 +45,7 @@ def store(tx: Tx, move: PlannedMove, *, is_automatic: bool) -> None:
     )
     for vm in move.vm_ids:
         tx.insert("balance_vm", vm=get_vm(tx, vm).id, move=number, operation="")
-    sql = "SELECT number FROM balance_move WHERE number <= ? AND at_ms < ? ORDER BY number LIMIT 2"
-    for old in tx.column(sql, (number - _KEPT_MOVES, tx.log_time_ms - 2 * DAY_MS)):
+    for old in tx.column(_OLDEST, (number - _KEPT_MOVES, tx.log_time_ms - 2 * DAY_MS)):
         tx.execute("DELETE FROM balance_vm WHERE move = ?", (old,))
         tx.execute("DELETE FROM balance_move WHERE number = ?", (old,))
 

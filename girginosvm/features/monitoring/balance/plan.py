@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from itertools import chain
+from itertools import accumulate, chain
 from typing import Final
 
 from girginosvm.core.parsing.units import GIB, MIB
@@ -77,7 +77,7 @@ class _Planner:
     def mend(self, rule: Rule) -> None:
         """Move VMs of a rule, the cheapest first, until it holds."""
         book, staying = self._book, []
-        reason = phrase("placement rule {rule} is broken", rule=rule.name)
+        reason = phrase("broken placement rule {rule}", rule=rule.name)
         misplaced = set(book.misplaced(rule))
         vms = rule.vms if rule.kind == "together" else sorted(misplaced)
         units = self._distinct(self._inventory.units_on(book.members[vm].node).get(vm) for vm in vms)
@@ -100,7 +100,7 @@ class _Planner:
         units = self._distinct(self._inventory.units_on(host.id).values())
         while self._may_go_on() and (unit := _best_relief(units, _gauge(host, resource), resource)):
             units.remove(unit)
-            if why := unit.obstacle or unit.load_obstacle or self._move_for_load(unit, resource, reason):
+            if why := self._move_for_load(unit, resource, reason):
                 staying.append((unit, why))
         if _gauge(host, resource).used >= gauge.limit:
             if self._may_go_on():
@@ -191,14 +191,25 @@ def _relief(unit: Unit, resource: Cause) -> int:
 
 
 def _best_relief(units: list[Unit], gauge: NodeGauge, resource: Cause) -> Unit | None:
-    """Return the unit with the least cost for its relief. Relief far beyond the goal counts for nothing."""
-    wanted = gauge.used - gauge.limit + 2 * (gauge.limit - gauge.goal) + 1
+    """Return the unit with the least cost for its relief, unless one alone ends the shortage for less in all."""
+    excess = gauge.used - gauge.limit + 1
+    if excess <= 0:
+        return None
+    wanted = excess + 2 * (gauge.limit - gauge.goal)  # relief far beyond the goal counts for nothing
+    useful = [
+        unit
+        for unit in units
+        if _relief(unit, resource) >= _LEAST_RELIEF[resource] and not (unit.obstacle or unit.load_obstacle)
+    ]
+    useful.sort(key=lambda unit: 1000 * _cost(unit) // min(wanted, _relief(unit, resource)))
+    count = 1 + sum(total < excess for total in accumulate(_relief(unit, resource) for unit in useful))
+    cost = sum(map(_cost, useful[:count]))
+    alone = (unit for unit in useful if _relief(unit, resource) >= excess and _cost(unit) <= cost)
+    return next(chain(alone, useful), None)
 
-    def price(unit: Unit) -> int:
-        return 1000 * (unit.cost_bytes + _FIXED_COST_BYTES) // min(wanted, _relief(unit, resource))
 
-    useful = (unit for unit in units if _relief(unit, resource) >= _LEAST_RELIEF[resource])
-    return min(useful, key=price, default=None) if gauge.used >= gauge.limit else None
+def _cost(unit: Unit) -> int:
+    return unit.cost_bytes + _FIXED_COST_BYTES
 
 
 def _fits(unit: Unit, host: Host, *, is_pressing: bool) -> bool:
@@ -228,6 +239,6 @@ def _add_load(host: Host, cpu: int, memory_bytes: int) -> LoadChange:
 def _shortage(host: Host, resource: Cause) -> Message:
     if resource == "cpu":
         return phrase(
-            "node {node} is short of processor time ({percent} % needed)", node=host.name, percent=host.cpu.percent
+            "shortage of processor time on node {node} ({percent} % needed)", node=host.name, percent=host.cpu.percent
         )
-    return phrase("node {node} is short of memory ({percent} % in use)", node=host.name, percent=host.memory.percent)
+    return phrase("shortage of memory on node {node} ({percent} % in use)", node=host.name, percent=host.memory.percent)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import Final
 
 from girginosvm.core.errors import Conflict, NotFound
 from girginosvm.features.monitoring.balance.handlers import present_survey
@@ -12,6 +13,8 @@ from girginosvm.features.monitoring.balance.waits import reason_to_wait
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
+
+_NEXT_PART_S: Final = 10.0
 
 
 def _is_due(reader: Reader) -> bool:
@@ -29,11 +32,11 @@ class PlanReconciler:
         self._context = context
         self._unsolved: set[str] = set()  # these nodes and rules come last, until all others have had their turn
 
-    async def reconcile(self, queue: WorkQueue) -> None:
-        """Run one round."""
+    async def reconcile(self, queue: WorkQueue) -> float | None:
+        """Run one round. Returns the seconds until the next one if the plan was full."""
         context = self._context
         if not (await context.read(_is_due) and await context.is_leader()):
-            return
+            return None
         (plan, _), asked_ms = await present_survey(context, self._unsolved)
         unsolved = {each.key for each in plan.unsolved}
         self._unsolved = self._unsolved | unsolved if plan.postponed and self._unsolved.isdisjoint(unsolved) else set()
@@ -42,3 +45,4 @@ class PlanReconciler:
                 await context.propose(
                     RecordBalancePlan(moves=tuple(plan.moves), is_automatic=True, measured_at_ms=asked_ms)
                 )
+        return _NEXT_PART_S if plan.moves and plan.postponed else None

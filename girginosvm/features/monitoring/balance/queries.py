@@ -102,7 +102,7 @@ class ShowBalance(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> BalanceStatus:
         policy = load_policy(reader)
-        waits = reason_to_wait(reader, is_automatic=policy.is_automatic)
+        waits = reason_to_wait(reader, is_automatic=policy.is_automatic) if reader.has_table("balance_move") else None
         rows = reader.load(StoredMove, "SELECT * FROM balance_move ORDER BY number DESC LIMIT ?", (self.count,))
         return BalanceStatus(
             **msgspec.structs.asdict(describe_settings(policy)),

@@ -25,7 +25,7 @@ Number = Annotated[int, field("Number of the move.", ge=1, le=2**63 - 1)]
     permission="balance.report",
     summary="Record the moves of a plan",
     audit="record a plan of balancing",
-    response=dict[str, int],
+    response=dict[str, tuple[PlannedMove, ...]],
     levels=(4,),
 )
 class RecordBalancePlan(Command, frozen=True, kw_only=True):
@@ -35,7 +35,7 @@ class RecordBalancePlan(Command, frozen=True, kw_only=True):
     is_automatic: Annotated[bool, field("No user has asked for it.")]
     measured_at_ms: Annotated[int, field("Log time at which the nodes were asked for their load.", ge=0)]
 
-    def apply(self, tx: Tx) -> dict[str, int]:
+    def apply(self, tx: Tx) -> dict[str, tuple[PlannedMove, ...]]:
         require_no_wait(tx, is_automatic=self.is_automatic)
         involved = {side.id for move in self.moves for side in (move.source, move.target)}
         usable = nodes.node_names(tx).keys() - unsettled_nodes(tx)
@@ -44,7 +44,7 @@ class RecordBalancePlan(Command, frozen=True, kw_only=True):
         for move in self.moves:
             moves.store(tx, move, is_automatic=self.is_automatic)
         tx.event("balance.planned", "cluster", "", event_text("balance.planned", count=len(self.moves)))
-        return {"moves": len(self.moves)}
+        return {"moves": self.moves}
 
 
 def _own_move(tx: Tx, node: str, number: int) -> StoredMove | None:

@@ -3,6 +3,7 @@
 import pytest
 
 from girginosvm.core.errors import Conflict, WrongNode
+from girginosvm.features.administration.host_run.reports import StartHostRun
 from girginosvm.features.cluster.node.commands import BeginMaintenance, CordonNode, EndMaintenance, ReportReachability
 from girginosvm.features.monitoring.balance.commands import CancelBalance, SetBalance
 from girginosvm.features.monitoring.balance.handlers import present_survey
@@ -13,6 +14,7 @@ from girginosvm.features.vm.migration.reports import EndMigration, ReportLeftove
 from girginosvm.features.vm.placement_rule.commands import CreatePlacementRule
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.replica_records import report_vm
+from tests.support.update_records import START
 
 
 async def test_vm_moves_only_with_auto_and_not_twice_in_a_day_whoever_leads(cluster, engine, web):
@@ -61,6 +63,16 @@ async def test_automatic_plans_and_their_moves_wait(cluster, engine, web, begin,
         engine.run(end)
         await act()
         assert cluster.results() == after
+
+
+@pytest.mark.parametrize(("work", "reason"), [(START, "an update"), (StartHostRun(kind="reboot"), "hosts are being")])
+async def test_no_move_begins_during_work_on_the_hosts(cluster, engine, web, work, reason):
+    await cluster.apply()
+    engine.run(work)
+    with pytest.raises(Conflict, match=reason):
+        await cluster.apply()
+    with pytest.raises(Conflict, match=reason):
+        engine.run(StartBalanceMove(node=FIRST, number=1), node=FIRST)
 
 
 async def test_user_can_apply_a_plan_outside_the_hours_and_in_an_incident(cluster, engine, web):

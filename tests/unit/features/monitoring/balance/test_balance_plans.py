@@ -32,8 +32,15 @@ async def test_cheapest_vm_that_helps_moves_and_the_move_explains_itself(cluster
     cluster.add("web", 2)
     (move,) = (await cluster.plan()).moves
     assert (move.vms, move.cost_bytes, move.target.name) == (("web",), 11 * GIB, "second")
-    assert move.reason == "node first is short of processor time (100 % needed)"
+    assert move.reason == "shortage of processor time on node first (100 % needed)"
     assert [(side.cpu_before, side.cpu_after) for side in (move.source, move.target)] == [(100, 75), (0, 25)]
+
+
+async def test_cheap_vm_does_not_take_the_room_of_one_that_has_to_move_anyway(cluster):
+    cluster.add("fixed", 2, tags=("no-balance",))
+    cluster.add("web", 2, disk_gb=1)
+    cluster.add("build", 6, disk_gb=100)
+    assert await cluster.moves() == [("build", "second")]
 
 
 async def test_no_target_becomes_short_by_the_moves_together(cluster):
@@ -123,7 +130,7 @@ async def test_broken_rule_is_mended_by_the_cheapest_move(cluster, engine, node,
     vms = cluster.add("large", 0, node, disk_gb=50), cluster.add("small", 0)
     engine.run(CreatePlacementRule(name="wish", vms=vms, soft=soft, **demand))
     assert await cluster.moves() == [expected]
-    assert (await cluster.apply()).moves[0].reason == "placement rule wish is broken"
+    assert (await cluster.apply()).moves[0].reason == "broken placement rule wish"
     await cluster.start_moves()
     cluster.finish_migrations()
     cluster.wait(25 * 60)

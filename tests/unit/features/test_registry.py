@@ -251,6 +251,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "second-site",
             "customer_end",
             "availability",
+            *("balance-plan", "balance-move", "balance-level"),
             "shared_standby",
             "pool_disks",
             "host_packages",

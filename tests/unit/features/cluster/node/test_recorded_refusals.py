@@ -9,6 +9,7 @@ import pytest
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import WrongNode
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.access.center.commands import ReportCenter
 from girginosvm.features.access.portal.commands import ReportPortal
@@ -64,6 +65,7 @@ from girginosvm.features.ha.planned_move.lost_devices_commands import MoveAfterL
 from girginosvm.features.ha.reprotection.commands import GiveUpNewCopy, ReplaceLostCopy
 from girginosvm.features.ha.shared_standby.commands import ReplaceStandby
 from girginosvm.features.monitoring.alert.reports import ReportFindings
+from girginosvm.features.monitoring.balance.reports import DropBalanceMove, ReportBusyLevel, StartBalanceMove
 from girginosvm.features.network.arpguard.commands import ReportViolations
 from girginosvm.features.network.encryption.commands import ReportEncryption
 from girginosvm.features.network.firewall.commands import ReportFirewalls
@@ -173,6 +175,9 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportLeftover": lambda: ReportLeftover(vm="v", node=NODE, generation=1),
     "ReportMigrationStep": lambda: ReportMigrationStep(vm="v", node=NODE, generation=1),
     "ReportStartWait": lambda: ReportStartWait(vm="v", node=NODE),
+    "ReportBusyLevel": lambda: ReportBusyLevel(node=NODE, level=1),
+    "StartBalanceMove": lambda: StartBalanceMove(node=NODE, number=1),
+    "DropBalanceMove": lambda: DropBalanceMove(node=NODE, number=1, reason=phrase("the shortage has ended")),
     "RecordDistributionImage": lambda: RecordDistributionImage(
         name="x", node=NODE, source="s", checksum="0" * 64, size_bytes=1, version="1", firmware="bios", login="x"
     ),

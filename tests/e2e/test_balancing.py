@@ -29,7 +29,7 @@ def test_busy_vm_leaves_a_crowded_host_and_stays_away(tiny: Path) -> None:
         first("vm", "create", "db", *OPTIONS, "--disk", "4")
         for guest in (Guest(first, "web"), Guest(first, "db")):
             guest.wait_for_boot()
-            guest.run("echo alive >/tmp/state; (sh -c 'while :; do :; done' &)")
+            guest.run("setsid yes >/dev/null 2>&1 & echo alive >/dev/state")
         for pid in lab.hosts["h1"].qemu_pids():  # waiting counts as load, so the guests need no second processor
             for thread in Path(f"/proc/{pid}/task").iterdir():
                 os.sched_setaffinity(int(thread.name), {min(os.sched_getaffinity(0))})
@@ -39,7 +39,7 @@ def test_busy_vm_leaves_a_crowded_host_and_stays_away(tiny: Path) -> None:
 
         wait_until(lambda: second.pids("-uuid", web), 360, "the VM to leave")
         wait_until(lambda: moves() == [(["web"], "cpu", "done")], 120, "the end of the move")
-        assert (first.pids("-uuid", web), Guest(first).run("cat /tmp/state")) == ([], "alive")
+        assert (first.pids("-uuid", web), Guest(first).run("cat /dev/state")) == ([], "alive")
 
         wait_until(lambda: {node["state"] for node in first("balance", "plan")["nodes"]} == {"ok"}, 240, "new figures")
         plan = second("balance", "apply")

@@ -24,7 +24,6 @@ from girginosvm.state.tx import Tx
 
 CHANGED: Final = phrase("the cluster has changed since the plan was made")
 _KEPT_MOVES: Final = 1000
-_OLDEST: Final = "SELECT number FROM balance_move WHERE number <= ? AND at_ms < ? ORDER BY number LIMIT 2"
 _OPERATION: Final = "SELECT max(id) FROM operation WHERE subject_id = ? AND state = 'running' AND kind = 'vm.migrate'"
 
 
@@ -45,7 +44,10 @@ def store(tx: Tx, move: PlannedMove, *, is_automatic: bool) -> None:
     )
     for vm in move.vm_ids:
         tx.insert("balance_vm", vm=get_vm(tx, vm).id, move=number, operation="")
-    for old in tx.column(_OLDEST, (number - _KEPT_MOVES, tx.log_time_ms - 2 * DAY_MS)):
+    for old in tx.column(
+        "SELECT number FROM balance_move WHERE number <= ? AND at_ms < ? ORDER BY number LIMIT 2",
+        (number - _KEPT_MOVES, tx.log_time_ms - 2 * DAY_MS),
+    ):
         tx.execute("DELETE FROM balance_vm WHERE move = ?", (old,))
         tx.execute("DELETE FROM balance_move WHERE number = ?", (old,))
 

@@ -1,7 +1,9 @@
 """When the moves of a plan begin, wait or are dropped."""
 
+import msgspec
 import pytest
 
+from girginosvm.cli.display.balance_view import readable_balance
 from girginosvm.core.errors import Conflict, WrongNode
 from girginosvm.features.administration.host_run.reports import StartHostRun
 from girginosvm.features.cluster.node.commands import BeginMaintenance, CordonNode, EndMaintenance, ReportReachability
@@ -153,3 +155,12 @@ async def test_failed_move_is_shown_and_not_repeated_all_day(cluster, engine, we
     cluster.wait(120)
     assert cluster.results() == ["too slow"]
     assert (await cluster.staying())["web"] == "a migration of it has failed in the last 24 hours"
+
+
+async def test_command_line_shows_reason_cost_load_and_result(cluster, engine, web):
+    (move,) = readable_balance("balance apply", msgspec.to_builtins(await cluster.apply()))["moves"]
+    assert move["says"] == "first -> second, 11 GiB to copy: shortage of processor time on node first (100 % needed)"
+    assert move["expected"] == "CPU of first 100 % -> 62 %, of second 0 % -> 37 %"
+    engine.run(CancelBalance())
+    (past,) = readable_balance("balance status", msgspec.to_builtins(cluster.status()))["moves"]
+    assert past["says"].startswith("dropped (a user has cancelled it)")

@@ -1424,7 +1424,7 @@ export default {
   // features/monitoring/balance
   "broken placement rule {rule}": "{rule} yerleşim kuralının ihlali",
   "it needs too little for a move to help": "yükü, taşımanın işe yaramayacağı kadar düşük",
-  "it can move only to its standby node, which has no room or does not suit its rules": "yalnızca standby düğümüne taşınabilir; orada yer yok veya o düğüm kurallarına uymuyor",
+  "its standby node has no room, or a rule forbids swapping its two nodes": "yalnızca standby düğümüne taşınabilir; orada yer yok veya kuralları bu değişime izin vermiyor",
   "no node that suits its rules can take its load and its memory now": "kurallarına uyan hiçbir düğüm şu anda yükünü ve belleğini karşılayamıyor",
   "a move would go against placement rule {rule}": "taşıma, {rule} yerleşim kuralına aykırı olur",
   "it can move only to its standby node, which cannot take its load and its memory now": "yalnızca standby düğümüne taşınabilir; o düğüm şu anda yükünü ve belleğini karşılayamıyor",
@@ -1442,7 +1442,7 @@ export default {
   "it would leave snapshots behind": "anlık görüntüleri geride kalır",
   "it has the tag {tag}": "{tag} etiketi var",
   "balancing has moved it in the last 24 hours": "son 24 saat içinde dengeleme ile taşındı",
-  "its move has failed or was dropped in the last hour": "son bir saat içinde taşıması başarısız oldu veya taşımadan vazgeçildi",
+  "its move was dropped in the last hour": "son bir saat içinde taşınmasından vazgeçildi",
   "it is going to return to its former node": "önceki düğümüne geri dönecek",
   "it is paused, has crashed, or is busy with other work, such as a backup": "duraklatılmış, çökmüş veya yedekleme gibi başka bir işle meşgul",
   "a user has moved it in the last 24 hours": "son 24 saat içinde bir kullanıcı tarafından taşındı",

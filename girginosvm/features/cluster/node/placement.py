@@ -30,6 +30,8 @@ REPORT_TIMEOUT_MS: Final = 180_000
 UNREACHABLE_AFTER_MS: Final = 5_000
 # So many results are stored for one VM. Further nodes are only counted.
 MAX_REASONS: Final = 12
+# A busy node counts as this much fuller, in millionths. Its level is minutes old, so it must not decide alone.
+_BUSY_SHARE: Final = 200_000
 # Why a node cannot take a VM, in the order of the checks.
 FILTERS: Final = (
     "elsewhere",
@@ -93,7 +95,7 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
     """Choose the node for a VM.
 
     Of the nodes that can take it, the best one has the fewest VMs of its anti-affinity group in the failure domain,
-    then on the node itself, then the lowest load, then the smallest share of provisioned memory, then the lowest id.
+    then on the node itself, then no shortage, then the smallest share of provisioned memory, then the lowest id.
     Nodes that the request avoids come last, and before them those that placement rules speak against.
     """
     fitting: list[Candidate] = []
@@ -113,8 +115,8 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
             request.unwanted.get(candidate.id, (0,))[0],
             members[candidate.failure_domain],
             len(candidate.group_members.names),
-            candidate.busy_level,
-            _memory_share(request, candidate),
+            candidate.busy_level > 1,
+            _memory_share(request, candidate) + _BUSY_SHARE * candidate.busy_level,
             candidate.id,
         )
     )

@@ -55,8 +55,9 @@ class _Peers:
         self._answers, random = {}, Random(1)
         for number in range(_NODE_COUNT):
             ids = engine.reader.column("SELECT id FROM vm WHERE node = ?", (f"node{number}",))
-            vms = {vm: (random.randint(*((1000, 2600) if number < short else (0, 1600))), 4 * GIB) for vm in ids}
-            cpu = gauge_of([sum(need for need, _ in vms.values())], 64_000, 57_600, 51_200)
+            needs = {vm: random.randint(*((1000, 2600) if number < short else (0, 1600))) for vm in ids}
+            vms = {vm: (need, 4 * GIB, need) for vm, need in needs.items()}
+            cpu = gauge_of([sum(needs.values())], 64_000, 57_600, 51_200)
             memory = gauge_of([4 * GIB * len(vms)], 512 * GIB, 511 * GIB, 510 * GIB)
             self._answers[f"node{number}"] = msgspec.json.encode(RecentLoad(NodeFigures(cpu, memory, vms)))
 

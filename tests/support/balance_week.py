@@ -136,6 +136,7 @@ class Cluster:
             names=(name,),
             node=node,
             cpu=min(1000 * vm.vcpu, int(self._stretch[node] * max(needs[-1], sum(needs) / _WINDOW))),
+            steady_cpu=min(1000 * vm.vcpu, int(self._stretch[node] * min(needs[-1], sum(needs) / _WINDOW))),
             resident_bytes=vm.memory_bytes,
             memory_bytes=vm.memory_bytes,
             cost_bytes=vm.cost_bytes,
@@ -195,21 +196,29 @@ def by_plan(cluster: Cluster) -> list[tuple[str, str]]:
 def fullest_to_emptiest(size: Callable[[Unit], object]) -> Strategy:
     """Each short node, the fullest first, gives the emptiest one its largest VM that does not make that short.
 
-    Unlike in a plan, a VM may move any number of times a day.
+    That repeats until it is below its limit. Unlike in a plan, a VM may move any number of times a day.
     """
 
     def strategy(cluster: Cluster) -> list[tuple[str, str]]:
         hosts, moves = sorted(cluster.hosts(), key=lambda host: host.cpu.used), []
         targets = [host for host in hosts if not host.cpu.is_short]
-        for source, target in zip((host for host in reversed(hosts) if host.cpu.is_short), targets, strict=False):
-            fitting = [
-                unit
-                for unit in cluster.units_on(source.id).values()
-                if target.cpu.used + unit.cpu < target.cpu.limit
-                if unit.memory_bytes <= target.free_bytes - target.reserved_bytes
-                if not unit.is_replicated or unit.standby == target.id
-            ]
-            moves += [(max(fitting, key=size).vms[0], target.id)] if fitting else []
+        for source in (host for host in reversed(hosts) if host.cpu.is_short):
+            units = sorted(cluster.units_on(source.id).values(), key=size, reverse=True)
+            while targets and source.cpu.used >= source.cpu.limit:
+                target = min(targets, key=lambda host: host.cpu.used)
+                fitting = (
+                    unit
+                    for unit in units
+                    if unit.steady_cpu >= 100 and target.cpu.used + unit.cpu < target.cpu.limit
+                    if unit.memory_bytes <= target.free_bytes - target.reserved_bytes
+                    if not unit.is_replicated or unit.standby == target.id
+                )
+                if not (unit := next(fitting, None)):
+                    break
+                units.remove(unit)
+                source.cpu, target.cpu = source.cpu.plus(-unit.steady_cpu), target.cpu.plus(unit.cpu)
+                target.free_bytes -= unit.memory_bytes
+                moves.append((unit.vms[0], target.id))
         return moves
 
     return strategy

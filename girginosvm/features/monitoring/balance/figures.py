@@ -36,17 +36,26 @@ class NodeGauge(msgspec.Struct, frozen=True, kw_only=True):
         """The share that is needed."""
         return 100 * self.used // self.size
 
+    def without_cpus(self, count: int) -> NodeGauge:
+        """Return the gauge of processor time after a VM has got so many processors for itself."""
+        if not count:
+            return self
+        size = max(1, self.size - 1000 * count)
+        limit, goal = _usual_bounds(size)
+        return msgspec.structs.replace(self, size=size, limit=limit, goal=goal)
+
     def plus(self, amount: int) -> NodeGauge:
         """Return it with a VM more, or with one less."""
         return msgspec.structs.replace(self, used=max(0, self.used + amount))
 
 
 class NodeFigures(msgspec.Struct, frozen=True):
-    """``cpu``: thousandths of a processor. ``memory``: bytes. ``vms``: both for each guest, by its ID."""
+    """``cpu``: thousandths of a processor. ``memory``: bytes. ``vms``: both for each guest, by its ID, and the
+    processor time that it needs steadily: the lower of its mean and its latest figure."""
 
     cpu: NodeGauge
     memory: NodeGauge
-    vms: dict[str, tuple[int, int]]
+    vms: dict[str, tuple[int, int, int]]
 
 
 class HostLayout(NamedTuple):
@@ -65,7 +74,8 @@ def summarize(intervals: Sequence[Interval], layout: HostLayout) -> NodeFigures:
     for vm in filter(None, last.needs):
         needs = [need.running + need.waiting for each in intervals if (need := each.needs.get(vm))]
         if 2 * len(needs) > len(intervals):
-            vms[vm] = (0 if vm in layout.dedicated_vms else _typical(needs), last.needs[vm].memory_bytes)
+            needs = [0] if vm in layout.dedicated_vms else needs
+            vms[vm] = (_typical(needs), last.needs[vm].memory_bytes, min(needs[-1], sum(needs) // len(needs)))
     cpu_size = 1000 * max(1, last.host.cpus - layout.dedicated_cpus)
     cpu = gauge_of([_cpu_need(each, layout) for each in intervals], cpu_size, *_usual_bounds(cpu_size))
     return NodeFigures(cpu, _memory(intervals, layout), vms)

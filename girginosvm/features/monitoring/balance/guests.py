@@ -29,6 +29,8 @@ _MIGRATIONS: Final = f"""SELECT 1 FROM operation o WHERE o.subject_id = vm.id AN
 _GUESTS: Final = f"""SELECT vm.id, iif(vm.project = 'default', '', vm.project || '/') || vm.name AS name, vm.node,
   vm.memory_bytes, ifnull(f.state, '') AS state,
   ifnull((SELECT huge_bytes FROM vm_pinning p WHERE p.vm = vm.id AND p.node = vm.node), 0) AS huge_bytes,
+  ifnull((SELECT json_array_length(pinning, '$.cpus') FROM vm_pinning p WHERE p.vm = vm.id AND p.node = vm.node), 0)
+    AS dedicated_cpus,
   (SELECT ifnull(sum(size_bytes), 0) FROM vm_disk d WHERE d.vm = vm.id AND {_IS_LOCAL})
     + (SELECT ifnull(sum(booked_bytes), 0) FROM snapshot s WHERE s.vm = vm.id AND {_IS_LOCAL}) AS local_bytes,
   EXISTS (SELECT 1 FROM vm_disk d WHERE d.vm = vm.id AND {is_drbd_device_sql("d.path")}) AS is_replicated,
@@ -40,7 +42,7 @@ _GUESTS: Final = f"""SELECT vm.id, iif(vm.project = 'default', '', vm.project ||
   vm.id IN (SELECT vm FROM ({RETURNS})) AS returns,
   EXISTS ({_MOVES} AND m.state = 'started' AND o.state IS NOT 'failed'
     AND ifnull(o.finished_at_ms, m.at_ms) > ?2 - {DAY_MS}) AS was_balanced,
-  EXISTS ({_MOVES} AND m.state <> 'waiting' AND ifnull(o.finished_at_ms, m.at_ms) > ?2 - {HOUR_MS}) AS was_tried,
+  EXISTS ({_MOVES} AND m.state = 'dropped' AND m.at_ms > ?2 - {HOUR_MS}) AS was_dropped,
   EXISTS ({_MIGRATIONS} AND o.state = 'done' AND o.actor_id <> '') AS was_moved_by_user,
   EXISTS ({_MIGRATIONS} AND o.state = 'failed') AS has_failed
 FROM vm LEFT JOIN vm_found f ON f.vm = vm.id WHERE {{column}} = ?1 ORDER BY vm.name, vm.id"""
@@ -55,6 +57,7 @@ class Guest(Record, frozen=True, kw_only=True):
     memory_bytes: int
     state: str
     huge_bytes: int
+    dedicated_cpus: int
     local_bytes: int
     is_replicated: bool
     standby: str
@@ -62,7 +65,7 @@ class Guest(Record, frozen=True, kw_only=True):
     is_busy: bool
     returns: bool
     was_balanced: bool
-    was_tried: bool
+    was_dropped: bool
     was_moved_by_user: bool
     has_failed: bool
 
@@ -78,23 +81,20 @@ class Guest(Record, frozen=True, kw_only=True):
 
     def obstacle(self) -> Message | None:
         """Return why balancing does not move it now, or None."""
-        if self.is_tagged:
-            return phrase("it has the tag {tag}", tag=STAY_TAG)
-        if self.was_balanced:
-            return phrase("balancing has moved it in the last 24 hours")
-        if self.was_tried:
-            return phrase("its move has failed or was dropped in the last hour")
-        if self.returns:
-            return phrase("it is going to return to its former node")
-        if self.is_busy or self.state not in ("running", "stopped"):
-            return phrase("it is paused, has crashed, or is busy with other work, such as a backup")
-        return None
+        is_busy = self.is_busy or self.state not in ("running", "stopped")
+        reasons = (
+            self.is_tagged and phrase("it has the tag {tag}", tag=STAY_TAG),
+            self.was_balanced and phrase("balancing has moved it in the last 24 hours"),
+            self.has_failed and phrase("a migration of it has failed in the last 24 hours"),
+            self.was_dropped and phrase("its move was dropped in the last hour"),
+            self.returns and phrase("it is going to return to its former node"),
+            is_busy and phrase("it is paused, has crashed, or is busy with other work, such as a backup"),
+        )
+        return next((reason for reason in reasons if reason), None)
 
     def load_obstacle(self) -> Message | None:
         """Return why it moves only for a broken rule, or None."""
-        if self.was_moved_by_user:
-            return phrase("a user has moved it in the last 24 hours")
-        return phrase("a migration of it has failed in the last 24 hours") if self.has_failed else None
+        return phrase("a user has moved it in the last 24 hours") if self.was_moved_by_user else None
 
 
 def guests_on(db: Reader, node: str) -> list[Guest]:

@@ -24,12 +24,11 @@ from girginosvm.state.tx import Tx
 
 CHANGED: Final = phrase("the cluster has changed since the plan was made")
 _KEPT_MOVES: Final = 1000
-_OPERATION: Final = "SELECT max(id) FROM operation WHERE subject_id = ? AND state = 'running' AND kind = 'vm.migrate'"
 
 
 def store(tx: Tx, move: PlannedMove, *, is_automatic: bool) -> None:
     """Add a move, which its source node then starts. Old ones make room for it."""
-    number = tx.value("SELECT ifnull(max(number), 0) + 1 FROM balance_move")
+    number = 1 + (tx.value("SELECT max(number) FROM balance_move") or 0)
     tx.insert(
         "balance_move",
         number=number,
@@ -61,7 +60,10 @@ def start(tx: Tx, move: StoredMove) -> None:
     for row in (get_vm(tx, vm) for vm in planned.vm_ids):
         if count_staying(tx, row, move.target, {file.path for file in moving_files(tx, row.id)}):
             raise Conflict("balance-waits", LEAVES_SNAPSHOTS)
-        operation = tx.value(_OPERATION, (row.id,))
+        operation = tx.value(
+            "SELECT max(id) FROM operation WHERE subject_id = ? AND state = 'running' AND kind = 'vm.migrate'",
+            (row.id,),
+        )
         tx.execute("UPDATE balance_vm SET operation = ? WHERE vm = ? AND move = ?", (operation, row.id, move.number))
         text = event_text(
             "balance.move-began",

@@ -124,7 +124,7 @@ class _Planner:
         ]
         if not targets:
             if unit.is_replicated:
-                return phrase("it can move only to its standby node, which has no room or does not suit its rules")
+                return phrase("its standby node has no room, or a rule forbids swapping its two nodes")
             return phrase("no node that suits its rules can take its load and its memory now")
         targets.sort(key=lambda node: (len(effects[node].broken), len(effects[node].endangered)))
         return self._move(unit, targets, "rule", reason)
@@ -171,8 +171,8 @@ class _Planner:
             cause=cause,
             reason_said=reason,
             cost_bytes=unit.cost_bytes,
-            source=_add_load(self.hosts[unit.node], -unit.cpu, -unit.resident_bytes),
-            target=_add_load(self.hosts[node], unit.cpu, unit.memory_bytes),
+            source=_add_load(self.hosts[unit.node], -unit.steady_cpu, -unit.resident_bytes),
+            target=_add_load(self.hosts[node], unit.cpu, unit.memory_bytes, unit.dedicated_cpus),
         )
         self.moves.append(move)
         return None
@@ -187,7 +187,7 @@ def _gauge(host: Host, resource: Cause) -> NodeGauge:
 
 
 def _relief(unit: Unit, resource: Cause) -> int:
-    return unit.cpu if resource == "cpu" else unit.resident_bytes
+    return unit.steady_cpu if resource == "cpu" else unit.resident_bytes
 
 
 def _best_relief(units: list[Unit], gauge: NodeGauge, resource: Cause) -> Unit | None:
@@ -214,7 +214,8 @@ def _cost(unit: Unit) -> int:
 
 def _fits(unit: Unit, host: Host, *, is_pressing: bool) -> bool:
     """A pressing move may take a node beyond its goal, but never to its limit."""
-    if host.cpu.used + unit.cpu > (host.cpu.limit - 1 if is_pressing else host.cpu.goal):
+    cpu = host.cpu.without_cpus(unit.dedicated_cpus)
+    if cpu.used + unit.cpu > (cpu.limit - 1 if is_pressing else cpu.goal):
         return False
     if host.memory.used + unit.memory_bytes > host.memory.goal:
         return False
@@ -223,9 +224,9 @@ def _fits(unit: Unit, host: Host, *, is_pressing: bool) -> bool:
     return not unit.is_replicated and unit.memory_bytes <= host.free_bytes - host.reserved_bytes
 
 
-def _add_load(host: Host, cpu: int, memory_bytes: int) -> LoadChange:
+def _add_load(host: Host, cpu: int, memory_bytes: int, dedicated_cpus: int = 0) -> LoadChange:
     cpu_before, memory_before = host.cpu.percent, host.memory.percent
-    host.cpu, host.memory = host.cpu.plus(cpu), host.memory.plus(memory_bytes)
+    host.cpu, host.memory = host.cpu.without_cpus(dedicated_cpus).plus(cpu), host.memory.plus(memory_bytes)
     return LoadChange(
         id=host.id,
         name=host.name,

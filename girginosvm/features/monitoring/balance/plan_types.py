@@ -31,7 +31,9 @@ class Unit(msgspec.Struct, frozen=True, kw_only=True):
     vms: tuple[str, ...]
     names: tuple[str, ...]
     node: str
-    cpu: int
+    cpu: int  # what it may need on another node
+    steady_cpu: int  # what its node gets back
+    dedicated_cpus: int = 0
     resident_bytes: int  # what its node gets back
     memory_bytes: int  # what it may take on another one
     cost_bytes: int

@@ -14,11 +14,14 @@ class Effects(NamedTuple):
     mended: list[Rule]
     broken: list[Rule]
     endangered: list[Rule]
+    is_replicated: bool  # the node that such a VM leaves remains its standby node
 
     def obstacle(self, *, is_for_rule: bool) -> Rule | None:
         """Return a rule that forbids the move. Soft ones give way only to a move that mends a hard one."""
         if not is_for_rule:
             return next(iter((*self.broken, *self.endangered)), None)
+        if self.is_replicated and (hard := [rule for rule in self.endangered if not rule.is_soft]):
+            return hard[0]
         mends_hard = any(not rule.is_soft for rule in self.mended)
         return next((rule for rule in self.broken if not (rule.is_soft and mends_hard)), None)
 
@@ -36,6 +39,7 @@ def effects_of(book: RuleBook, vms: Sequence[str], target: str) -> Effects:
         [rule for rule, old, new in changes if new.now < old.now],
         [rule for rule, old, new in changes if new.now > old.now or _meets_another(book, rule, target)],
         [rule for rule, old, new in changes if new.after_failover > old.after_failover],
+        any(member.is_replicated for member in members.values()),
     )
 
 
@@ -46,7 +50,9 @@ class _Faults(NamedTuple):
 
 def _faults(book: RuleBook, rule: Rule, vms: Sequence[str]) -> _Faults:
     if rule.kind in ("on", "not-on"):  # it may have very many VMs, of which only these change
-        return _Faults(sum(rule.excludes(book.members[vm].node) for vm in vms if rule in book.rules_of(vm)))
+        members = [book.members[vm] for vm in vms if rule in book.rules_of(vm)]
+        standbys = [each.standby for each in members if each.is_replicated and not rule.is_soft]
+        return _Faults(sum(rule.excludes(each.node) for each in members), sum(map(rule.excludes, standbys)))
     return _Faults(len(book.misplaced(rule)), len(book.endangered(rule)))
 
 

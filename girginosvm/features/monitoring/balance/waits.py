@@ -29,12 +29,12 @@ _MIGRATIONS: Final = """SELECT source, target FROM vm_migration
 
 
 def reason_to_wait(db: Reader | Tx, *, is_automatic: bool) -> Message | None:
-    """Return why no move may begin now, or None. Hours and incidents hold back only the automatic ones."""
+    """Return why no move may begin now, or None. Hours, evacuations and incidents hold back only automatic ones."""
     if is_run_at_work(db):
         return phrase("hosts are being upgraded, rebooted or changed")
     if nodes_in_turn(db) or db.one("SELECT 1 FROM update_run WHERE state IN ('checking', 'installing')"):
         return phrase("an update of girginosvm is being installed")
-    if node := db.value(_EVACUATED):
+    if is_automatic and (node := db.value(_EVACUATED)):
         return phrase("node {node} is being evacuated, and still has running VMs", node=node)
     if is_paused(db):
         return phrase("the restore of the center has not been confirmed")

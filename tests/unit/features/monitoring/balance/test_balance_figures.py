@@ -44,6 +44,16 @@ def test_shortage_has_lasted_and_still_lasts(loads, is_short, percent):
     assert (cpu.is_short, cpu.percent) == (is_short, percent)
 
 
+def test_spike_counts_on_a_target_but_is_little_relief():
+    figures = summarize(measured([0] * 9 + [4]).last(5, 300_000), HostLayout())
+    assert figures.vms["vm"] == (4000, GIB, 400)
+
+
+def test_dedicated_cores_shrink_a_target():
+    cpu = summarize(measured([4] * 10).last(5, 300_000), HostLayout()).cpu.without_cpus(4)
+    assert (cpu.percent, cpu.limit) == (100, 3600)
+
+
 def test_too_few_old_or_interrupted_measurements_give_no_figures():
     assert measured([8] * 9).last(5, 270_000) == []
     recent = measured([8] * 10)
@@ -84,10 +94,10 @@ async def test_level_is_reported_rarely_and_withdrawn_without_figures(cluster, e
     assert reports == [(1, 1), (18, 2), (28, None)]
 
 
-def test_new_vms_avoid_a_busy_node_as_long_as_another_one_has_room(engine):
+def test_new_vms_avoid_a_busy_node_until_the_other_one_is_much_fuller(engine):
     create_cluster(engine, "n2")
     engine.run(ReportBusyLevel(node=NODE, level=1))
-    assert [create_vm(engine, name, memory_mb=6000)["node"] for name in "abc"] == ["n2", "n2", NODE]
+    assert [create_vm(engine, name, memory_mb=2048)["node"] for name in "abc"] == ["n2", "n2", NODE]
     engine.run(SetBalance(place_by_load=False))
     engine.run(ReportBusyLevel(node=NODE, level=1))
     assert create_vm(engine, "d")["node"] == NODE

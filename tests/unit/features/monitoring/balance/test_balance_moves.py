@@ -77,6 +77,13 @@ async def test_no_move_begins_during_work_on_the_hosts(cluster, engine, web, wor
         engine.run(StartBalanceMove(node=FIRST, number=1), node=FIRST)
 
 
+async def test_user_can_apply_a_plan_while_a_vm_stays_on_an_evacuated_node(cluster, engine, web):
+    engine.run(BeginMaintenance(node=THIRD))
+    await cluster.apply()
+    await cluster.start_moves()
+    assert cluster.results() == ["moving"]
+
+
 async def test_user_can_apply_a_plan_outside_the_hours_and_in_an_incident(cluster, engine, web):
     engine.run(SetBalance(auto=True, hours="1-2"))
     engine.run(ReportReachability(node=SECOND, away=True))
@@ -110,7 +117,8 @@ async def test_move_is_checked_again_when_it_begins(cluster, engine, web, change
 
 
 @pytest.mark.parametrize(
-    ("cores", "other", "reason"), [(0, 0, "the shortage has ended"), (3, 5, "node second can no longer take the load")]
+    ("cores", "other", "reason"),
+    [(1.8, 0, "the shortage has ended"), (3, 5, "node second can no longer take the load")],
 )
 async def test_move_is_dropped_if_the_load_has_changed(cluster, web, cores, other, reason):
     await cluster.apply()
@@ -152,6 +160,7 @@ async def test_failed_move_is_shown_and_not_repeated_all_day(cluster, engine, we
     engine.run(EndMigration(vm=web, node=FIRST, generation=1, problem_code="x", problem="too slow"), node=FIRST)
     engine.run(ReportLeftover(vm=web, node=SECOND, generation=1), node=SECOND)
     report_vm(engine, web)
+    engine.run(CreatePlacementRule(name="r", vms=(web,), not_on=(FIRST,)))
     cluster.wait(120)
     assert cluster.results() == ["too slow"]
     assert (await cluster.staying())["web"] == "a migration of it has failed in the last 24 hours"

@@ -137,6 +137,12 @@ async def test_broken_rule_is_mended_by_the_cheapest_move(cluster, engine, node,
     assert (cluster.results(), await cluster.moves(), await cluster.staying()) == (["done"], [], {})
 
 
+async def test_replicated_vm_is_not_left_with_a_forbidden_standby_node(cluster, engine):
+    replicate(engine, vm := cluster.add("db", 0), SECOND)
+    engine.run(CreatePlacementRule(name="r", vms=(vm,), not_on=(FIRST,)))
+    assert "a rule forbids swapping" in (await cluster.staying())["db"]
+
+
 async def test_hopeless_node_does_not_fill_every_plan(cluster, engine, web, monkeypatch):
     monkeypatch.setattr("girginosvm.features.monitoring.balance.plan._MAX_UNSOLVED", 1)
     cluster.add("giant", 16, SECOND)

@@ -27,8 +27,9 @@ def node(tmp_path_factory):
         for name, vcpu, tags in (("web", 2, []), ("db", 2, ["no-balance"]), ("build", 8, [])):
             fields = {"name": name, "image": "tiny", "vcpu": vcpu, "tags": tags}
             run_operation(first, "POST", "/v1/vms", fields)
+        vms = first.call("GET", "/v1/vms")["items"]
         with FakeHostState(first.root / "var/lib/girginosvm/fake-host.json").edit("cpu_percent") as percents:
-            percents.update({vm["id"]: 100 for vm in first.call("GET", "/v1/vms")["items"]})
+            percents.update({vm["id"]: 100 for vm in vms})
         join(second, first, "n2")
         first.call("PATCH", "/v1/balance", {"minutes": 1})
         wait_until(lambda: first.call("GET", "/v1/balance/plan")["moves"], 240, "a minute of figures")

@@ -10,9 +10,9 @@ from girginosvm.cli.parsing.aliases import uniform_name
 
 # Each task with its first words, the most used ones first.
 TOPICS: Final[dict[str, tuple[str, ...]]] = {
-    "VMs and images": ("vm", "image", "ssh-key", "plan", "schedule", "placement", "export", "cpu-model"),
+    "VMs and images": ("vm", "image", "ssh-key", "plan", "schedule", "placement", "device", "export", "cpu-model"),
     "Monitoring": ("event", "operation", "alert", "retention"),
-    "Nodes and cluster": ("node", "device", "membership", "update", "cluster", "center", "witness", "installation"),
+    "Nodes and cluster": ("node", "balance", "membership", "update", "cluster", "center", "witness", "installation"),
     "Networks and firewall": ("net", "fw", "vpc", "ipam", "rdns", "arpguard"),
     "Storage and backups": ("storage", "backup", "restore"),
     "High availability": ("ha", "drbd"),

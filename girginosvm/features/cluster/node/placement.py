@@ -30,6 +30,8 @@ REPORT_TIMEOUT_MS: Final = 180_000
 UNREACHABLE_AFTER_MS: Final = 5_000
 # So many results are stored for one VM. Further nodes are only counted.
 MAX_REASONS: Final = 12
+# A busy node counts as this much fuller, in millionths. Its level is minutes old, so it must not decide alone.
+_BUSY_SHARE: Final = 200_000
 # Why a node cannot take a VM, in the order of the checks.
 FILTERS: Final = (
     "elsewhere",
@@ -76,6 +78,7 @@ class Candidate(msgspec.Struct, frozen=True, kw_only=True):
     provisioned_bytes: int = 0
     idle_huge_bytes: int = 0
     failover_bytes: int = 0
+    busy_level: int = 0  # 0: quiet or not known; 1: busy; 2: short of processor time or memory
     firmwares: tuple[str, ...] = ()
     unschedulable: PlacementMessage | None = None
     report_age_ms: int = 0
@@ -93,8 +96,8 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
     """Choose the node for a VM.
 
     Of the nodes that can take it, the best one has the fewest VMs of its anti-affinity group in the failure domain,
-    then on the node itself, then the smallest share of provisioned memory, then the lowest id. Nodes that the request
-    avoids come last, and before them those that placement rules speak against.
+    then on the node itself, then no shortage, then the smallest share of provisioned memory, then the lowest id.
+    Nodes that the request avoids come last, and before them those that placement rules speak against.
     """
     fitting: list[Candidate] = []
     rejected: list[CandidateResult] = []
@@ -113,7 +116,8 @@ def choose_node(request: PlacementRequest, candidates: tuple[Candidate, ...]) ->
             request.unwanted.get(candidate.id, (0,))[0],
             members[candidate.failure_domain],
             len(candidate.group_members.names),
-            _memory_share(request, candidate),
+            candidate.busy_level > 1,
+            _memory_share(request, candidate) + _BUSY_SHARE * candidate.busy_level,
             candidate.id,
         )
     )
@@ -242,6 +246,8 @@ def _score_reason(request: PlacementRequest, node: Candidate, rank: int, count: 
     group in its failure domain."""
     if broken := request.unwanted.get(node.id, (0, None))[1]:
         return broken
+    if rank and node.busy_level:
+        return PlacementMessage("busy")
     values: dict[str, str | int] = {"share": _memory_share(request, node) // 10_000}
     code = "could" if rank else "asked" if request.node else "only" if count == 1 else "best"
     if code == "best":

@@ -66,7 +66,7 @@ BENCHMARKS = {
     "rest": "writes over HTTP to three nodes, beside etcd",
     "stages": "stages of one write",
     "place": "placement among 300 nodes",
-    "balance": "a plan for 256 nodes and 10,000 VMs; a simulated week, beside simpler ways to balance",
+    "balance": "a plan for 256 nodes and 10,000 VMs; a simulated week; the pages of a user of one project",
     "fleet": "concurrent creates on three nodes, and a joining node",
     "lists": "lists and commits through the API",
     "crowd": "a database with 100,000 VMs",

@@ -10,7 +10,9 @@ import asyncio
 import contextlib
 import gc
 import sys
+import tempfile
 import time
+from pathlib import Path
 from random import Random
 
 import msgspec
@@ -23,6 +25,7 @@ from girginosvm.features.monitoring.balance.queries import RecentLoad, ShowBalan
 from girginosvm.features.vm.vm.queries import ShowVm
 from girginosvm.state import sqlite
 from girginosvm.state.reader import ReaderPool
+from tests.benchmarks import project_pages
 from tests.benchmarks.large_database import copy_rows_in
 from tests.benchmarks.result_table import format_latencies, format_range, print_row, ratio
 from tests.support.balance_week import NODES, STRATEGIES, VM_COUNT, Cluster, make_week
@@ -137,3 +140,5 @@ def measure() -> None:
     measure_plan()
     for peak_percent in (65, 80, 95):
         measure_weeks(peak_percent)
+    with tempfile.TemporaryDirectory() as folder:
+        project_pages.measure(Path(folder, "pages"))

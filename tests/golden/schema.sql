@@ -1,3 +1,8 @@
+CREATE TABLE access_grant (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, holder TEXT NOT NULL, project TEXT NOT NULL,
+  role TEXT NOT NULL, granted_by TEXT NOT NULL, granted_at_ms INTEGER NOT NULL, UNIQUE (holder, project)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX access_grant_project ON access_grant (project);
 CREATE TABLE alert (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, rule TEXT NOT NULL, object TEXT NOT NULL,
   resource TEXT NOT NULL, object_name TEXT NOT NULL, node TEXT NOT NULL, severity TEXT NOT NULL, message TEXT NOT NULL,
@@ -120,6 +125,19 @@ CREATE TABLE backup_use (
 CREATE TABLE backup_wish (
   backup TEXT PRIMARY KEY, verify INTEGER NOT NULL, is_full INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE balance_move (
+  number INTEGER PRIMARY KEY, source TEXT NOT NULL, target TEXT NOT NULL, details TEXT NOT NULL,
+  is_automatic INTEGER NOT NULL, actor TEXT NOT NULL, state TEXT NOT NULL, why TEXT NOT NULL, at_ms INTEGER NOT NULL
+) STRICT;
+CREATE INDEX balance_move_state ON balance_move (state, at_ms);
+CREATE TABLE balance_policy (
+  one INTEGER PRIMARY KEY CHECK (one = 1), is_automatic INTEGER NOT NULL, hours TEXT NOT NULL, time_zone TEXT NOT NULL,
+  minutes INTEGER NOT NULL, places_by_load INTEGER NOT NULL
+) STRICT;
+CREATE TABLE balance_vm (
+  vm TEXT NOT NULL, move INTEGER NOT NULL, operation TEXT NOT NULL, PRIMARY KEY (vm, move)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX balance_vm_move ON balance_vm (move);
 CREATE TABLE batch_restore (
   batch TEXT PRIMARY KEY, position INTEGER NOT NULL, options TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -190,6 +208,12 @@ CREATE TABLE checklist_dismissal (
   line TEXT PRIMARY KEY, dismissed_by TEXT NOT NULL, at_ms INTEGER NOT NULL, reason TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE chosen_standby (vm TEXT PRIMARY KEY, standby TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER passthrough_clone_begun AFTER INSERT ON clone_target BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = new.vm ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER passthrough_clone_ended AFTER DELETE ON clone_target BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = old.vm ON CONFLICT DO NOTHING;
+END;
 CREATE TABLE clone_target (
   vm TEXT PRIMARY KEY, target TEXT NOT NULL, pool TEXT NOT NULL, starts INTEGER NOT NULL, operation TEXT NOT NULL,
   generation INTEGER NOT NULL, migration TEXT NOT NULL
@@ -306,6 +330,22 @@ CREATE TABLE device (
 CREATE INDEX device_key ON device (key);
 CREATE INDEX device_node ON device (node);
 CREATE INDEX device_rack ON device (rack);
+CREATE TRIGGER passthrough_released AFTER DELETE ON device_booking BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device d WHERE EXISTS (SELECT 1 FROM vm WHERE id = d.vm AND node = old.node)
+  OR EXISTS (SELECT 1 FROM replica WHERE vm = d.vm AND node = old.node) ON CONFLICT DO NOTHING;
+END;
+CREATE TABLE device_booking (
+  vm TEXT NOT NULL, n INTEGER NOT NULL, node TEXT NOT NULL, address TEXT NOT NULL, PRIMARY KEY (vm, n, node)
+) STRICT, WITHOUT ROWID;
+CREATE UNIQUE INDEX device_booking_address ON device_booking (node, address);
+CREATE TABLE device_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE device_mapping (
+  name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, hardware_id TEXT NOT NULL, network TEXT NOT NULL,
+  places TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE device_use (
+  id TEXT PRIMARY KEY, customer TEXT NOT NULL, project TEXT NOT NULL, devices INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER disk_change_booked AFTER INSERT ON disk_change BEGIN
   INSERT INTO pool_load VALUES (new.pool, new.node, new.booked_bytes)
     ON CONFLICT DO UPDATE SET booked_bytes = booked_bytes + excluded.booked_bytes;
@@ -493,6 +533,11 @@ CREATE TABLE ha_vm (
   vm TEXT PRIMARY KEY, paused INTEGER NOT NULL DEFAULT 0, priority INTEGER NOT NULL DEFAULT 0,
   held_until_ms INTEGER NOT NULL DEFAULT 0, counted_from_ms INTEGER NOT NULL DEFAULT 0
 , start_moves INTEGER NOT NULL DEFAULT 0) STRICT, WITHOUT ROWID;
+CREATE TABLE host_device (
+  node TEXT NOT NULL, address TEXT NOT NULL, kind TEXT NOT NULL, hardware_id TEXT NOT NULL, card TEXT NOT NULL,
+  is_usable INTEGER NOT NULL, report TEXT NOT NULL, PRIMARY KEY (node, address)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX host_device_hardware ON host_device (hardware_id, node);
 CREATE TABLE host_packages (
   node TEXT PRIMARY KEY, waiting INTEGER NOT NULL, security INTEGER NOT NULL, needs_reboot INTEGER NOT NULL,
   old_qemu INTEGER NOT NULL, is_damaged INTEGER NOT NULL, has_failed INTEGER NOT NULL
@@ -768,6 +813,7 @@ CREATE TRIGGER reprotection_node_back AFTER DELETE ON node_away BEGIN
   DELETE FROM reprotection_hold WHERE vm IN (SELECT vm FROM replica WHERE node = old.node AND removing = 0);
 END;
 CREATE TABLE node_away (node TEXT PRIMARY KEY, since_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE node_busy (node TEXT PRIMARY KEY, level INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE node_capability (
   node TEXT PRIMARY KEY, capabilities TEXT NOT NULL, huge_bytes INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -863,6 +909,15 @@ CREATE INDEX operation_subject ON operation (subject_id, state);
 CREATE TABLE package_check (
   id INTEGER PRIMARY KEY CHECK (id = 1), daily INTEGER NOT NULL, asked_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE passkey (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, site TEXT NOT NULL CHECK (site IN ('panel', 'portal')),
+  user TEXT NOT NULL, name TEXT NOT NULL, host TEXT NOT NULL, credential_id TEXT NOT NULL, public_key TEXT NOT NULL,
+  sign_count INTEGER NOT NULL, created_at_ms INTEGER NOT NULL, used_at_ms INTEGER NOT NULL DEFAULT 0,
+  counter_failed_at_ms INTEGER NOT NULL DEFAULT 0, needs_password INTEGER NOT NULL DEFAULT 0,
+  UNIQUE (user, name), UNIQUE (site, credential_id)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX passkey_host ON passkey (site, host);
+CREATE TABLE passkey_challenge (id TEXT PRIMARY KEY, expires_at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER pin_deleted AFTER DELETE ON pin BEGIN
   DELETE FROM pin_violation WHERE pin = old.id;
 END;
@@ -897,7 +952,7 @@ CREATE TABLE plan (
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE plan_content (
   plan TEXT PRIMARY KEY, snapshots INTEGER, backups INTEGER, addresses INTEGER NOT NULL, locations TEXT NOT NULL
-) STRICT, WITHOUT ROWID;
+, devices TEXT NOT NULL DEFAULT '[]') STRICT, WITHOUT ROWID;
 CREATE TABLE "pool" (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, path TEXT NOT NULL,
   reserve_percent INTEGER NOT NULL
@@ -988,6 +1043,9 @@ CREATE TRIGGER owner_project_moved AFTER UPDATE OF customer ON project WHEN new.
   INSERT INTO vm_owner (vm, customer) SELECT id, new.customer FROM vm
     WHERE project = new.name AND new.customer IS NOT NULL;
 END;
+CREATE TRIGGER passthrough_project_changed AFTER UPDATE OF customer ON project BEGIN
+  INSERT INTO device_check SELECT id FROM device_use WHERE project = new.name ON CONFLICT DO NOTHING;
+END;
 CREATE TRIGGER start_order_project_added AFTER INSERT ON project WHEN EXISTS (SELECT 1 FROM start_order) BEGIN
   INSERT INTO start_order_check SELECT id FROM vm WHERE project = new.name ON CONFLICT DO NOTHING;
 END;
@@ -1051,6 +1109,15 @@ CREATE TRIGGER former_copy_deleted AFTER DELETE ON replica WHEN NOT EXISTS (
   SELECT 1 FROM replica_set JOIN replica USING (vm) WHERE vm = old.vm AND port = 0) BEGIN
   DELETE FROM former_node WHERE vm = old.vm
     AND (node = old.node OR NOT EXISTS (SELECT 1 FROM replica WHERE vm = old.vm));
+END;
+CREATE TRIGGER passthrough_standby_added AFTER INSERT ON replica BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = new.vm ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER passthrough_standby_changed AFTER UPDATE OF removing, node ON replica BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = new.vm ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER passthrough_standby_removed AFTER DELETE ON replica BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = old.vm ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER pinning_replica_deleted AFTER DELETE ON replica BEGIN
   DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm
@@ -1442,7 +1509,8 @@ CREATE TABLE tenant_user (
 CREATE INDEX tenant_user_email ON tenant_user (email);
 CREATE TABLE token (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE,
-  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer', 'billing')), token_hash TEXT NOT NULL UNIQUE,
+  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer', 'billing', 'none')),
+  token_hash TEXT NOT NULL UNIQUE,
   created_by TEXT NOT NULL, created_at_ms INTEGER NOT NULL, expires_at_ms INTEGER, revoked_at_ms INTEGER
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX token_order ON token (created_index, id);
@@ -1485,11 +1553,12 @@ CREATE INDEX usage_interval_end ON usage_interval (until_ms);
 CREATE INDEX usage_interval_project ON usage_interval (project, until_ms);
 CREATE TABLE user (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, email TEXT NOT NULL UNIQUE,
-  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer')),
+  role TEXT NOT NULL CHECK (role IN ('admin', 'operator', 'viewer', 'none')),
   password_hash TEXT NOT NULL, must_change INTEGER NOT NULL, disabled INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX user_order ON user (created_index, id);
 CREATE TABLE user_data_draft (vm TEXT PRIMARY KEY, user_data TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE user_group (user TEXT NOT NULL, holder TEXT NOT NULL, PRIMARY KEY (user, holder)) STRICT, WITHOUT ROWID;
 CREATE TRIGGER announcement_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM announcement WHERE vm = old.id;
 END;
@@ -1557,6 +1626,9 @@ CREATE TRIGGER owner_vm_moved AFTER UPDATE OF project ON vm WHEN new.project <> 
   DELETE FROM vm_owner WHERE vm = new.id AND customer IS NOT (SELECT customer FROM project WHERE name = new.project);
   INSERT INTO vm_owner (vm, customer) SELECT new.id, customer FROM project
     WHERE name = new.project AND customer IS NOT NULL ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER passthrough_vm_changed AFTER UPDATE OF node, project, generation ON vm BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = new.id ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER pinning_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_pinning WHERE vm = old.id;
@@ -1741,6 +1813,18 @@ CREATE TABLE vm_deletion (
   vm TEXT PRIMARY KEY, project TEXT NOT NULL, at_ms INTEGER NOT NULL, purge_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX vm_deletion_time ON vm_deletion (at_ms);
+CREATE TRIGGER passthrough_added AFTER INSERT ON vm_device BEGIN
+  INSERT INTO device_check VALUES (new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER passthrough_removed AFTER DELETE ON vm_device BEGIN
+  INSERT INTO device_check VALUES (old.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TABLE vm_device (
+  vm TEXT NOT NULL, n INTEGER NOT NULL, mapping TEXT NOT NULL, hardware_id TEXT NOT NULL, network TEXT NOT NULL,
+  mac TEXT NOT NULL, from_plan INTEGER NOT NULL, PRIMARY KEY (vm, n)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_device_mac ON vm_device (mac);
+CREATE INDEX vm_device_mapping ON vm_device (mapping);
 CREATE TRIGGER list_vm_disk_added AFTER INSERT ON vm_disk BEGIN
   INSERT INTO vm_list_change VALUES ('vm', new.vm, '') ON CONFLICT DO NOTHING;
 END;
@@ -1912,6 +1996,12 @@ CREATE TRIGGER migration_released AFTER DELETE ON vm_migration BEGIN
   UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu
     WHERE node = old.target;
   UPDATE pool_load SET booked_bytes = booked_bytes - old.disk_bytes WHERE pool = old.pool AND node = old.target;
+END;
+CREATE TRIGGER passthrough_move_begun AFTER INSERT ON vm_migration BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = new.vm ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER passthrough_move_ended AFTER DELETE ON vm_migration BEGIN
+  INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = old.vm ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER pinning_migration_ended AFTER DELETE ON vm_migration BEGIN
   DELETE FROM vm_pinning WHERE vm = old.vm AND node NOT IN (SELECT node FROM vm WHERE id = old.vm

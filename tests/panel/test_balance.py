@@ -44,13 +44,13 @@ def open_panel(chromium, node):
 
 @pytest.mark.parametrize("look", [*LOOKS, (1440, "dark", "tr-TR"), (390, "light", "en-US")])
 def test_page_is_accessible(open_panel, look):
-    page = open_panel("#/cluster/balance", look=look)
+    page = open_panel("#/placement/balance", look=look)
     expect(page.locator(".balance-plan li")).to_have_count(2)
     assert check(page, f"balance-{look[0]}-{look[1]}") == []
 
 
 def test_viewer_sees_the_reasons_and_can_change_nothing(open_panel):
-    page = open_panel("#/cluster/balance", role="viewer")
+    page = open_panel("#/placement/balance", role="viewer")
     for text in ("n1 → n2", "shortage of processor time on node n1", "db · it has the tag no-balance"):
         expect(page.locator(".balance-plan")).to_contain_text(text)
     expect(page.locator(".balance").get_by_role("button")).to_have_text(["Plan again"])

@@ -64,5 +64,8 @@ CLUSTER_ACTIONS = {
         ChangeDisk
         AdoptVm AttachDisk CancelMigration ListMigrationTargets ListOrders MigrateVm MoveDisk RemoveOrder SetOrder
         ShowEvacuation ShowOrder
+        ChangePlacementRule CreatePlacementRule DeletePlacementRule ListPlacementRules ShowPlacementRule
+        ApplyBalance CancelBalance ShowBalance ShowBalancePlan ShowRecentLoad
+        AddVmDevice ListDeviceMappings ListHostDevices RemoveVmDevice
     """,
 }

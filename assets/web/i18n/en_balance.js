@@ -4,7 +4,6 @@ export default {
   "balance.plan": "Plan for the present load",
   "balance.settings": "Settings",
   "balance.moves": "Moves",
-  "balance.rules": "Placement rules",
   "balance.again": "Plan again",
   "balance.waits": "Balancing waits:",
   "balance.load": "CPU {cpu}, memory {memory}",

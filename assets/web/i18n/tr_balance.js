@@ -4,7 +4,6 @@ export default {
   "balance.plan": "Şu anki yük için plan",
   "balance.settings": "Ayarlar",
   "balance.moves": "Taşımalar",
-  "balance.rules": "Yerleşim kuralları",
   "balance.again": "Yeniden planla",
   "balance.waits": "Dengeleme bekliyor:",
   "balance.load": "CPU {cpu}, bellek {memory}",

@@ -2702,6 +2702,7 @@ export default {
   "placement rule {name}: {why}": "{name} yerleşim kuralı: {why}",
   "a placement rule is broken, or the standby node of a VM does not suit a hard one": "bir yerleşim kuralı ihlal ediliyor veya bir sanal makinenin standby düğümü kesin bir kurala uymuyor",
   "that breaks the placement rule {rule}": "bu, {rule} yerleşim kuralını ihlal eder",
+  "a placement rule does not allow this change; ask an operator of the cluster": "bir yerleşim kuralı bu değişikliğe izin vermiyor; küme operatörüne başvurun",
   "resource.backup-policy": "yedekleme politikası",
   "there is no backup policy named {name}": "{name} adında bir yedekleme politikası yok",
   "there is no backup policy named {name}, and a new one needs --destination": "{name} adında bir yedekleme politikası yok; yeni bir politika için --destination gerekir",

@@ -26,7 +26,7 @@ const TABS = [
   ["machines/imports", "palette.imports", "vmware proxmox ova"],
   ["replicas", "place.replicas", "protect failover ha drbd replication"],
   ["cluster/selftest", "selftest.title", "acceptance test", "selftest.read"],
-  ["cluster/balance", "balance.title", "balance load drs", "balance.read"],
+  ["placement/balance", "balance.title", "balance load drs", "balance.read"],
   ["network/groups", "sg.all", "security firewall"],
   ["network/history", "history.title", "addresses"],
   ["network/hosts", "net.hosts", "interfaces cards bond bridge mtu replication address"],

@@ -77,7 +77,7 @@ const imports = lazyPage("import/imports.js", "importsPage");
 const importWizard = lazyPage("import/import_wizard.js", "importWizardPage");
 const install = lazyPage("cluster/install.js", "installPage");
 const selftest = lazyPage("cluster/selftest.js", "selftestPage");
-const balance = lazyPage("cluster/balance.js", "balancePage");
+const balance = lazyPage("placement/balance.js", "balancePage");
 const join = lazyPage("cluster/join.js", "joinPage");
 
 const BACKUP_PAGES = {
@@ -109,10 +109,9 @@ const ROUTES = {
   cluster([form]) {
     if (form === "install") return install();
     if (form === "selftest") return selftest();
-    if (form === "balance") return balance();
     return ["join", "witness"].includes(form) ? join(form === "witness") : cluster();
   },
-  placement: () => placementRules(),
+  placement: ([tab]) => (tab === "balance" ? balance() : placementRules()),
   racks: ([id, part]) => (Object.hasOwn(RACK_PAGES, id) ? RACK_PAGES[id](part) : id ? rack(id, part) : sites()),
   network(rest) {
     if (rest[0] === "groups") return rest[1] ? securityGroup(rest[1]) : securityGroups();

@@ -34,7 +34,7 @@ const checkLine = (check) =>
     ),
   );
 
-const balanceLink = () => h("a", { class: "btn compact", href: to("cluster", "balance") }, t("balance.title"));
+const balanceLink = () => h("a", { class: "btn compact", href: to("placement", "balance") }, t("balance.title"));
 const selftestLink = () =>
   isAllowed("selftest.read") && h("a", { class: "btn compact", href: to("cluster", "selftest") }, t("selftest.title"));
 

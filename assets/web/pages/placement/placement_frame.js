@@ -4,6 +4,6 @@ import { loadTexts, t } from "../../i18n.js";
 
 await loadTexts("placement");
 
-const TABS = { "": "placementrule.read" };
+const TABS = { "": "placementrule.read", balance: "balance.read" };
 
 export const { page: placementPage } = tabbedPages("placement", TABS, (tab) => t(`placement.tab.${tab || "rules"}`));

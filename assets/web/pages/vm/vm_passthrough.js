@@ -50,7 +50,7 @@ function line(device, currentVm) {
       network && h("p", { class: "muted" }, t("passthrough.unfiltered")),
       problem && h("p", {}, stateMark("attention"), ` · ${translateMessage(device.problem_message) ?? problem}`),
     ),
-    changeButton(t("passthrough-remove"), "vm.change", () => remove(currentVm(), device), mapping),
+    changeButton(t("passthrough-remove"), "passthrough.assign", () => remove(currentVm(), device), mapping),
   );
 }
 
@@ -62,6 +62,6 @@ export const devicesTab = (id, currentVm) =>
     title: t("passthrough.of-vm"),
     lines: (devices) => devices.map((device) => line(device, currentVm)),
     emptyText: t("passthrough.of-vm.none"),
-    button: () => changeButton(t("passthrough-add"), "vm.change", () => add(currentVm()).catch(showFailure)),
+    button: () => changeButton(t("passthrough-add"), "passthrough.assign", () => add(currentVm()).catch(showFailure)),
     note: t("passthrough.of-vm.note"),
   });

@@ -40,7 +40,7 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     # The life of a VM
     **dict.fromkeys(("ShowVm", "StartVm", "ShowSshCommand", "ShowUserData"), Open()),
     "ListVms": Open("foreign"),
-    "ForeseePlacement": Open(f"{_HARDWARE} {_PLACE}", reads_all=True),
+    "ForeseePlacement": Open(f"{_HARDWARE} {_PLACE} tags", reads_all=True),
     "CreateVm": Open(f"{_SETTINGS} {_PLACE} firewall full_copy ssh_keys saved_keys password user_data start"),
     "CloneVm": Open("name snapshot start pool"),
     "ChangeVm": Open(f"{_SETTINGS} iso boot boot_disks delete_protection start_after"),
@@ -61,6 +61,7 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     "ResetNetwork": Open("snapshot"),
     # Its disks, interfaces and firewall
     **dict.fromkeys(("ListVmAddresses", "ShowFirewall", "ConfirmFirewall"), Open()),
+    "ListVmDevices": Open(reads_all=True),
     "ListVmDisks": Open(asks_nodes=True),
     "AddDisk": Open("size_gb pool"),
     "GrowDisk": Open("size_gb number"),

@@ -43,7 +43,7 @@ def _record(tx: Tx, kind: str, vm: Vm, mapping: str) -> None:
 @action(
     "POST /v1/vms/{vm}/devices",
     cli="vm device add",
-    permission="vm.change",
+    permission="passthrough.assign",
     summary="Give a VM a PCI or USB device of its host",
     audit="add a device {mapping} to VM {vm}",
     response=VmDeviceChanged,
@@ -72,7 +72,7 @@ class AddVmDevice(Command, frozen=True, kw_only=True):
 @action(
     "DELETE /v1/vms/{vm}/devices/{device}",
     cli="vm device rm",
-    permission="vm.change",
+    permission="passthrough.assign",
     summary="Take a host device from a VM",
     audit="remove device {device} from VM {vm}",
     response=VmDeviceChanged,

@@ -20,7 +20,6 @@ from girginosvm.features.vm.placement_rule.selection import NewVm, rules_for, se
 from girginosvm.state.tx import Tx
 
 _MAX_EXAMPLES: Final = 32
-_MEMORY: Final = f"SELECT id, memory_bytes - reserve_bytes + {overcommit_sql('node')} FROM node ORDER BY id"
 
 
 def require_possible(tx: Tx, row: StoredRule) -> None:
@@ -44,7 +43,18 @@ def keeping_rules(tx: Tx, vm: str) -> Iterator[None]:
     new_rules, new_group = _rules_and_group(tx, vm)
     for rule in new_rules:
         if rule not in rules or new_group not in ("", group):
-            _check_vms(tx, (vm,), rule)
+            _check_changed_vm(tx, vm, rule)
+
+
+def _check_changed_vm(tx: Tx, vm: str, rule: str) -> None:
+    try:
+        _check_vms(tx, (vm,), rule)
+    except (Conflict, SafetyCheckFailed):
+        if not tx.actor.is_confined:
+            raise
+        # The reason may name VMs of other projects.
+        detail = phrase("a placement rule does not allow this change; ask an operator of the cluster")
+        raise Conflict("rule-impossible", detail) from None
 
 
 def _rules_and_group(tx: Tx, vm: str) -> tuple[list[str], str | None]:
@@ -65,8 +75,9 @@ def _check_vms(tx: Tx, vms: tuple[str, ...], rule_id: str) -> None:
         together = encode_list(vm for each in book.rules if each.kind == "together" for vm in each.vms)
         groups = group_rules(tx, "id IN (SELECT value FROM json_each(?))", together)
         book = book_with(tx, [*book_for(tx, [*vms, *related]).rules, *groups])
+    memory = tx.mapping(f"SELECT id, memory_bytes - reserve_bytes + {overcommit_sql('node')} FROM node ORDER BY id")
     for rule in (each for each in book.rules if each.id == rule_id):
-        if reason := next(find_reasons(book, rule, tx.mapping(_MEMORY)), None):
+        if reason := next(find_reasons(book, rule, memory), None):
             raise _impossible(rule, reason)
         if not rule.is_soft and rule.kind != "together":
             _require_failovers(tx, book, rule)

@@ -82,7 +82,14 @@ def decide(engine, vm):
 
 
 def test_each_filter_of_placement_is_an_obstacle_or_cannot_apply():
-    tested_elsewhere = {"node-unheard", "cpu-incompatible", "numa-node-full", "host-device-short", "group-apart", "rule-forbids"}
+    tested_elsewhere = {
+        "node-unheard",
+        "cpu-incompatible",
+        "numa-node-full",
+        "host-device-short",
+        "group-apart",
+        "rule-forbids",
+    }
     settled_by_the_copy = {"elsewhere", "outside-location", "pool-unknown", "pool-full"}
     only_in_recoveries = {"foreign-twice"}
     assert (

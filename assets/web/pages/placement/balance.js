@@ -15,6 +15,7 @@ import { to } from "../../router.js";
 import { hostsAnswer } from "../hosts/hosts_answer.js";
 import { drawingPlace, nodeLink, someNames } from "../hosts/parts.js";
 import { changeButton } from "../vm/vm_dialog.js";
+import { placementPage } from "./placement_frame.js";
 
 await Promise.all([loadTexts("balance"), loadErrorTexts()]);
 
@@ -107,7 +108,6 @@ const planContent = (plan, reload) => [
     { class: "pad btns" },
     plan.moves.length > 0 && !plan.waits && changeButton(t("balance-apply"), "balance.apply", () => apply(plan)),
     smallButton(t("balance.again"), reload),
-    h("a", { class: "btn compact", href: to("machines", "rules") }, t("balance.rules")),
   ),
 ];
 
@@ -117,8 +117,7 @@ const movesContent = ({ moves }) => [
   h("p", { class: "muted small pad" }, moves.length ? t("balance.estimates") : t("balance.no-moves")),
 ];
 
-/** The page. */
-export function balancePage() {
+function balanceSections() {
   const [settings, plan, nodes, moves] = ["settings", "plan", "nodes", "moves"].map((name) => drawingPlace(`balance-${name}`));
   const rank = (node) => Object.keys(NODE_STATES).indexOf(node.state);
   const failure = (first, second) => (problem) => {
@@ -135,12 +134,7 @@ export function balancePage() {
   }
   const planAnswer = hostsAnswer({ path: "/v1/balance/plan", tables: PLAN_TABLES, show: showPlan, fail: failure(plan, nodes) });
   const statusAnswer = liveAnswer("/v1/balance", STATUS_TABLES, showStatus, failure(settings, moves));
-  const heading = h(
-    "div",
-    { class: "head" },
-    h("h1", { class: "same" }, t("balance.title")),
-    h("p", { class: "secondary" }, withDocumentation(t("balance.say"), "operate/balancing")),
-  );
+  const heading = h("p", { class: "secondary" }, withDocumentation(t("balance.say"), "operate/balancing"));
   const body = h(
     "div",
     { class: "two-columns loaded-list" },
@@ -148,11 +142,10 @@ export function balancePage() {
     h("div", { class: "sections" }, section(t("balance.settings"), settings.element), section(t("place.nodes"), nodes.element)),
   );
   return {
-    element: h("div", { class: "page balance" }, heading, body),
-    crumbs: () => [
-      [t("place.cluster"), to("cluster")],
-      [t("balance.title"), ""],
-    ],
+    element: h("div", { class: "balance" }, heading, body),
     end: () => [planAnswer, statusAnswer].forEach((answer) => answer.end()),
   };
 }
+
+/** The page. */
+export const balancePage = () => placementPage("balance", () => [balanceSections()]);

@@ -2703,6 +2703,7 @@ export default {
   "a placement rule is broken, or the standby node of a VM does not suit a hard one": "bir yerleşim kuralı ihlal ediliyor veya bir sanal makinenin standby düğümü kesin bir kurala uymuyor",
   "that breaks the placement rule {rule}": "bu, {rule} yerleşim kuralını ihlal eder",
   "a placement rule does not allow this change; ask an operator of the cluster": "bir yerleşim kuralı bu değişikliğe izin vermiyor; küme operatörüne başvurun",
+  "only an operator of the cluster gives the virtual function {name}: it has no VLAN": "{name} için VLAN tanımlı olmadığından bu aygıtı yalnızca küme operatörü verebilir",
   "resource.backup-policy": "yedekleme politikası",
   "there is no backup policy named {name}": "{name} adında bir yedekleme politikası yok",
   "there is no backup policy named {name}, and a new one needs --destination": "{name} adında bir yedekleme politikası yok; yeni bir politika için --destination gerekir",

@@ -39,6 +39,9 @@ def insert_device(tx: Tx, vm: str, name: str, *, from_plan: bool = False, number
         from_plan=int(from_plan),
     )
     require_networks_in(tx, vm, row.project)
+    if tx.actor.is_confined and any(each.n == number and each.mac and not each.vlan for each in devices_of(tx, vm)):
+        detail = phrase("only an operator of the cluster gives the virtual function {name}: it has no VLAN", name=name)
+        raise Invalid("network-invalid", detail)
     return number
 
 

@@ -14,7 +14,9 @@ from tests.simulation.walk.test_devices import add_functions
 
 async def add_team(run):
     """Create the project with its VM "cart". Returns a function that gives the refusal of a request of the team."""
-    token = run.cluster.engine.run(RecordToken(name="team", role="none", token_hash="a" * 64))["token"]
+    command = RecordToken(name="team", role="none", token_hash="a" * 64)
+    request = run.audit.new_request("RecordToken")
+    token = (await run.cluster.execute(command, request.user.through_node(), reason=request.reason)).value["token"]
     await run.do("CreateProject", name="shop")
     await run.do("GrantAccess", who="team", project="shop", role="operator")
     await step(run, "CreateVm", name="cart", image="linux", project="shop", memory_mb=256, disk_gb=1)

@@ -8,6 +8,7 @@ OWN_QUESTION = re.compile(r"SELECT (1|vm|count\(\*\)) FROM (vm_task|vm_migration
 # These ask about a detail of the work, or go through it.
 OTHER_QUESTIONS = {
     "replication/shared_disks/recorder.py": "Is a guest arriving on this node?",
+    "access/grant/decision.py": "To which VM does the running backup with this ID belong?",
     "backup/check/service.py": "Does a backup write to this destination?",
     "backup/policy/commands.py": "Which backups has this policy requested?",
     "backup/policy/plan.py": "Has this policy requested a backup?",

@@ -29,6 +29,7 @@ CLEAN_UP = {
     "firewall.md": ["vm delete shop01 --force --purge --yes"],
     "images.md": ["image delete rocky-10"],
     "networking.md": ["net delete lab", "vpc delete acme-net", "project delete acme"],
+    "placement-rules.md": [f"placement rule delete {name}" for name in ("shop", "dns", "licence")],
     "plans.md": ["vm delete shop01 --purge"],
     "snapshots.md": ["vm snapshot delete web01 --name pre-upgrade", "vm delete test01 --force --purge"],
     "storage.md": ["storage pool delete fast", "storage pool delete ssd", "storage pool release ssd --yes"],

@@ -69,7 +69,13 @@ def furnish_project(node: BackupNode, name: str, number: int, *, is_sold: bool =
     succeed(node, "PATCH", "/v1/quotas", {"project": name, "vms": 20})
     add("/v1/vpcs", name=f"{name}-net", cidr=f"10.{number}.0.0/24", project=name)
     ids["network"] = ids["vpc"] = newest("/v1/vpcs")
+    if not node.call("GET", "/v1/device-mappings")["items"]:
+        node.wait_for("/v1/devices", lambda reply: reply["items"])
+        add("/v1/device-mappings", name="gpu", hardware_id="10de:2235")
     ids["vm"] = vm = node.create_vm(f"{name}-web", project=name, tags=[name])
+    node.finish("POST", f"/v1/vms/{vm}/stop", force=True)
+    add(f"/v1/vms/{vm}/devices", mapping="gpu")
+    node.finish("POST", f"/v1/vms/{vm}/start")
     ids["vm-backup"] = node.back_up(vm)["id"]
     node.finish("POST", f"/v1/vms/{vm}/exports")
     ids["export"] = newest(f"/v1/exports?filter=vm={vm}")

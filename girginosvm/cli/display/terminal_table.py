@@ -21,7 +21,7 @@ _MIN_ID_LENGTH: Final = 8
 _MAX_STYLED_ROWS: Final = 500
 # Columns that are wrapped between words: sentences, and values that can be long.
 _SENTENCES: Final = frozenset(
-    {"text", "title", "problem", "why", "cluster", "detail", "description", "last_error", "note"}
+    {"text", "title", "problem", "why", "cluster", "detail", "description", "last_error", "note", "reason"}
 )
 _TEXT_COLUMNS: Final = _SENTENCES | {"value", "addresses", "reached_by", "waiting_vms"}
 # Columns that a narrow terminal does not show, the least important first. The other ones are always shown.

@@ -86,6 +86,8 @@ def _write_rows(
     drop_first = ["actor_kind", "node", "kind"] if "actor_kind" in columns else []  # events: the text says it
     if "project" in columns and len({row.get("project") for row in rows}) == 1:
         drop_first += ["id", "image", "project"] if "name" in columns else ["project"]
+    if "iommu_group" in columns:  # the address of a device means nothing without its node
+        drop_first += ["iommu_group", "name", "hardware_id"]
     write_table(
         columns,
         [labels.label(name).upper() for name in columns],

@@ -89,7 +89,7 @@ def test_vm_that_fails_back_by_itself_is_left_to_that():
         await step(run, "wait", seconds=10)
         await step(run, "cause_failover", vm="web")
         await balance(run, "h2")
-        assert await reasons(run) == ["it is going to return to its former node"]
+        assert await reasons(run) == ["it waits to return to its former node"]
 
     run_sequence(sequence)
 

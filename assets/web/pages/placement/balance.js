@@ -142,7 +142,7 @@ function balanceSections() {
     h("div", { class: "sections" }, section(t("balance.settings"), settings.element), section(t("place.nodes"), nodes.element)),
   );
   return {
-    element: h("div", { class: "balance" }, heading, body),
+    element: h("div", { class: "balance sections" }, heading, body),
     end: () => [planAnswer, statusAnswer].forEach((answer) => answer.end()),
   };
 }

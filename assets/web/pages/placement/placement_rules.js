@@ -82,7 +82,7 @@ function buttons(rule) {
 function fault(rule) {
   const [key, address] =
     rule.state === "broken" ? ["placement.repair", to("placement", "balance")] : ["place.replicas", to("replicas")];
-  const why = translateMessage(rule.message) ?? rule.detail;
+  const why = translateMessage(rule.detail_said) ?? rule.detail;
   return h("p", {}, `${t(`placement.state.${rule.state}`)}: ${why}. `, h("a", { class: "link", href: address }, t(key)));
 }
 
@@ -99,7 +99,7 @@ function ruleLine(rule) {
     [
       detail(demand, rule.enabled && t(rule.selected_vms === 1 ? "vms.one" : "vms.n", { n: number(rule.selected_vms) })),
       detail(...selectors.map((name) => `${t(`field.placement.${name}`)}: ${rule[name].join(", ")}`)),
-      rule.message && fault(rule),
+      rule.detail_said && fault(rule),
     ],
     rule.group ? [] : buttons(rule),
   );

@@ -82,8 +82,11 @@ def _owning_project(tx: Tx, spec: VmSpec) -> str:
 @since(level=4, before=lambda tx, vm, former: former.name)
 def _project_after_move(tx: Tx, vm: str, former: Project) -> str:
     """A backup follows a VM that has changed its project since the backup began, unless the customers differ."""
-    sql = "SELECT p.name FROM vm JOIN project p ON p.name = vm.project WHERE vm.id = ? AND p.customer IS ?"
-    return str(tx.value(sql, (vm, former.customer)) or former.name)
+    name = tx.value(
+        "SELECT p.name FROM vm JOIN project p ON p.name = vm.project WHERE vm.id = ? AND p.customer IS ?",
+        (vm, former.customer),
+    )
+    return str(name or former.name)
 
 
 def insert_backup(tx: Tx, backup: CompleteBackup, **columns: str | int) -> None:

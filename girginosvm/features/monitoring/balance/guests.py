@@ -87,7 +87,7 @@ class Guest(Record, frozen=True, kw_only=True):
             self.was_balanced and phrase("balancing has moved it in the last 24 hours"),
             self.has_failed and phrase("a migration of it has failed in the last 24 hours"),
             self.was_dropped and phrase("its move was dropped in the last hour"),
-            self.returns and phrase("it is going to return to its former node"),
+            self.returns and phrase("it waits to return to its former node"),
             is_busy and phrase("it is paused, has crashed, or is busy with other work, such as a backup"),
         )
         return next((reason for reason in reasons if reason), None)

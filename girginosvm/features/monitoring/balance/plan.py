@@ -125,6 +125,9 @@ class _Planner:
         if not targets:
             if unit.is_replicated:
                 return phrase("its standby node has no room, or a rule forbids swapping its two nodes")
+            against = self._book.objections(unit.vms[0]).values()
+            if others := sorted({each.rule.name for each in against if each.forbids and each.rule} - {rule.name}):
+                return phrase("no node with room for it also suits the rules {rules}", rules=", ".join(others))
             return phrase("no node that suits its rules can take its load and its memory now")
         targets.sort(key=lambda node: (len(effects[node].broken), len(effects[node].endangered)))
         return self._move(unit, targets, "rule", reason)

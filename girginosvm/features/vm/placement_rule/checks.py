@@ -10,11 +10,10 @@ from typing import Final
 from girginosvm.core.errors import Conflict, SafetyCheckFailed
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.cluster.node.overcommitted_memory import overcommit_sql
 from girginosvm.features.cluster.node.service import node_name
 from girginosvm.features.vm.placement_rule.book import Rule, RuleBook
 from girginosvm.features.vm.placement_rule.contradictions import contradict, find_reasons
-from girginosvm.features.vm.placement_rule.loading import book_for, book_with, group_rules, load_rule
+from girginosvm.features.vm.placement_rule.loading import book_for, book_with, group_rules, load_rule, memory_of_nodes
 from girginosvm.features.vm.placement_rule.records import StoredRule, decode_list, encode_list
 from girginosvm.features.vm.placement_rule.selection import NewVm, rules_for, select_changed_vms
 from girginosvm.state.tx import Tx
@@ -75,7 +74,7 @@ def _check_vms(tx: Tx, vms: tuple[str, ...], rule_id: str) -> None:
         together = encode_list(vm for each in book.rules if each.kind == "together" for vm in each.vms)
         groups = group_rules(tx, "id IN (SELECT value FROM json_each(?))", together)
         book = book_with(tx, [*book_for(tx, [*vms, *related]).rules, *groups])
-    memory = tx.mapping(f"SELECT id, memory_bytes - reserve_bytes + {overcommit_sql('node')} FROM node ORDER BY id")
+    memory = memory_of_nodes(tx)
     for rule in (each for each in book.rules if each.id == rule_id):
         if reason := next(find_reasons(book, rule, memory), None):
             raise _impossible(rule, reason)

@@ -83,13 +83,18 @@ class _RuleFields(Command, frozen=True, kw_only=True):
         if select_vms(tx, row.id, limit=MAX_SELECTED[row.kind] + 1) > MAX_SELECTED[row.kind]:
             detail = phrase("such a rule can select at most {limit} VMs; make several", limit=MAX_SELECTED[row.kind])
             raise _invalid("/vms", detail)
-        if row.is_enabled:
+        if row.is_enabled and not self._only_loosens():
             require_possible(tx, row)
         rule = describe(tx, row.id)
         names = ("kind", "soft", "enabled", "vms", "tags", "projects", "plans", "nodes")
         settings = {name: getattr(rule, name) for name in names}
         tx.event(event, RESOURCE, row.id, event_text(event, name=row.name), settings=settings)
         return rule
+
+    def _only_loosens(self) -> bool:
+        """Return whether the request at most makes a rule soft. That is the way out of trouble, and never refused."""
+        others = (self.vms, self.tags, self.projects, self.plans, self.on, self.not_on, self.enabled)
+        return self.soft is not False and not (self.together or self.apart) and all(each is None for each in others)
 
     def _with_selection(self, tx: Tx, old: StoredRule) -> StoredRule:
         for project in self.projects or ():
@@ -142,6 +147,12 @@ class CreatePlacementRule(_RuleFields, frozen=True, kw_only=True):
     moves no VM: `balance plan` lists the moves that repair a broken rule."""
 
     name: Annotated[Name, field("Name of the rule.")]
+
+    def validate(self) -> None:
+        lists = {"tags": self.tags, "projects": self.projects, "plans": self.plans}
+        for name, values in lists.items():
+            if values == () and any(lists.values()):  # it may be a variable that is not set
+                raise _invalid(f"/{name}", phrase("an empty list would not limit the rule; to mean that, leave it out"))
 
     def apply(self, tx: Tx) -> PlacementRule:
         if tx.value("SELECT count(*) FROM placement_rule") >= MAX_RULES:

@@ -55,6 +55,15 @@ def too_many_together(book: RuleBook, vm: str) -> Message | None:
     return phrase("at most {limit} VMs can be kept together, not {count}", limit=MAX_TOGETHER, count=count)
 
 
+def opposed_for(book: RuleBook, vm: str) -> Message | None:
+    """Return the reason if a hard rule keeps a VM apart from one of its own unit. It names no other VM."""
+    others = set(book.unit(vm)[1:])
+    for rule in book.rules_of(vm):
+        if rule.kind == "apart" and not rule.is_soft and others.intersection(rule.vms):
+            return phrase("the rule {rule} would keep the VM apart from one that it is kept with", rule=rule.name)
+    return None
+
+
 def names_of(book: RuleBook, vms: Iterable[str]) -> str:
     """Join the first names of these VMs."""
     names = sorted(book.members[vm].name for vm in vms)

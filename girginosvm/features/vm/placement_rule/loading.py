@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.overcommitted_memory import overcommit_sql
 from girginosvm.features.replication.protection.service import NODES, SHARED_VMS
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.placement_rule.book import Member, Rule, RuleBook
@@ -89,6 +90,11 @@ def book_with(db: Database, rules: Collection[Rule], new: str = "") -> RuleBook:
     closed = frozenset([*nodes.unschedulable_nodes(db), *db.column("SELECT node FROM node_away ORDER BY node")])
     present = (msgspec.structs.replace(rule, vms=tuple(vm for vm in rule.vms if vm in members)) for rule in rules)
     return RuleBook(sorted(present, key=lambda rule: rule.name), members.values(), db.mapping(_DOMAINS), closed)
+
+
+def memory_of_nodes(db: Database) -> dict[str, int]:
+    """Return the bytes that each node has for VMs in all, with its overcommit."""
+    return db.mapping(f"SELECT id, memory_bytes - reserve_bytes + {overcommit_sql('node')} FROM node ORDER BY id")
 
 
 def _rules_of(db: Database, vms: Iterable[str]) -> dict[str, list[str]]:

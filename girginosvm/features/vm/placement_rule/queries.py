@@ -36,7 +36,7 @@ _NAMED_NODES: Final = "SELECT name FROM placement_node JOIN node ON node.id = no
 
 class PlacementRule(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: ``at-risk`` if a failover would break it or leave a VM off, ``moving`` while one of its VMs migrates,
-    ``unused`` if it selects no VM. ``detail`` names the VMs in question, and ``message`` is the same for translation.
+    ``unused`` if it selects no VM. ``detail`` names the VMs in question, as does ``detail_said`` for translation.
     ``nodes`` has names, and tags as ``tag:NAME``. ``group``: it is an anti-affinity group, which `vm set` changes."""
 
     id: str
@@ -46,7 +46,7 @@ class PlacementRule(msgspec.Struct, frozen=True, kw_only=True):
     enabled: bool = True
     state: State
     detail: str
-    message: Message | None
+    message: Message | None = msgspec.field(name="detail_said")
     selected_vms: int
     vms: tuple[str, ...] = ()
     tags: tuple[str, ...] = ()

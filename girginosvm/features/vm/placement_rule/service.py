@@ -11,7 +11,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement_types import PlacementRequest
 from girginosvm.features.vm.placement_rule.book import Objection, Purpose, RuleBook
-from girginosvm.features.vm.placement_rule.contradictions import too_many_together
+from girginosvm.features.vm.placement_rule.contradictions import opposed_for, too_many_together
 from girginosvm.features.vm.placement_rule.loading import book_for, book_for_new, book_with, load_rule
 from girginosvm.features.vm.placement_rule.selection import NewVm
 from girginosvm.state.records import Database
@@ -36,7 +36,7 @@ def with_rules_for_new(
 ) -> PlacementRequest:
     """Return the request for a VM that is created, cloned, imported or restored, with what the rules say."""
     book = book_for_new(db, vm)
-    if purpose == "move" and (reason := too_many_together(book, vm.id)):
+    if purpose == "move" and (reason := too_many_together(book, vm.id) or opposed_for(book, vm.id)):
         raise Conflict("rule-impossible", reason, hint="girginosvm placement rule list")
     return _with_objections(request, book.objections(vm.id, purpose))
 

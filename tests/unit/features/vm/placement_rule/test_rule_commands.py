@@ -223,3 +223,20 @@ def test_vm_does_not_move_on_before_the_other_one_has_arrived(engine):
     for target in ("", "n3"):
         with pytest.raises(Problem, match="VM db or its disks are being moved"):
             engine.run(MigrateVm(vm=web, target=target))
+
+
+def test_new_vm_cannot_make_two_rules_contradict_each_other(engine):
+    web = run_vm(engine, "web", node=NODE, tags=APP)
+    run_vm(engine, "db", node="n2", tags=APP)
+    add(engine, together=True)
+    far = add(engine, "far", vms=(web,), tags=("dns",), apart=True)["id"]
+    with pytest.raises(Problem, match="far would keep the VM apart"):
+        create_vm(engine, "both", tags=("app", "dns"))
+    engine.run(ChangePlacementRule(rule=far, soft=True))
+    create_vm(engine, "both", tags=("app", "dns"))
+    assert engine.run(ChangePlacementRule(rule=far, soft=True, name="wish"))["name"] == "wish"
+
+
+def test_empty_project_beside_a_tag_is_refused():
+    with pytest.raises(Problem, match="would not limit"):
+        CreatePlacementRule(name="rule", tags=APP, projects=(), apart=True).validate()

@@ -31,14 +31,17 @@ def _selected(cluster, rule):
     return {row["vm"] for row in cluster.engine.rows("SELECT vm FROM placement_member WHERE rule = ?", rule.id)}
 
 
+def _matches(rule, vm):
+    return {vm.name, f"{vm.project}/{vm.name}"} & {*rule.vms} or {*vm.tags} & {*rule.tags}
+
+
 def wrong_members(cluster):
     """The stored VMs of each rule are those that its names and tags select now."""
     return [
         f"rules: {rule.name} has other VMs than it selects"
         for rule in _rules(cluster)
         if not (rule.projects or rule.plans)
-        and _selected(cluster, rule)
-        != {vm.id for vm in cluster.vms() if rule.enabled and (vm.name in rule.vms or {*vm.tags} & {*rule.tags})}
+        and _selected(cluster, rule) != {vm.id for vm in cluster.vms() if rule.enabled and _matches(rule, vm)}
     ]
 
 

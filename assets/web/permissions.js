@@ -2,9 +2,11 @@
 // would refuse. A test compares the two.
 import { currentUser } from "./http.js";
 
-const ADMIN_NOUNS = ["user", "token", "session", "settings", "access"];
-const ADMIN_READS = ["user.read", "token.read", "access.read"];
+const ADMIN_NOUNS = ["user", "token", "session", "settings"];
+const ADMIN_READS = ["user.read", "token.read"];
 const ADMIN_ACTIONS = [
+  "access.read",
+  "access.change",
   "membership.token",
   "membership.join",
   "membership.leave",

@@ -115,7 +115,6 @@ class Executor:
         self.viewpoint = viewpoint
         self._authorizing_rows = authorizing_rows
         self._keyring = keyring
-        self.mac = keyring.digest
         self._hash = hash_password
         self._hashing_limiter = hashing_limiter or HashingLimiter()
         self._clock = clock
@@ -342,6 +341,10 @@ class Executor:
     def _needs_hashing(self, command: Command) -> bool:
         """Whether the command has a password. Hashing is slow, encryption is not."""
         return any(method == "hash" and getattr(command, name) for name, method in fields_with("secret", type(command)))
+
+    def mac(self, data: bytes) -> bytes:
+        """Return a MAC made with the cluster key, which is the same on every node."""
+        return self._keyring.digest(data)
 
     def _protect_secrets(self, command: Command) -> Command:
         return protect_secrets(command, {"hash": self._hash, "seal": self._keyring.encrypt})

@@ -104,7 +104,7 @@ def test_completion_knows_aliases() -> None:
     assert offered("vm list -o y") == ["yaml"]
     assert offered("vm show -o json we", vm=["web01"]) == ["web01"]
     assert offered("vm des") == ["destroy"]
-    assert offered("vm de") == ["delete"]  # an alias is offered only if no name begins so
+    assert offered("vm de") == ["delete", "device"]  # an alias is offered only if no name begins so
     assert {"join", "leave", "recover", "status"} <= set(offered("cluster "))
     assert offered("nodes l") == ["list", "log"]
     assert offered("vms rm web01 we", vm=["web01", "web02", "db01"]) == ["web01", "web02"]

@@ -42,6 +42,7 @@ OPEN_ROUTES = {
     *("POST /v1/vms/{vm}/disks/resize", "GET /v1/operations/{operation}", "GET /v1/health"),
     *("GET /v1/images", "GET /v1/images/{image}", "GET /v1/plans", "POST /v1/vms/{vm}/password"),
     "GET /v1/vms/{vm}/availability",
+    "GET /v1/access/own",  # its own roles in projects
     *("GET /v1/vms/{vm}/traffic", "GET /v1/traffic-volumes", "GET /v1/offers"),
     *(f"{method} /v1/vms/{{vm}}/order" for method in ("GET", "POST", "DELETE")),
     *("GET /v1/portal/default-quota", "GET /v1/port-offers", "GET /v1/distributions"),

@@ -42,6 +42,7 @@ TABLES_LEFT_OUT = {
     "its standby node is in the old cluster": {"restore_replication", "vm_tpm", "drill_run", "drill_result"},
     "it concerns a restore of the old cluster": {"expected_vm", "waiting_copy"},
     "it concerns a node of the old cluster from which the VM was recovered": {"vm_recovered"},
+    "rules and moves of balancing belong to the old cluster": {"placement_member", "balance_vm"},
     "it is only shown, and ends with its wait": {"start_wait"},
     "it concerns a VM that the old cluster has lost": {"lost_settings"},
     "it needs the list of backups, which stays in the archive": {"restore_user_data"},

@@ -32,7 +32,7 @@ def test_no_type_has_a_field_about_the_cluster() -> None:
     fields = [f"{name}.{field}" for name, schema in schemas.items() for field in schema.get("properties", ())]
     assert "Vm.state" in fields
     found = [each for each in fields if re.search(r"\..*(node|pool|path|host|bridge|destination|standby)", each)]
-    assert found == ["FirewallRule.destination"]  # that of a connection
+    assert found == ["FirewallRule.destination", "PasskeyInfo.host"]  # that of a connection; the name of the portal
 
 
 def test_error_of_a_command_loses_its_text_unless_its_code_is_safe() -> None:

@@ -74,7 +74,9 @@ async def test_smaller_plan_releases_nothing_before_the_restart(harness, vm):
 async def test_migration_needs_room_for_the_guest_and_a_failover_for_the_vm(harness, vm):
     await shrink(harness, vm)
     reader = harness.engine.reader
-    needed = [placement_request(reader, get_vm(reader, vm), live=live).memory_bytes // MIB for live in (True, False)]
+    needed = [
+        placement_request(reader, get_vm(reader, vm), "move", live=live).memory_bytes // MIB for live in (True, False)
+    ]
     assert needed == [12288, 1024]
 
 

@@ -7,6 +7,7 @@ const ADMIN_READS = ["user.read", "token.read"];
 const ADMIN_ACTIONS = [
   "access.read",
   "access.change",
+  "passthrough.change",
   "membership.token",
   "membership.join",
   "membership.leave",

@@ -15,7 +15,6 @@ from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import PinViolation
 from girginosvm.core.parsing.units import GIB
-from girginosvm.core.passthrough import HostDevice
 from girginosvm.daemon.agent.reporter import Reporter
 from girginosvm.features.access.center.commands import ReportCenter
 from girginosvm.features.access.portal.commands import ReportPortal
@@ -34,7 +33,6 @@ from girginosvm.features.storage.image.commands import ReportImage
 from girginosvm.features.storage.image.iso_files import ReportIsoFile
 from girginosvm.features.storage.pool.commands import RemovePool, ReportPool
 from girginosvm.features.storage.shared_pool.reports import PoolFigures, ReportSharedPool
-from girginosvm.features.vm.passthrough.commands import ReportHostDevices
 from girginosvm.features.vm.vm.commands import CreateVm, DestroyVm
 from girginosvm.features.vm.vm.reports import ReportUnmanagedVms, ReportVm
 from girginosvm.hypervisor.fake.processors import PROCESSOR
@@ -141,12 +139,6 @@ SUBJECTS: dict[str, tuple[Says, str]] = {
             pool=pool(engine), node=NODE, capacity_bytes=9, free_bytes=value, allocated_bytes=0, sequence=n
         ),
         "SELECT free_bytes AS value FROM pool_found",
-    ),
-    "ReportHostDevices": (
-        lambda engine, vm, value, n: ReportHostDevices(
-            node=NODE, devices=(HostDevice(address=f"usb-1-{value}", kind="usb", hardware_id="1050:0407"),), sequence=n
-        ),
-        "SELECT CAST(substr(address, 7) AS INTEGER) AS value FROM host_device",
     ),
     "ReportPortal": (
         lambda engine, vm, value, n: ReportPortal(node=NODE, state="serving", bind=f"192.0.2.1:{value}", sequence=n),

@@ -63,7 +63,7 @@ class TeamRun(Run):
         return result
 
     def _has_right(self, command):
-        vms = filter(None, map(self.find_vm, getattr(command, "vms", [getattr(command, "vm", "")])))
+        vms = filter(None, map(self.find_vm, getattr(command, "vms", [getattr(command, "vm", "")]) or ()))
         projects = {vm.project for vm in vms} | {getattr(command, "project", None)} - {None}
         if command.action.name == "CreateVm" and not self.roles.get("default"):
             projects = {"shop"}

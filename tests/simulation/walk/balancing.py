@@ -3,6 +3,7 @@
 import asyncio
 
 from tests.support.balance_cluster import measure
+from tests.support.feature_engine import FACTS
 
 BALANCE_COMMANDS = {
     "SetBalance": (4, lambda c: {"auto": c.chance(0.8), "minutes": 1, "place_by_load": c.chance()}),
@@ -10,10 +11,16 @@ BALANCE_COMMANDS = {
 }
 BALANCE_REPORTS = ("RecordBalancePlan", "StartBalanceMove", "DropBalanceMove", "ReportBusyLevel")
 BALANCE_ACTIONS = BALANCE_COMMANDS | {"crowd_node": (40, lambda c: {"node": c.node(), "seconds": c.one(0.1, 0.3, 1)})}
+# The steps of a walk are so close that its nodes would always be settling after a migration.
+BALANCE_ACTIONS["wait"] = (20, lambda c: {"seconds": 65})
 
 
 async def crowd_node(run, name, seconds):
     """Let all nodes have measured that one of them is short of processor time, and wait."""
+    cluster = run.cluster
+    if cluster.witness_is_on and any(node.id == cluster.witness for node in cluster.list("ListNodes")):
+        # It has no agent here, and would count as lost without a heartbeat.
+        await cluster.report("ReportNode", node=cluster.witness, name="witness", facts=FACTS)
     for node in (node for node in run.cluster.nodes if node.context):
         cores = dict.fromkeys(node.host.running_vms(), 2 if node.name == name else 0.1)
         measure(node.context, cores | {"unmanaged": 6 * (node.name == name)})

@@ -8,7 +8,8 @@ import re
 AREAS = {
     "cluster": "cluster raft state write/ member voter quorum recover lost_database join two_nodes three_nodes "
     "three_processes removed_node replaced_node crash disk_full operation processor pending_request node",
-    "access": "auth identity directory_recipes sign_in session center acme customer quota portal audit console sandbox",
+    "access": "auth identity directory_recipes sign_in session center acme customer quota portal audit console sandbox "
+    "project passkey team",
     "storage": "storage disk pool volume nfs ceph lvm image qemu_img qemu_user growth overlay",
     "network": "net dhcp bridge firewall packet connection conntrack isolation port_forward ports route traffic tap "
     "interface ipam address spoof",
@@ -22,7 +23,7 @@ AREAS = {
     "transfer": "import export conver remote_source",
     "administration": "update upgrade release install rpm packaging compiled air_gap selftest service module dcim "
     "inventory ansible opentofu openapi golden_log script manual document wrong_input terminal host_run",
-    "monitoring": "alert metrics prometheus load diagnos doctor first_hour node_log support_bundle storage_health",
+    "monitoring": "balanc alert metrics prometheus load diagnos doctor first_hour node_log support_bundle storage_health",
     "tenants": "tenant self_service offer usage suspension billing whmcs portal customer hosting availability",
     "panel": "panel assets/web",
 }

@@ -23,7 +23,8 @@ AREAS = {
     "transfer": "import export conver remote_source",
     "administration": "update upgrade release install rpm packaging compiled air_gap selftest service module dcim "
     "inventory ansible opentofu openapi golden_log script manual document wrong_input terminal host_run",
-    "monitoring": "balanc alert metrics prometheus load diagnos doctor first_hour node_log support_bundle storage_health",
+    "monitoring": "alert metrics prometheus load diagnos doctor first_hour node_log support_bundle storage_health "
+    "balanc",
     "tenants": "tenant self_service offer usage suspension billing whmcs portal customer hosting availability",
     "panel": "panel assets/web",
 }

@@ -68,7 +68,7 @@ function nodeLine(node) {
   return line(nodeLink(node.name), stateMark(NODE_STATES[node.state], t(`balance.node.${node.state}`)), detail(text));
 }
 
-// Only the VMs that the user has seen may move, although the plan is made anew.
+// Only the VMs that the user has seen may move, although a new plan is made.
 function apply({ moves }) {
   const words = { names: someNames(moves.flatMap((move) => move.vms)), size: bytes(moves.reduce((sum, move) => sum + move.cost_bytes, 0)) };
   keyedDialog("ApplyBalance", "balance-apply", words, {

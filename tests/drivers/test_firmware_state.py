@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -56,6 +57,29 @@ async def test_removed_domain_leaves_its_firmware_state_on_request(driver: Drive
     await remove(spec.id, generation=1, keep_tpm=keep)
     assert await driver.observe(spec.id) is None
     assert kept_state(driver, spec) == (keep, keep)
+
+
+def advised_removals() -> list[str]:
+    """Return the options of each `virsh undefine` that the manual or the help of an error tells users to run."""
+    root = Path(__file__).parents[2]
+    pages = (*root.glob("docs/**/*.md"), *root.glob("assets/problems/*.md"))
+    text = "\n".join(page.read_text() for page in pages)
+    return sorted({options.strip() for options in re.findall(r"virsh\sundefine(?: DOMAIN)?([^`\n]*)", text)})
+
+
+@pytest.mark.host
+@pytest.mark.parametrize("driver", ["qemu"], indirect=True)
+async def test_advised_removal_of_a_domain_keeps_its_firmware_state(driver: QemuDriver) -> None:
+    """A guest may need its TPM to decrypt the disks, which all these pages promise to keep."""
+    assert advised_removals()
+    for options in advised_removals():
+        spec = driver.spec(firmware=Firmware.UEFI, tpm=True)
+        await driver.domains.define(spec)
+        await driver.domains.start(spec.id, generation=1)
+        driver.host.run("virsh", "destroy", spec.domain_name)
+        driver.host.run("virsh", "undefine", spec.domain_name, *options.split())
+        assert await driver.observe(spec.id) is None
+        assert kept_state(driver, spec) == (True, True), options
 
 
 async def test_variables_are_restored_only_where_the_vm_has_none(driver: Driver, firmware: FirmwareStates) -> None:

@@ -64,7 +64,8 @@ async def sign_up(company):
 
 
 async def order(company, customer=""):
-    if len(company.services) == MAX_SERVICES or not company.customers:
+    # The only customer leaves room for a second one, without whom no VM can change its owner.
+    if len(company.services) >= MAX_SERVICES - (len(company.customers) == 1) or not company.customers:
         raise Unsuitable
     customer, plan = customer or company.random.choice(sorted(company.customers)), company.random.choice(list(PLANS))
     name = f"server{len(company.services) + len(company.ledger.former_services):03}x"

@@ -22,7 +22,7 @@ from tests.support.node_cluster import StartNode, join, membership, wait_for_vot
 from tests.support.node_processes import REPO, Node, create_qcow2
 from tests.support.ports import free_port
 
-SNAPSHOT_DISK_KIB = 4096
+SNAPSHOT_DISK_KIB = 32 * 1024  # a node wants twice the size of a snapshot, which grows with each new table
 SMALL_JOURNAL = {"GIRGINOSVM_JOURNAL_COMPACT_ENTRIES": "20", "GIRGINOSVM_JOURNAL_SEGMENT_BYTES": "16384"}
 # The failpoints of a start with a damaged database, and some of a snapshot transfer (tests/unit/raft covers them all).
 DATABASE_LOSS_FAILPOINTS = ("raft/database.aside:before", "raft/database.aside:after")
@@ -154,6 +154,7 @@ def test_old_database_copy_is_updated(start_node: StartNode, cluster: tuple[str,
     while first_journal_index(third) == index_before:  # until it begins after the copy
         names.add(f"more-{len(names)}")
         write_token(first, f"more-{len(names) - 1}")
+    wait_until_restored(third, names)  # a snapshot that it has just received would bring the deleted database back
     third.stop()
     first.stop()
     second.stop()

@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 from tests.support.lab.lab_node import LabNode
-from tests.support.lab.namespaces import wait_until
+from tests.support.lab.namespaces import LabError, wait_until
 from tests.support.node_processes import REPO
 
 _marks = itertools.count()
@@ -20,7 +20,14 @@ class Guest:
 
     def wait_for_boot(self) -> None:
         self.boots += 1
-        wait_until(lambda: self.node.run_text("vm", "serial", self.name).count("TINY READY") >= self.boots, 180, "boot")
+        try:
+            wait_until(lambda: self._serial_log().count("TINY READY") >= self.boots, 180, "boot")
+        except LabError as error:
+            error.add_note(f"{self.node.run_text('vm', 'show', self.name)}\n{self._serial_log()[-2000:]}")
+            raise
+
+    def _serial_log(self) -> str:
+        return self.node.run_text("vm", "serial", self.name)
 
     def run(self, command: str) -> str:
         argv = ["timeout", "120", sys.executable, "-m", "girginosvm", "vm", "console", self.name]

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from girginosvm.features.ha.failover.commands import UnprepareVm
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.vm.power import StopVm
-from tests.simulation.failover.faults import check_recovery
+from tests.simulation.failover import shared_cluster
+from tests.simulation.failover.faults import check_recovery, repair
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
 from tests.support.member_records import FIRST, SECOND
 
@@ -46,5 +48,53 @@ def test_host_that_boots_without_a_leader_does_not_start_a_vm_that_it_has_just_s
         cluster.first.start()
         await cluster.run_for(30)
         assert not cluster.answering(vm)
+
+    simulate(scenario)
+
+
+async def boot_as_former_standby_node(cluster, vm):
+    """The second node has lost its last flush, so it boots as the standby node of a VM that no longer has one."""
+    cluster.run(UnprepareVm(vm=vm))
+    await cluster.wait_until(lambda: cluster.is_idle() and not cluster.value("SELECT 1 FROM replica"))
+    cluster.second.lose_power(keeps_seen_entry=False)
+    cluster.set_cuts({SECOND})
+    cluster.second.start()
+    await cluster.run_for(3)
+    lease = cluster.second.lease_files.spec(vm)
+    repair(cluster)
+    await cluster.run_for(10)
+    return lease
+
+
+@pytest.mark.parametrize("kind", shared_cluster.KINDS)
+def test_lease_from_an_old_database_does_not_close_the_interfaces_of_a_vm_that_migrates_to_the_node(kind):
+    async def scenario(cluster, vm):
+        await cluster.run_for(40)
+        assert (await boot_as_former_standby_node(cluster, vm)).closed
+        cluster.run(MigrateVm(vm=vm, target=SECOND))
+        await cluster.wait_for_service(vm, cluster.second, 30)
+
+    shared_cluster.simulate(kind, scenario)
+
+
+@pytest.mark.parametrize("kind", shared_cluster.KINDS)
+def test_lease_from_an_old_database_does_not_close_the_interfaces_of_a_vm_that_the_node_has_taken_over(kind):
+    async def scenario(cluster, vm):
+        await cluster.run_for(40)
+        cluster.second.accuse(cluster.first)
+        await cluster.wait_for_service(vm, cluster.second, 20)
+        assert (await boot_as_former_standby_node(cluster, vm)).closed
+        await cluster.wait_for_service(vm, cluster.second, 60)
+
+    shared_cluster.simulate(kind, scenario)
+
+
+def test_old_database_sets_up_no_lease_for_a_copy_that_is_gone():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        await cluster.run_for(40)
+        assert await boot_as_former_standby_node(cluster, vm) is None
+        cluster.run(MigrateVm(vm=vm, target=SECOND))
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)
 
     simulate(scenario)

@@ -87,6 +87,24 @@ def repair_some(cluster, vm):
     send(cluster, EndHold(vm=vm))
 
 
+async def stop_if_locks_are_lost(cluster, vm):
+    """A guest that NFS has taken the locks from, and that no node takes over, needs a user: see "When the storage
+    does not answer" in docs/storage/shared-storage.md. Fails if the VM does not say so."""
+
+    def has_lost_locks():
+        servers, node = cluster.servers(), cluster.node_of(vm)
+        clients = servers.opened_by(node.shared_pools.address, vm).values()
+        return any(servers.clients[address].has_lost_lock for address in clients)
+
+    def asks_for_stop():
+        return "girginosvm vm stop web --force" in cluster.value("SELECT problem FROM vm_found")
+
+    await cluster.wait_until(lambda: not has_lost_locks() or asks_for_stop(), 60)
+    if has_lost_locks():
+        cluster.run(StopVm(vm=vm, force=True))
+        await cluster.wait_until(cluster.is_idle)
+
+
 async def cause_random_faults(cluster, vm):
     random, all_faults, all_changes = cluster.random, faults(cluster, vm), changes(cluster, vm)
     cluster.run(AddInterface(vm=vm, network=add_routed_network(cluster)))
@@ -115,6 +133,7 @@ async def cause_random_faults(cluster, vm):
         await cluster.run_for(random.choice((0.25, 4, 10)))
     cluster.repair()
     await cluster.wait_until(cluster.is_idle, 300)
+    await stop_if_locks_are_lost(cluster, vm)
     if cluster.value("SELECT power FROM vm") == "off":
         cluster.run(StartVm(vm=vm))
 

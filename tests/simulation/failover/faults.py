@@ -132,10 +132,13 @@ async def check_recovery(cluster, vm, *, replicated=True):
     """
 
     def has_recovered():
+        nonlocal unmoved_s
+        if cluster.value("SELECT 1 FROM vm_migration WHERE vm = ?", vm):  # it refuses a discard, and delays repairs
+            unmoved_s = cluster.now_s
         # A request from before the repair may have met the broken disk.
         if cluster.value(_NEEDS_USER, cluster.now_s - repaired_s > 60):
             cluster.run(RecoverReplicas(vm=vm))
-        elif cluster.now_s - repaired_s > 60 and (old := _copy_for_user_to_discard(cluster, vm)) not in discarded:
+        elif cluster.now_s - unmoved_s > 60 and (old := _copy_for_user_to_discard(cluster, vm)) not in discarded:
             cluster.run(RecoverReplicas(vm=vm, discard=old, force=not cluster.answering(vm)))
             discarded.add(old)
         running = [node.id for node in cluster.nodes if node.domain(vm)]
@@ -152,6 +155,7 @@ async def check_recovery(cluster, vm, *, replicated=True):
     repair(cluster)
     await cluster.run_for(1)
     before, repaired_s, discarded = cluster.acknowledged[vm], cluster.now_s, {None}
+    unmoved_s = repaired_s
 
     def needs_restart():
         return cluster.now_s - repaired_s > 60 and refuses_migration_target(cluster, vm)

@@ -14,6 +14,7 @@ from girginosvm.features.ha.shared_standby.commands import PromoteVm
 from tests.simulation.failover.planned_moves import RECONCILERS, Shutdown
 from tests.simulation.failover.shared_cluster import SPARE, SharedCluster, simulate
 from tests.simulation.failover.test_handover import crash_for_good
+from tests.simulation.failover.test_shared_faults import fail_first
 from tests.simulation.failover.test_uefi_variables import report_nodes
 from tests.support.member_records import FIRST, SECOND
 
@@ -91,7 +92,7 @@ def test_uefi_variables_and_tpm_follow_a_failover():
         for section in ("uefi_variables", "tpms"):
             cluster.first.state.section(section)[vm] = "key"
         await cluster.run_for(3)
-        cluster.first.lose_power()
+        await fail_first(cluster)
         await cluster.wait_for_service(vm, cluster.second, 30)
         assert [cluster.second.state.section(each)[vm] for each in ("uefi_variables", "tpms")] == ["key", "key"]
 

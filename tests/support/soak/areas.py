@@ -16,7 +16,7 @@ AREAS = {
     "replication": "replica drbd lease uefi tpm firmware ovmf liveness kernel_host detached_copies "
     "differing_blocks combinations",
     "vm": "vm guest domain libvirt snapshot clone migration move hardware cloud_init schedule windows threads "
-    "start_order long_tasks plans walk virtual_hosts host_devices test_devices passthrough kvm",
+    "start_order long_tasks plans walk virtual_hosts host_devices test_devices passthrough kvm boot_settings",
     "ha": "ha_ ha/ high_availability failover failback standby drill trial_boot host_shutdown planned protection probe "
     "host_routines power_failure",
     "backup": "backup kept_changes restore restic archive disaster destination worst_day returning_host recoveries",

@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import pytest
 
+from girginosvm.core.errors import SafetyCheckFailed
 from girginosvm.core.host.replica_types import ObservedReplica
 from girginosvm.features.ha.failover.commands import PromoteReplica
 from girginosvm.features.ha.failover.failover import DecideFailover
 from girginosvm.features.ha.failover.queries import ExplainFailover
+from girginosvm.features.replication.replica.reports import ReportReplica
+from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.reports import CompleteMigration
+from girginosvm.features.vm.vm.power import StartVm, StopVm
 from tests.simulation.failover.disk_faults import lose_all_power
 from tests.simulation.failover.faults import check_recovery
 from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
+from tests.support.member_records import SECOND
 
 
 async def boot_standby_node_first(cluster):
@@ -78,6 +84,79 @@ def test_old_node_keeps_the_last_write_for_a_standby_node_that_loses_power_at_th
         assert cluster.reasons(vm)[0] == "failover"
         assert len({copy.content for copy in cluster.links[vm].read().copies.values()}) == 2
         await check_recovery(cluster, vm)
+
+    simulate(scenario)
+
+
+async def migrate_with_fault_before_completion(cluster, vm, fault, delay_s):
+    """Cause the fault when the source has sent the entry that gives the VM away. That entry takes ``delay_s``."""
+    completions = []
+
+    def commit_delay_s(command):
+        if not isinstance(command, CompleteMigration):
+            return 0.01
+        completions.append(command)
+        cluster.set_cuts({"drbd"})
+        fault()
+        return delay_s
+
+    await cluster.run_for(2)
+    cluster.commit_delay_s = commit_delay_s
+    cluster.run(MigrateVm(vm=vm, target=SECOND))
+    await cluster.wait_until(lambda: completions, 30)
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+@pytest.mark.parametrize(("delay_s", "off_s"), [(0, 20), (2, 0.5), (2, 20)])
+def test_target_that_loses_power_at_the_end_of_a_migration_waits_for_the_other_copy(delay_s, off_s, is_stopped):
+    """Fails if the target starts the VM from its own copy, which lacks the last write. With a delay, the source has
+    reported before that it is the primary alone."""
+
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        if is_stopped:
+            await cluster.run_for(2)
+            cluster.run(StopVm(vm=vm, force=True))
+        await migrate_with_fault_before_completion(cluster, vm, cluster.second.lose_power, delay_s)
+        await cluster.run_for(off_s)
+        cluster.second.start()
+        await cluster.run_for(60)
+        assert cluster.value("SELECT node FROM vm") == SECOND
+        assert not cluster.links[vm].read().copies[SECOND].primary
+        cluster.set_cuts(())
+        await cluster.run_for(30)
+        if is_stopped:
+            cluster.run(StartVm(vm=vm))
+        await check_recovery(cluster, vm)
+
+    simulate(scenario)
+
+
+def test_source_takes_the_vm_back_without_force_from_a_target_that_has_never_run_it():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        await migrate_with_fault_before_completion(cluster, vm, cluster.second.lose_power, 2)
+        await cluster.run_for(60)
+        cluster.run(PromoteReplica(vm=vm))
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 30)
+
+    simulate(scenario)
+
+
+def test_source_needs_force_after_the_target_has_written_alone():
+    """The target reports the lost connection before it gets the VM. Its later reports do not reach the log in time."""
+
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        await migrate_with_fault_before_completion(cluster, vm, lambda: None, 2)
+        await cluster.run_for(1)
+        cluster.commit_delay_s = lambda command: 600 * (isinstance(command, ReportReplica) and command.node == SECOND)
+        await cluster.run_for(20)
+        assert cluster.answering(vm) == [cluster.second]
+        cluster.second.lose_power()
+        await cluster.run_for(60)
+        with pytest.raises(SafetyCheckFailed, match="outdated"):
+            cluster.run(PromoteReplica(vm=vm))
 
     simulate(scenario)
 

@@ -94,6 +94,17 @@ def _is_other_alone(reader: Reader, row: _OwnCopy) -> bool:
     return row.is_held or reader.one(sql, (row.vm, row.vm_node)) is not None
 
 
+def _is_promoted_by_user(reader: Reader, row: _OwnCopy) -> bool:
+    """Return whether a promotion by hand is the last change of a VM whose node is not the primary yet."""
+    if reader.one("SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND is_primary", (row.vm, row.vm_node)):
+        return False
+    sql = (
+        "SELECT 1 FROM operation o JOIN vm ON vm.id = o.subject_id AND vm.generation = o.generation "
+        "WHERE o.subject_id = ? AND o.kind = 'vm.promote'"
+    )
+    return reader.one(sql, (row.vm,)) is not None
+
+
 def _with_port_of(host: str, member_address: str) -> str:
     """Return an address of the replication network with the port of Raft, on which leases are exchanged there too."""
     port = parse_host_port(member_address)[1]
@@ -159,5 +170,6 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, protection: De
         other_is_behind=other is None or other.detached or (row.wrote_alone and not protection.is_taken_over),
         other_may_lack_write=not protection.has_vm and (protection.is_taken_away or not _is_other_alone(reader, row)),
         can_end_discarding=_can_end_discarding(reader),
+        is_promoted_by_user=protection.has_vm and not protection.is_taken_over and _is_promoted_by_user(reader, row),
         is_held=row.is_held and not row.forced,
     )

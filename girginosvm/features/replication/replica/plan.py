@@ -106,6 +106,7 @@ class DesiredReplica(protection.DesiredProtection, frozen=True, kw_only=True):
     is_restorable: bool = False
     other_may_lack_write: bool = False
     can_end_discarding: bool = False  # from feature level 4, the VM's node can end ``discarded_node``, too
+    is_promoted_by_user: bool = False  # `drbd promote` has chosen this copy as it is, and it is not the primary yet
     is_held: bool = False  # the VM has returned after a restore without a guest, so the other copy may be newer
 
     @property

@@ -125,7 +125,8 @@ class ReplicaReconciler:
                 vm = desired.spec.vm
                 replica, lease = observed.get(vm), leases.get(vm, ObservedLease())
                 state = self._states.setdefault(vm, _first_state(desired, rows.reports.get(vm), now_ms))
-                if desired.is_taken_over and not state.boot_wait_ends_ms:  # this host may have booted since it asked
+                # This host may have booted since a failover or a migration chose its copy.
+                if desired.has_vm and not desired.is_promoted_by_user and not state.boot_wait_ends_ms:
                     state.boot_wait_ends_ms = now_ms + plans.BOOT_WAIT_S * 1000
                 if replica is not None and replica.has_failed:
                     if f"{vm} pools" not in active and state.failure is not Failure.ERROR:
@@ -258,7 +259,6 @@ def _first_state(desired: DesiredReplica, report: ObservedCopy | None, now_ms: i
     return LocalState(
         applied_attempt=desired.attempt if desired.attach_requested is None else -1,
         failure=reported_failure(report.problem_code) if report else None,
-        # A VM that comes later was given to this node by a user or a migration, which has chosen this copy.
         boot_wait_ends_ms=now_ms + plans.BOOT_WAIT_S * 1000 if desired.has_vm else 0,
     )
 

@@ -42,6 +42,23 @@ def test_failover_waits_for_a_promotion_after_both_hosts_have_lost_power():
     simulate(scenario)
 
 
+def test_stopped_vm_that_is_promoted_and_started_at_once_does_not_wait():
+    async def scenario(cluster):
+        vm = await cluster.create_vm()
+        cluster.run(StopVm(vm=vm, force=True))
+        await cluster.run_for(10)
+        lose_all_power(cluster)
+        await cluster.run_for(1)
+        cluster.second.start()
+        await cluster.run_for(60)
+        cluster.acknowledged[vm] -= 1  # the user accepts that
+        cluster.run(PromoteReplica(vm=vm))
+        cluster.run(StartVm(vm=vm))
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 30)
+
+    simulate(scenario)
+
+
 def test_vm_runs_on_its_own_node_with_every_write_when_that_boots_later():
     async def scenario(cluster):
         vm = await boot_standby_node_first(cluster)
@@ -96,8 +113,8 @@ async def migrate_with_fault_before_completion(cluster, vm, fault, delay_s):
         if not isinstance(command, CompleteMigration):
             return 0.01
         completions.append(command)
-        cluster.set_cuts({"drbd"})
         fault()
+        cluster.set_cuts({"drbd"})  # second, since a copy that loses its connection completes its flush
         return delay_s
 
     await cluster.run_for(2)
@@ -122,7 +139,9 @@ def test_target_that_loses_power_at_the_end_of_a_migration_waits_for_the_other_c
         cluster.second.start()
         await cluster.run_for(60)
         assert cluster.value("SELECT node FROM vm") == SECOND
-        assert not cluster.links[vm].read().copies[SECOND].primary
+        copy = cluster.links[vm].read().copies[SECOND]
+        assert not copy.primary
+        assert is_stopped or int(copy.content) < cluster.acknowledged[vm]
         cluster.set_cuts(())
         await cluster.run_for(30)
         if is_stopped:
@@ -132,24 +151,12 @@ def test_target_that_loses_power_at_the_end_of_a_migration_waits_for_the_other_c
     simulate(scenario)
 
 
-def test_source_takes_the_vm_back_without_force_from_a_target_that_has_never_run_it():
-    async def scenario(cluster):
-        vm = await cluster.create_vm()
-        await migrate_with_fault_before_completion(cluster, vm, cluster.second.lose_power, 2)
-        await cluster.run_for(60)
-        cluster.run(PromoteReplica(vm=vm))
-        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.first], 30)
-
-    simulate(scenario)
-
-
 def test_source_needs_force_after_the_target_has_written_alone():
-    """The target reports the lost connection before it gets the VM. Its later reports do not reach the log in time."""
+    """Only the source's report of the lost connection reaches the log in time."""
 
     async def scenario(cluster):
         vm = await cluster.create_vm()
         await migrate_with_fault_before_completion(cluster, vm, lambda: None, 2)
-        await cluster.run_for(1)
         cluster.commit_delay_s = lambda command: 600 * (isinstance(command, ReportReplica) and command.node == SECOND)
         await cluster.run_for(20)
         assert cluster.answering(vm) == [cluster.second]

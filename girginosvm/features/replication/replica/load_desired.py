@@ -94,15 +94,32 @@ def _is_other_alone(reader: Reader, row: _OwnCopy) -> bool:
     return row.is_held or reader.one(sql, (row.vm, row.vm_node)) is not None
 
 
-def _is_promoted_by_user(reader: Reader, row: _OwnCopy) -> bool:
-    """Return whether a promotion by hand is the last change of a VM whose node is not the primary yet."""
-    if reader.one("SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND is_primary", (row.vm, row.vm_node)):
-        return False
-    sql = (
-        "SELECT 1 FROM operation o JOIN vm ON vm.id = o.subject_id AND vm.generation = o.generation "
-        "WHERE o.subject_id = ? AND o.kind = 'vm.promote'"
+def _last_move(reader: Reader, row: _OwnCopy) -> str:
+    """Return the kind of the last operation that was to move a VM; empty for a migration that has not moved it."""
+    found = reader.one(
+        "SELECT kind, node FROM operation WHERE subject_id = ? AND kind IN ('vm.failover', 'vm.promote', 'vm.migrate') "
+        "ORDER BY created_index DESC, id LIMIT 1",
+        (row.vm,),
     )
-    return reader.one(sql, (row.vm,)) is not None
+    is_on_source = found is not None and (found["kind"], found["node"]) == ("vm.migrate", row.vm_node)
+    return "" if found is None or is_on_source else str(found["kind"])
+
+
+def _has_written_alone(reader: Reader, row: _OwnCopy, protection: DesiredProtection) -> bool:
+    """Return whether the VM's node is known to have written without the other copy.
+
+    ``wrote_alone`` does not prove that just after a move. A failover sets it in advance, while the old node may still
+    be writing to both copies. The source of a migration sets it if it loses the target before the log has moved the VM.
+    """
+    if not row.wrote_alone or protection.is_taken_over:
+        return False
+    return not (row.discards and _last_move(reader, row) == "vm.migrate")
+
+
+def _is_promoted_by_user(reader: Reader, row: _OwnCopy) -> bool:
+    """Return whether a user has given the VM to a node that has not reported yet that it is the primary."""
+    sql = "SELECT 1 FROM replica_found WHERE vm = ? AND node = ? AND is_primary"
+    return not reader.one(sql, (row.vm, row.vm_node)) and _last_move(reader, row) == "vm.promote"
 
 
 def _with_port_of(host: str, member_address: str) -> str:
@@ -166,8 +183,7 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, protection: De
         attach_requested=row.attach_requested,
         waits_for_other=row.undecided and other is not None,
         other_waits=other is not None and other.undecided,
-        # A failover sets ``wrote_alone`` in advance, while the old node may still be writing to both copies.
-        other_is_behind=other is None or other.detached or (row.wrote_alone and not protection.is_taken_over),
+        other_is_behind=other is None or other.detached or _has_written_alone(reader, row, protection),
         other_may_lack_write=not protection.has_vm and (protection.is_taken_away or not _is_other_alone(reader, row)),
         can_end_discarding=_can_end_discarding(reader),
         is_promoted_by_user=protection.has_vm and not protection.is_taken_over and _is_promoted_by_user(reader, row),

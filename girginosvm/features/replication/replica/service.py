@@ -151,19 +151,6 @@ def record_lone_writes(tx: Tx, vm: str) -> None:
     tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ? AND port > 0", (vm,))
 
 
-@since(level=4)
-def record_arrival(tx: Tx, vm: str, target: str) -> None:
-    """Record whether the target of a completed migration writes alone, as its last report says.
-
-    That the source has lost the connection no longer counts: its guest has ended, and its copy lacks nothing.
-    """
-    tx.execute(
-        "UPDATE replica_set SET wrote_alone = EXISTS (SELECT 1 FROM replica_found "
-        "WHERE vm = ?1 AND node = ?2 AND is_primary AND peer_disk <> 'up-to-date') WHERE vm = ?1 AND port > 0",
-        (vm, target),
-    )
-
-
 def discard_copy(tx: Tx, vm: str, node: str) -> None:
     """Connect the copies again, and overwrite the one on ``node`` where they differ.
 

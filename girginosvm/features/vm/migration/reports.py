@@ -179,7 +179,6 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         # The source's copy gives way in a conflict: DRBD takes two primaries that lose their connection for a split
         # brain, although only one has written.
         replicas.discard_copy(tx, self.vm, self.node)
-        replicas.record_arrival(tx, self.vm, target)
         names = {"source": nodes.node_name(tx, self.node), "target": nodes.node_name(tx, target)}
         arrived = "step.arrived-stopped" if migration.is_offline or is_handover else "step.arrived"
         operations.set_step(tx, self.vm, message(arrived, node=names["target"]))

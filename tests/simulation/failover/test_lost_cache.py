@@ -43,6 +43,8 @@ def test_failover_waits_for_a_promotion_after_both_hosts_have_lost_power():
 
 
 def test_stopped_vm_that_is_promoted_and_started_at_once_does_not_wait():
+    """Fails if the VM does not answer on the standby node within 30 s."""
+
     async def scenario(cluster):
         vm = await cluster.create_vm()
         cluster.run(StopVm(vm=vm, force=True))

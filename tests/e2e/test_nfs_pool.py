@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 
+from tests.support.lab.ceph_guests import counting_image
 from tests.support.lab.counting_vm import shown_counts
 from tests.support.lab.drbd_nodes import PatientNode
-from tests.support.lab.guest_image import build_cached
-from tests.support.lab.kernel_cluster import GUEST, KernelCluster, build_guest
+from tests.support.lab.kernel_cluster import KernelCluster
 from tests.support.lab.lab_node import CHECKOUT, CommandError
 from tests.support.lab.nfs_server import NfsServer
 
@@ -29,7 +29,8 @@ class Lab:
     def __init__(self, cluster: KernelCluster) -> None:
         self.cluster, self.nodes = cluster, cluster.nodes
         self.server = NfsServer(self.nodes["h2"].kernel, lease_s=LEASE_S)
-        self.nodes["h2"].upload_image("counter", build_cached("counter.qcow2", (GUEST,), build_guest))
+        # The guest that first fills its memory can need longer for that than the lease lasts, as it is emulated twice.
+        self.nodes["h2"].upload_image("counter", counting_image())
 
     def __call__(self, command: str) -> Any:
         """Run a command on the witness, which is not emulated."""

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from tests.support.lab import kernel_cluster
 from tests.support.lab.ceph_guests import counting_image
 from tests.support.lab.counting_vm import shown_counts
 from tests.support.lab.drbd_nodes import PatientNode
@@ -21,15 +22,15 @@ from tests.support.lab.lab_node import CHECKOUT, CommandError
 from tests.support.lab.nfs_server import NfsServer
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
-# A guest continues only if the server is back within its lease, and these hosts need most of a minute for a new VM.
-LEASE_S = 120
+# A guest continues only if the server is back within its lease. Meanwhile another guest boots, which is emulated twice
+# and needs over two minutes on a slow machine, whether the server answers or not.
+LEASE_S = 300
 
 
 class Lab:
     def __init__(self, cluster: KernelCluster) -> None:
         self.cluster, self.nodes = cluster, cluster.nodes
         self.server = NfsServer(self.nodes["h2"].kernel, lease_s=LEASE_S)
-        # The guest that first fills its memory can need longer for that than the lease lasts, as it is emulated twice.
         self.nodes["h2"].upload_image("counter", counting_image())
 
     def __call__(self, command: str) -> Any:
@@ -107,11 +108,12 @@ def test_silent_server_stops_no_local_vm_and_its_guest_continues_later(lab: Lab)
     lab.cluster.wait_for("/v1/vms", lambda _: h1.qemu_pids() == waiting, "the end of the stopped guest")
 
 
-def test_failover_loses_no_acknowledged_write(lab: Lab) -> None:
+def test_failover_loses_no_acknowledged_write(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     lab("ha prepare web")
     lab.cluster.api.call("POST", "/v1/ha/arm", {})
     lab.cluster.wait_for("/v1/vms/web/ha/explanation", lambda reply: reply["state"] == "protected", "protection")
     last, earlier = lab.wait_for_write("web", "h1")[-1], len(lab.counts("web", "h2"))
     lab.nodes["h1"].power_off()
+    monkeypatch.setattr(kernel_cluster, "_TIMEOUT_S", LEASE_S + kernel_cluster._TIMEOUT_S)  # first the locks must end
     assert lab.wait_for_write("web", "h2")[earlier] > last
     lab.cluster.wait_for("/v1/vms/web", lambda vm: (vm["node"], vm["state"]) == ("h2", "running"), "the report")

@@ -399,7 +399,7 @@ def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomai
             if any(kind_of(disk.path).fence == "lock" for disk in desired.disks):
                 return (LostLock(),)
             return (Wait(message("step.full-again"), observed.resumed_ms + RESUME_INTERVAL_MS),)
-        return (*checks, Start("its disks have free space again"))
+        return (*checks, Start("an I/O error paused it, and its disks may work again"))
     if desired.reported_generation >= desired.generation and not observed.host_shuts_down:
         return ()
     if domain.reason in _TRANSIENT_PAUSES:

@@ -229,6 +229,12 @@ def test_guest_paused_by_full_disk_resumes_with_free_space() -> None:
     assert kinds(plan(REACHED, resumed_before)) == [Wait]
 
 
+def test_resume_after_io_error_names_no_cause() -> None:
+    """libvirt gives the same reason for a full disk, a failed one and a lost NFS lock."""
+    steps = plan(REACHED, observed(domain=paused("ioerror"), now_ms=60_000))
+    assert steps[0] == Start("an I/O error paused it, and its disks may work again")
+
+
 @pytest.mark.parametrize("reason", ["user", "", "suspended", "watchdog"])
 def test_guest_paused_by_hand_resumes_on_request(reason: str) -> None:
     assert kinds(plan(REACHED, observed(domain=paused(reason)))) == [Done]

@@ -47,6 +47,8 @@ def node(tiny: Path) -> Iterator[EmulatedNode]:
     compileall.compile_dir(CHECKOUT / "girginosvm", quiet=1)
     with KernelHosts(0) as hosts:
         node = EmulatedNode(hosts.state, hosts.switch, 1, memory_mib=2048)
+        # With one processor, the agent and QEMU's timers leave the guest half of it. Without ACPI, only sockets count.
+        node.kernel.board_options += ("-smp", "2,sockets=2")
         try:
             node.boot()
             wait_until(node.is_ready, 600, "the node")

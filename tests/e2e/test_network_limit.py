@@ -6,7 +6,6 @@ Without hardware virtualization the guest is emulated twice, and boots in minute
 import compileall
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -15,36 +14,36 @@ from tests.support.lab.drbd_nodes import EmulatedNode
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import wait_until
+from tests.support.lab.traffic_guest import traffic_image
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
 LIMIT_MBIT_S = 1
 TOLERANCE = 1.2
-USER_DATA = """\
-#!/bin/sh
-nc -ll -p 5001 -e dd of=/dev/null bs=64k 2>/dev/null &
-nc -ll -p 5002 -e dd if=/dev/zero bs=64k 2>/dev/null &
-"""
 # Prints the Mbit/s to and from the guest. The first seconds do not count, because tc allows a burst.
 MEASURE = """
 import socket, struct, sys, time
 for port, offset in ((5001, 120), (5002, 128)):  # tcpi_bytes_acked, tcpi_bytes_received
     with socket.create_connection((sys.argv[1], port), 60) as connection:
+        count = lambda: struct.unpack_from("Q", connection.getsockopt(socket.SOL_TCP, socket.TCP_INFO, 136), offset)[0]
+        transfer = lambda: connection.send(bytes(16384)) if port == 5001 else connection.recv(1 << 20)
+        while count() < 256 << 10:  # more than the guest's kernel buffers, so its program has started
+            transfer()
         marks = []
         for seconds in (3, 12):
             end = time.monotonic() + seconds
             while time.monotonic() < end:
-                connection.send(bytes(16384)) if port == 5001 else connection.recv(1 << 20)
-            facts = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 136)
-            marks.append((time.monotonic(), *struct.unpack_from("Q", facts, offset)))
+                transfer()
+            marks.append((time.monotonic(), count()))
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     print((marks[1][1] - marks[0][1]) * 8 / 10**6 / (marks[1][0] - marks[0][0]))
 """
 
 
 @pytest.fixture(scope="module")
-def node(tiny: Path) -> Iterator[EmulatedNode]:
+def node() -> Iterator[EmulatedNode]:
     compileall.compile_dir(CHECKOUT / "girginosvm", quiet=1)
+    image = traffic_image()
     with KernelHosts(0) as hosts:
         node = EmulatedNode(hosts.state, hosts.switch, 1, memory_mib=2048)
         # With one processor, the agent and QEMU's timers leave the guest half of it. Without ACPI, only sockets count.
@@ -53,7 +52,7 @@ def node(tiny: Path) -> Iterator[EmulatedNode]:
             node.boot()
             wait_until(node.is_ready, 600, "the node")
             wait_until(lambda: node.call("GET", "/v1/nodes").get("items"), 600, "its first report")
-            node.upload_image("tiny", tiny)
+            node.upload_image("traffic", image)
             yield node
         finally:
             node.stop()
@@ -88,11 +87,14 @@ def assert_limited(node: EmulatedNode) -> None:
 
 
 def test_limit_applies_in_both_directions_and_changes_while_the_vm_runs(node: EmulatedNode) -> None:
-    run_operation(node, "/v1/vms", name="web", image="tiny", memory_mb=192, user_data=USER_DATA, start=False)
+    run_operation(node, "/v1/vms", name="web", image="traffic", memory_mb=192, start=False)
     run_operation(node, "/v1/vms/web/settings", network_mbit_s=LIMIT_MBIT_S)
     run_operation(node, "/v1/vms/web/start")
-    until_ready = "until grep -q 'TINY READY' /var/lib/girginosvm/serial/*.log; do sleep 5; done"
+    until_ready = "until grep -q 'TRAFFIC READY' /var/lib/girginosvm/serial/*.log; do sleep 5; done"
     node.host.run("sh", "-c", until_ready, timeout=1200)
+    print(node.host.run("sh", "-c", "cat /var/lib/girginosvm/serial/*.log").stdout)
+    (address,) = node.call("GET", "/v1/vms/web")["addresses"]
+    wait_until(lambda: node.host.run("ping", "-c1", address, check=False).returncode == 0, 60, "the guest's answer")
     pids = node.qemu_pids()
     assert_limited(node)
 

@@ -2,10 +2,13 @@
 
 Both use the same host, a linked clone of the same image, and the same processor, memory and firmware. virt-install gets
 a finished cloud-init seed: its own one is in a SATA drive, for which the kernel of these guests has no driver.
+
+``BOOTS`` sets the number of runs for the Debian guest, which takes minutes to boot without KVM.
 """
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 import time
@@ -18,6 +21,7 @@ from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import NETWORK_OPTIONS, LabNode
 from tests.support.lab.namespaces import LabError, wait_until
 
+BOOTS = int(os.environ.get("BOOTS", "3"))
 _BOOT_TIMEOUT_S = 400
 _POLL_S = 0.02
 
@@ -37,7 +41,7 @@ class Durations(NamedTuple):
     prompt_s: float
 
 
-GUESTS = (Guest("tiny", 256, "bios", b"TINY READY", 7), Guest("debian", 1024, "uefi", b" login: ", 3))
+GUESTS = (Guest("tiny", 256, "bios", b"TINY READY", 7), Guest("debian", 1024, "uefi", b" login: ", BOOTS))
 
 
 def _wait_for_prompt(log: Path, guest: Guest) -> None:

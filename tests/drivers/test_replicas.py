@@ -17,7 +17,7 @@ from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedReplica, ReplicaSpec
 from girginosvm.core.parsing.units import MIB
 from tests.drivers.drbd_hosts import DrbdReplicaHosts
-from tests.drivers.replica_hosts import DISK_BYTES, FakeReplicaHosts, ReplicaHosts
+from tests.drivers.replica_hosts import DISK_BYTES, FakeReplicaHosts, ReplicaHost, ReplicaHosts
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.manual.lines import lines_for
 from tests.support.node_processes import REPO
@@ -51,6 +51,20 @@ def is_connected(replica: ObservedReplica) -> bool:
 
 def is_off(replica: ObservedReplica) -> bool:
     return replica.peers[0].connection == "off"
+
+
+async def wait_for_split_brain(hosts: ReplicaHosts, vm: str) -> list[ReplicaHost]:
+    """Return the hosts that have given up connecting.
+
+    The first host that notices a split brain ends the handshake. The other may not notice it, and then keeps trying.
+    """
+    both = (hosts.first, hosts.second)
+    async with asyncio.timeout(60):
+        while not (given_up := [host for host in both if is_off(await host.observe(vm))]):  # noqa: ASYNC110
+            await asyncio.sleep(hosts.first.poll_s)
+    for host in both:
+        await host.wait_for(vm, lambda replica: not is_connected(replica), "the end of the handshake")
+    return given_up
 
 
 async def create_empty(hosts: ReplicaHosts) -> tuple[ReplicaSpec, ReplicaSpec]:
@@ -219,8 +233,7 @@ async def test_new_primary_whose_disk_fails_before_its_first_write_refuses_the_o
         await other.wait_for(vm, is_off, "the refusal")
         assert not (await other.observe(vm)).is_usable
         await other.replicas.ensure(second)
-        await one.wait_for(vm, is_off, "the split brain")  # the old copy has begun a generation for that primary
-        await other.wait_for(vm, is_off, "the split brain")
+        await wait_for_split_brain(hosts, vm)  # the old copy has begun a generation for that primary
         await one.replicas.reconnect(vm, discard_own_data=True)
         await other.replicas.reconnect(vm)
         await other.wait_for(vm, are_equal, "equal copies")
@@ -239,7 +252,9 @@ async def test_disk_grows_while_primary(hosts: ReplicaHosts) -> None:
         assert await hosts.first.read(specs[0]) == "before"
 
 
-async def test_split_brain_stays_until_one_side_is_discarded(hosts: ReplicaHosts) -> None:
+@pytest.mark.parametrize("keeps_trying", ["any", "kept", "discarded"])
+async def test_split_brain_stays_until_one_side_is_discarded(hosts: ReplicaHosts, keeps_trying: str) -> None:
+    """``keeps_trying``: the copy whose host has not noticed the split brain. With ``any`` the timing decides."""
     async with equal_copies(hosts, "common") as (first, second):
         vm, one, other = first.vm, hosts.first, hosts.second
         hosts.cut(first)
@@ -248,10 +263,14 @@ async def test_split_brain_stays_until_one_side_is_discarded(hosts: ReplicaHosts
         await other.write(second, "from the second")
         await one.write(first, "from the first")
         hosts.restore(first)
-        for host, spec in ((one, first), (other, second)):
-            await host.wait_for(vm, is_off, "the end of the attempts to connect")
-            await host.replicas.ensure(spec)
-            await host.wait_for(vm, is_off, "the same state")
+        for host in await wait_for_split_brain(hosts, vm):
+            await host.replicas.ensure(first if host is one else second)
+            assert is_off(await host.observe(vm))
+        if keeps_trying != "any":
+            trying, waiting = (one, other) if keeps_trying == "kept" else (other, one)
+            await waiting.replicas.disconnect(vm)
+            await trying.replicas.reconnect(vm)
+            assert (await trying.observe(vm)).peers[0].connection == "connecting"
         assert await one.read(first) == "from the first"
         assert await code_of(other.replicas.reconnect(vm, discard_own_data=True)) == "replica-refused"
         await other.replicas.demote(vm)

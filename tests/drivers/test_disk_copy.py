@@ -42,8 +42,6 @@ async def driver(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterato
 async def qemu(host: Any) -> AsyncIterator[QemuDriver]:
     driver = QemuDriver(host)
     yield driver
-    # The report of a failed test shows why a QEMU has crashed.
-    print(host.run("sh", "-c", "grep -h -B5 reason=crashed /var/log/libvirt/qemu/*.log", check=False).stdout)
     await driver.close()
 
 

@@ -93,7 +93,7 @@ def follow_run(cluster: KernelCluster) -> tuple[Any, list[str]]:
         if (steps := {host["name"]: host["step"] for host in status["hosts"]}) != last_steps:
             print(time.strftime("%X"), steps, status["why"], flush=True)
             last_steps, deadline = steps, time.monotonic() + STEP_TIMEOUT_S
-        assert time.monotonic() < deadline, "\n".join([str(status), *(node.log() for node in cluster.nodes.values())])
+        assert time.monotonic() < deadline, status
         for name, node in cluster.nodes.items():
             if node.system.has_shut_down:
                 node.reboot()

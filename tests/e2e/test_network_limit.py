@@ -63,7 +63,7 @@ def run_operation(node: EmulatedNode, path: str, **body: object) -> None:
     assert "operation" in answer, answer
     shown = f"/v1/operations/{answer['operation']}"
     wait_until(lambda: node.call("GET", shown).get("state") in ("done", "failed"), 600, path)
-    assert node.call("GET", shown)["state"] == "done", node.log()
+    assert node.call("GET", shown)["state"] == "done"
 
 
 def rates_mbit_s(node: EmulatedNode) -> list[float]:

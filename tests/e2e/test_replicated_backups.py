@@ -62,7 +62,7 @@ def wait_for(node: DrbdNode, path: str, condition: Callable[[Any], object]) -> A
     """Ask a node, since the witness is in the old cluster for a while after a restore of the center."""
     deadline_s = time.monotonic() + _TIMEOUT_S
     while not ((answer := node.call("GET", path)) and "status" not in answer and condition(answer)):
-        assert time.monotonic() < deadline_s, f"{path}: {answer}\n{node.log()}"
+        assert time.monotonic() < deadline_s, f"{path}: {answer}"
         time.sleep(0.5)
     return answer
 

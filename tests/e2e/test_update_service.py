@@ -46,7 +46,6 @@ def host(publisher: RealPublisher) -> Iterator[UpdateHost]:
         host.install_old_release("--mode=node")
         host.run("touch", SAME_LEVEL)  # here no update of the cluster holds the level
         yield host
-        print(host.update_log())
 
 
 class Subject(NamedTuple):

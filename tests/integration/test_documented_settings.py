@@ -16,6 +16,7 @@ import msgspec
 import pytest
 
 from girginosvm.core import settings
+from tests.support.host_logs import HostLogs, files
 from tests.support.node_processes import REPO, LocalApi
 from tests.support.ports import free_port
 
@@ -110,6 +111,7 @@ def launch(root: Path, variables: dict[str, str]) -> Iterator[subprocess.Popen[b
     environment = {name: value for name, value in os.environ.items() if not name.startswith("GIRGINOSVM_")}
     command = [sys.executable, "-m", "girginosvm", "agent", "--dev", "--root", str(root)]
     with (
+        HostLogs("node", files(root, "log")),
         open(root / "log", "wb") as log,
         subprocess.Popen(command, cwd=REPO, env=environment | variables, stdout=log, stderr=log) as process,
     ):
@@ -127,11 +129,11 @@ def assert_starts(root: Path, variables: dict[str, str], values: Values) -> None
 
     with launch(root, variables) as process:
         api.wait_until(has_ended_or_is_up, "the agent")
-        assert process.poll() is None, api.log_tail()
+        assert process.poll() is None
         socket.create_connection(("127.0.0.1", int(values["port"]))).close()
         if not values["witness"]:
             api.wait_for("/v1/nodes", lambda reply: [node["name"] for node in reply["items"]] == ["sample"])
-    assert not re.search(r'Traceback|"level":"error"', (root / "log").read_text()), api.log_tail()
+    assert not re.search(r'Traceback|"level":"error"', (root / "log").read_text())
 
 
 def test_each_setting_is_documented_and_has_a_sample(tmp_path: Path) -> None:

@@ -24,7 +24,7 @@ def cli(node, line, code=0):
     output = io.StringIO()
     found = CommandLine("girginosvm", output, output, {}).run(["--root", str(node.root), "node", *line.split()])
     print(f"$ node {line}\n{output.getvalue()}")
-    assert found == code, node.log_tail()
+    assert found == code
     return output.getvalue()
 
 

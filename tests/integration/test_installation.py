@@ -12,6 +12,7 @@ import tomllib
 import venv
 from pathlib import Path
 
+from tests.support.host_logs import HostLogs, files
 from tests.support.node_processes import REPO, LocalApi, create_qcow2
 from tests.support.ports import free_port
 
@@ -68,6 +69,8 @@ def test_installed_package_runs_without_its_source(tmp_path: Path) -> None:
         agent = subprocess.Popen(
             command, cwd=tmp_path, env={"PATH": os.environ["PATH"], **settings}, stdout=log, stderr=log
         )
+    logs = HostLogs("node", files(root, "log"))
+    logs.register()
     try:
         node = LocalApi(root)
         node.wait_for("/v1/pools", lambda reply: reply["items"] and reply["items"][0]["capacity_bytes"])
@@ -86,3 +89,4 @@ def test_installed_package_runs_without_its_source(tmp_path: Path) -> None:
     finally:
         agent.terminate()
         agent.wait(20)
+        logs.release()

@@ -32,6 +32,7 @@ from girginosvm.backup.stores.directory import create_marker
 from girginosvm.core.backup.destinations import MARKER_NAME, DestinationSpec
 from girginosvm.features.backup.destination.validation import SECRETS, fingerprint_of
 from tests.support.certificates import Authority
+from tests.support.host_logs import HostLogs, files
 from tests.support.polling import poll_interval_s
 from tests.support.ports import free_port
 from tests.support.s3_server import Bucket, S3Server
@@ -389,6 +390,7 @@ def run_server(kind: str) -> Iterator[Server]:
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "small", server.small], check=True)
         stack.callback(subprocess.run, ["umount", "--lazy", server.small], check=True)
         os.chown(server.files, _UID, _UID)
+        stack.enter_context(HostLogs(f"{kind}-server", files(state, "log")))
         stack.callback(server.stop)
         server.start()
         yield server

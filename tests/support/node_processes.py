@@ -22,6 +22,7 @@ from typing import Any, Self
 
 from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY
 from tests.support.fork_server import ForkedDaemon
+from tests.support.host_logs import SERIAL_LOGS, HostLogs, files
 from tests.support.polling import poll_interval_s
 from tests.support.ports import free_port
 
@@ -60,7 +61,7 @@ class LocalApi:
         """Wait until ``condition`` returns something true. Raises AssertionError after 90 s."""
         began = time.monotonic()
         while not condition():
-            assert time.monotonic() < began + WAIT_TIMEOUT_S, f"waited for {what}; {self.log_tail()}"
+            assert time.monotonic() < began + WAIT_TIMEOUT_S, f"waited for {what}"
             time.sleep(poll_interval_s(began))
 
     def log_tail(self) -> str:
@@ -154,6 +155,8 @@ class Node(LocalApi):
         self.killed: list[str] = []
         self.unexpected_exits: list[str] = []  # all exits except by SIGKILL
         self.allowed_exit = ""  # the unexpected exit that the test causes on purpose
+        self._logs = HostLogs(environment.get("GIRGINOSVM_NODE_NAME", "node"), files(root, "log", *SERIAL_LOGS))
+        self._logs.register()
         self._stop_requested = threading.Event()
         self._supervisors = {
             name: threading.Thread(target=self._supervise, args=(name,), daemon=True)
@@ -210,7 +213,7 @@ class Node(LocalApi):
         """
 
         def check() -> object:
-            assert set(self.unexpected_exits) <= {self.allowed_exit}, f"{self.unexpected_exits}; {self.log_tail()}"
+            assert set(self.unexpected_exits) <= {self.allowed_exit}, self.unexpected_exits
             return condition()
 
         super().wait_until(check, what)
@@ -269,6 +272,7 @@ class Node(LocalApi):
         for process in list(self._processes.values()):
             process.kill()
             process.wait()
+        self._logs.release()
 
     def remove(self) -> None:
         """Stop the node and delete its files."""

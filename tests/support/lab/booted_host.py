@@ -26,6 +26,7 @@ _OWN_OPTIONS: Final = "root=/dev/nvme0n1 rootwait rw net.ifnames=0 systemd.unit=
 BOOT_OPTIONS: Final = f"{KERNEL_OPTIONS.replace(' acpi=off', '')} {_OWN_OPTIONS}"
 _UNIT: Final = """[Unit]
 Requires=basic.target
+Wants=lab-journal.service
 After=basic.target
 FailureAction=reboot-immediate
 
@@ -38,6 +39,11 @@ ExecStartPre=sh -ec 'ip link set eth0 up; ip link set eth1 up'
 ExecStart={python} -I -S {checkout}/tests/support/lab/kernel_agent.py /dev/virtio-ports/agent
 TimeoutStartSec=infinity
 StandardOutput=journal+console
+"""
+# The agent sends this file with the other logs of the host.
+_JOURNAL_UNIT: Final = """[Service]
+ExecStart=journalctl --follow --boot --no-tail --output=short-precise
+StandardOutput=append:/run/journal.log
 """
 # The files of this host lie over those of the target system, which stays as it is.
 _MAKE_DISK: Final = """
@@ -100,6 +106,7 @@ class BootedHost(KernelHost):
         remove_kvm = "true" if kvm.is_usable() else "rm -f /dev/kvm"
         unit = _UNIT.format(checkout=CHECKOUT, python=PYTHON, remove_kvm=remove_kvm, **addresses)
         (units / "lab-agent.service").write_text(unit)
+        (units / "lab-journal.service").write_text(_JOURNAL_UNIT)
         for name in _MASKED:
             (units / name).symlink_to("/dev/null")
         (root / "etc/hostname").write_text(f"{self.name}\n")

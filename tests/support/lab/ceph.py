@@ -20,6 +20,7 @@ from typing import Any
 
 from girginosvm.core.storage.shared import CephSettings, SharedPoolSpec, rbd_pool_path
 from girginosvm.hypervisor.shared_storage.ceph.librados import Cluster
+from tests.support.host_logs import HostLogs, files
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import Startable, call_in_namespace, enter_namespace, run_command, wait_until
 
@@ -97,8 +98,10 @@ class Ceph(Startable):
         self._config = self.state / "ceph.conf"
         self._daemons: dict[str, subprocess.Popen[bytes]] = {}
         self._admin: Cluster | None = None
+        self._logs = HostLogs("ceph", files(self.state, "*.log", "output"))
 
     def start(self) -> None:
+        self._logs.register()
         self._write_files()
         if self._switch:
             self._run("ip", "address", "replace", f"{ADDRESS}/24", "dev", "mgmt")
@@ -134,6 +137,7 @@ class Ceph(Startable):
                 process.send_signal(signal.SIGCONT)
             process.wait()
         self._daemons.clear()
+        self._logs.release()
         shutil.rmtree(self.state, ignore_errors=True)
 
     def spec(self, name: str = "ceph", node: str = "n1") -> SharedPoolSpec:

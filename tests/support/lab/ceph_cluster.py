@@ -51,7 +51,7 @@ class CephCluster(LabCluster):
         """Send a request, wait until its operation is done, and return the answer."""
         answer = request_until_accepted(self.api, path, **body)
         if (operation := wait_for_end(self.api, answer))["state"] != "done":
-            raise LabError(f"{path}: {operation['problem']}\n{self.logs()}")
+            raise LabError(f"{path}: {operation['problem']}")
         return answer
 
     def wait_for(self, path: str, condition: Callable[[Any], object]) -> Any:
@@ -59,13 +59,7 @@ class CephCluster(LabCluster):
         try:
             return self.api.wait_for(path, condition)
         except AssertionError:
-            raise LabError(f"waited for {path}; last answer: {self.api.call('GET', path)}\n{self.logs()}") from None
-
-    def logs(self) -> str:
-        """The end of each node's log."""
-        return "\n".join(
-            f"{name}:\n{(host.state / 'agent.log').read_text()[-6000:]}" for name, host in self.hosts.items()
-        )
+            raise LabError(f"waited for {path}; last answer: {self.api.call('GET', path)}") from None
 
 
 class CephVm:

@@ -36,7 +36,7 @@ printf 'address = "%s"\\nnode_name = "%s"\\n' "$2" "$3" >/etc/girginosvm/girgino
 pidof virtlogd >/dev/null || virtlogd --daemon
 pidof libvirtd >/dev/null || libvirtd --daemon
 cd "$4"
-PYTHONDONTWRITEBYTECODE=1 setsid "$5" -m girginosvm agent --dev >/var/log/girginosvm.log 2>&1 </dev/null &
+PYTHONDONTWRITEBYTECODE=1 setsid "$5" -m girginosvm agent --dev >>/var/log/girginosvm.log 2>&1 </dev/null &
 echo $! >/run/girginosvm.pid
 """
 
@@ -104,10 +104,6 @@ class EmulatedNode(DrbdNode):
         values = (QEMU_CONF, self.host.address, self.host.name, self.source, sys.executable)
         self.host.run("sh", "-ec", self.start_script, "sh", *values)
 
-    def log(self) -> str:
-        """The end of girginosvm's log, and of the kernel's."""
-        return self.host.run("sh", "-c", "tail -n 30 /var/log/girginosvm.log; dmesg | tail -n 30", check=False).stdout
-
 
 class PatientNode(EmulatedNode):
     """Its agent waits longer for pools and standby nodes. Nothing restarts its processes."""
@@ -164,8 +160,3 @@ class SplitNode(DrbdNode):
     def agent_pids(self) -> list[int]:
         """The agent's process, as seen from outside of the host."""
         return LabNode(self.host).pids("tests.support.lab.remote_drbd_release", "agent")
-
-    def log(self) -> str:
-        """The end of girginosvm's log, and of the kernel's."""
-        kernel = self.kernel.run("sh", "-c", "tail /run/service.log; dmesg | tail -n 20", check=False).stdout
-        return (self.host.state / "agent.log").read_text()[-4000:] + kernel

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from tests.support.host_logs import HostLogs, files
 from tests.support.lab.drbd_nodes import DrbdNode, SplitNode
 from tests.support.lab.kernel_network import SWITCH_ADDRESS, ReplicationSwitch
 from tests.support.lab.lab_node import CHECKOUT
@@ -43,6 +44,7 @@ class KernelCluster(Startable):
         self._witness_root = self._state / "witness"
         self.api = LocalApi(self._witness_root)
         self._witness: subprocess.Popen[bytes] | None = None
+        self._witness_logs = HostLogs("witness", files(self._witness_root, "log"))
 
     @property
     def witness_root(self) -> Path:
@@ -78,6 +80,7 @@ class KernelCluster(Startable):
         self.switch.stop()
         if self._witness is not None:
             self._witness.wait()
+        self._witness_logs.release()
         shutil.rmtree(self._state, ignore_errors=True)
 
     def wait_for(self, path: str, condition: Callable[[Any], object], what: str) -> Any:
@@ -85,8 +88,7 @@ class KernelCluster(Startable):
         deadline = time.monotonic() + _TIMEOUT_S
         while not condition(answer := self.api.call("GET", path)):
             if time.monotonic() > deadline:
-                logs = "\n".join(node.log() for node in self.nodes.values() if node.kernel.pids())
-                raise LabError(f"waited {_TIMEOUT_S} s for {what}; last answer: {str(answer)[:2000]}\n{logs}")
+                raise LabError(f"waited {_TIMEOUT_S} s for {what}; last answer: {str(answer)[:2000]}")
             time.sleep(_PAUSE_S)
         return answer
 
@@ -125,6 +127,7 @@ class KernelCluster(Startable):
         self._start_witness()
 
     def _start_witness(self) -> None:
+        self._witness_logs.register()
         etc = self._witness_root / "etc/girginosvm"
         etc.mkdir(parents=True, exist_ok=True)
         (etc / "girginosvm.toml").write_text(f'address = "{SWITCH_ADDRESS}"\nnode_name = "witness"\nwitness = true\n')

@@ -19,6 +19,7 @@ from pathlib import Path
 from tests.support.lab import kvm
 from tests.support.lab.kernel_agent_client import AgentClient
 from tests.support.lab.kernel_image import kernel_directory
+from tests.support.lab.kernel_logs import KernelLogs
 from tests.support.lab.kernel_network import ReplicationSwitch
 from tests.support.lab.namespaces import LabError, Startable, wait_until
 
@@ -62,6 +63,7 @@ class KernelHost(Startable):
         self._data_gib = data_gib
         self._processes: list[subprocess.Popen[bytes]] = []
         self._agent: AgentClient | None = None
+        self._logs = KernelLogs(name, state)
 
     def start(self) -> None:
         self.boot()
@@ -69,11 +71,13 @@ class KernelHost(Startable):
 
     def boot(self) -> None:
         """Turn the host on, and do not wait until it is ready."""
+        self._logs.begin_boot()
         self._create_disks()
         (self.state / "agent.sock").unlink(missing_ok=True)
         self._start_machine()
         self._wait_for_socket("agent.sock")
         self._agent = AgentClient(self.state / "agent.sock")
+        self._logs.follow(self._agent)
 
     def _start_machine(self) -> None:
         kernel = kernel_directory(is_full=self.has_full_kernel)
@@ -104,6 +108,7 @@ class KernelHost(Startable):
             self._agent = None
 
     def stop(self) -> None:
+        self._logs.release()
         self.power_off()
         shutil.rmtree(self.state, ignore_errors=True)
 

@@ -19,6 +19,7 @@ import tempfile
 import uuid
 from pathlib import Path
 
+from tests.support.host_logs import SERIAL_LOGS, HostLogs, files
 from tests.support.lab import kvm, machine
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError, Namespaces, Startable, run_command, wait_until
@@ -36,6 +37,8 @@ QEMU_CONF = """\
 user = "{user}"
 group = "{user}"
 """
+# Below ``state``: the output of process 1 and of spawned programs, /var/log/libvirt, and the serial consoles of guests.
+LOGS = ("*.log", "log/**/*", "root/log/*", *(f"root/{pattern}" for pattern in SERIAL_LOGS))
 
 
 def qemu_user() -> str:
@@ -70,8 +73,10 @@ class LabHost(Startable):
         self.address = switch.address(name) if switch else ""
         self._uuid = uuid.uuid4()
         self._namespaces = Namespaces(self.state, keep=keep)
+        self._logs = HostLogs(name, files(self.state, *LOGS))
 
     def start(self) -> None:
+        self._logs.register()
         self._create_files()
         kinds = ("net", "mount", "uts", "ipc", "propagation=private")
         connection, acceleration = "wired" if self.switch else "alone", "kvm" if kvm.is_usable() else "emulation"
@@ -93,6 +98,7 @@ class LabHost(Startable):
 
     def stop(self) -> None:
         self._namespaces.kill()
+        self._logs.release()
         shutil.rmtree(self.state, ignore_errors=True)
 
     @property

@@ -17,3 +17,8 @@ def on_machine(*argv: str | Path) -> list[str]:
     """The command line that runs ``argv`` with the programs of the machine. Paths in it have to be absolute."""
     enter = ["chroot", "/machine", "env", "-u", "MACHINE_PYTHON", "PATH=/usr/sbin:/usr/bin"] if IN_TARGET_SYSTEM else []
     return [*enter, *map(str, argv)]
+
+
+def path_on_machine(path: Path) -> Path:
+    """The path by which this process reaches an absolute path of the machine."""
+    return Path(f"/machine{path}") if IN_TARGET_SYSTEM else path

@@ -78,10 +78,6 @@ class InstalledNode(DrbdNode):
         shutil.copy(image, self.host.files / "root")
         super().upload_image(name, Path("/root", image.name))
 
-    def log(self) -> str:
-        """The end of the journal of girginosvm's services."""
-        return self.host.run("journalctl", "--no-pager", "-n", "40", "-u", "girginosvm*").stdout
-
 
 class ReleasedCluster(KernelCluster):
     """The hosts of the ``UpdateCluster`` in ``installed`` with DRBD, and no witness. ``api`` is that of the center."""

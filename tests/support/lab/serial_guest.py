@@ -23,7 +23,7 @@ class Guest:
         try:
             wait_until(lambda: self._serial_log().count("TINY READY") >= self.boots, 180, "boot")
         except LabError as error:
-            error.add_note(f"{self.node.run_text('vm', 'show', self.name)}\n{self._serial_log()[-2000:]}")
+            error.add_note(self.node.run_text("vm", "show", self.name))
             raise
 
     def _serial_log(self) -> str:

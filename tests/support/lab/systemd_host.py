@@ -16,6 +16,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.support.host_logs import SERIAL_LOGS, HostLogs, Logs, files
 from tests.support.lab import kvm
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError, Startable, run_command, start_ticks, wait_until
@@ -50,9 +51,12 @@ class SystemdHost(Startable):
         self._prepare = prepare
         self._cgroup = next(path for path in CGROUPS if (path / "cgroup.procs").exists()) / self.state.name
         self._unshare: subprocess.Popen[bytes] | None = None
+        written = files(self.state / "upper", "var/log/*.log", "var/log/libvirt/**/*", *SERIAL_LOGS)
+        self._logs = HostLogs(name, files(self.state, "*.log"), self._read_journal, written)
 
     def start(self) -> None:
         """Boot the host, with the files that it had when it went off."""
+        self._logs.register()
         # With a /dev/kvm that QEMU cannot use, libvirt would examine QEMU again for nearly every call.
         kvm_device = "mknod -m 666 dev/kvm c 10 232" if kvm.is_usable() else ""
         scripts = {"every-boot": MOUNT_CHECKOUT + kvm_device, "first-boot": self._prepare, "last-step": self.last_step}
@@ -81,6 +85,7 @@ class SystemdHost(Startable):
 
     def stop(self) -> None:
         self.power_off()
+        self._logs.release()
         shutil.rmtree(self.state, ignore_errors=True)
 
     def shut_down(self, seconds: float = 120) -> None:
@@ -124,6 +129,12 @@ class SystemdHost(Startable):
     ) -> subprocess.CompletedProcess[str]:
         """Run a program inside the host to its end. With ``check``, a failure raises LabError with its output."""
         return run_command(self.command_inside(*argv), check, timeout, stdin)
+
+    def _read_journal(self) -> Logs:
+        """Read the journal of all boots from outside, which works even if the host is off or hangs."""
+        directory = f"--directory={self.state}/upper/var/log/journal"
+        argv = ("journalctl", directory, "--lines=10000", "--output=short-precise", "--all")
+        return {"journal.log": subprocess.run(argv, capture_output=True, timeout=60, check=True).stdout}
 
     def _is_booted(self) -> bool:
         if self._unshare is not None and self._unshare.poll() is not None:

@@ -74,7 +74,7 @@ class UpdateCluster(contextlib.ExitStack):
         """Run ``girginosvm update`` on the center, and return what it has printed."""
         result = self.center.run("girginosvm", "update", *arguments, check=False, timeout=900)
         output = result.stdout + result.stderr
-        assert result.returncode == code, "\n".join((output, *(host.update_log() for host in self.hosts)))
+        assert result.returncode == code, output
         return output
 
     def status(self) -> Any:

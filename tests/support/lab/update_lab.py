@@ -97,7 +97,3 @@ class UpdateHost(AlmaLinuxHost):
         assert set(self.run("find", "/usr/libexec/girginosvm").stdout.splitlines()) <= owned
         assert self.girginosvm("health")["version"] == version
         return version
-
-    def update_log(self) -> str:
-        """What the update service has logged."""
-        return self.run("journalctl", "--no-pager", "-o", "short-precise", "-u", "girginosvm-update").stdout

@@ -5,9 +5,10 @@ from functools import partial
 import pytest
 
 from girginosvm.features.vm.migration.commands import MigrateVm
+from tests.simulation.branches import FailedBranches
 from tests.simulation.failover.faults import check_recovery
 from tests.simulation.failover.interruption import Interruption
-from tests.simulation.failover.simulated_cluster import BrokenPromise, simulate
+from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import SECOND
 
 
@@ -38,8 +39,13 @@ def test_forked_runs_have_the_steps_of_single_runs(tmp_path):
     assert len(set(forked.values())) == 3
 
 
-def test_failure_of_a_forked_run_fails_the_test_with_its_cause(tmp_path, capfd):
+def test_failure_of_a_forked_run_fails_the_test_with_its_cause(tmp_path):
     (tmp_path / "2").mkdir()
-    with pytest.raises(BrokenPromise, match="drbd-link after step 2 has failed"):
+    with pytest.raises(FailedBranches, match=r"(?s)have failed: \['2'\].*BRANCH=2 .*IsADirectoryError"):
         Interruption("drbd-link", 3).check_with_earlier_steps(partial(run_migration, tmp_path))
-    assert "IsADirectoryError" in capfd.readouterr().out
+
+
+def test_branch_variable_repeats_one_step(tmp_path, monkeypatch):
+    monkeypatch.setenv("BRANCH", "2")
+    Interruption("drbd-link", 3).check_with_earlier_steps(partial(run_migration, tmp_path))
+    assert [file.name for file in tmp_path.iterdir()] == ["2"]

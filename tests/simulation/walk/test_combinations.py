@@ -4,12 +4,15 @@ After each cell the invariants of the walk hold, so every disk has its marker. `
 changes on real LVM and DRBD.
 """
 
+from itertools import cycle
 from pathlib import Path
 
 import pytest
 
+from tests.simulation.branches import Branches
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_migrations import until
+from tests.support.seeds import with_branches
 
 POOLS = {
     "second": {"path": "/srv/second"},
@@ -95,12 +98,16 @@ REFUSALS = {
 }
 
 
-async def create(run, kind, change):
+def needs_shared_pools(kind, change):
+    return bool({"ceph", "nfs"} & {*kind.split("-"), *change.split("-")})
+
+
+async def create(run, kind, has_shared_pools):
     """Returns the ID of the VM, which is the only one."""
     await step(run, "DestroyVm", vm="web", force=True, purge=True)
     for name, place in POOLS.items():
         assert await run.do("AddPool", name=name, **place) == ""
-    if {"ceph", "nfs"} & {*kind.split("-"), *change.split("-")}:
+    if has_shared_pools:
         await run.do("add_shared_pools")
     await step(run, "upload_image", node="h1", name="cd", iso=True)
     options, *requests = KINDS[kind]
@@ -129,18 +136,23 @@ async def request(run, vm, action, fields):
     return ""
 
 
-# Each kind and each change is in the short run at least once.
+# Each kind and each change is in the quick run at least once. Changes share a beginning if they need the same pools.
 CELLS = [
-    pytest.param(kind, change, marks=() if row % len(CHANGES) == column else pytest.mark.soak)
-    for row, kind in enumerate(KINDS)
-    for column, change in enumerate(CHANGES)
+    cell
+    for kind, quick in zip(KINDS, cycle(CHANGES))
+    for rest, is_shared in (("others", False), ("others-with-shared-pools", True))
+    for cell in with_branches(kind, [c for c in CHANGES if needs_shared_pools(kind, c) == is_shared], {quick}, rest)
 ]
 
 
-@pytest.mark.parametrize(("kind", "change"), CELLS)
-def test_change_is_carried_out_or_has_a_known_refusal(kind, change):
+@pytest.mark.parametrize(("kind", "changes"), CELLS)
+def test_change_is_carried_out_or_has_a_known_refusal(kind, changes):
+    branches = Branches(changes)
+
     async def sequence(run):
-        vm, refusal = await create(run, kind, change), REFUSALS.get(kind, {}).get(change, "")
+        vm = await create(run, kind, needs_shared_pools(kind, changes[0]))
+        change = branches.split(run.world.directory)
+        refusal = REFUSALS.get(kind, {}).get(change, "")
         for action, fields in CHANGES[change][: 1 if refusal else None]:
             assert await request(run, vm, action, fields) == refusal, run.history[-1]
             await run.settle()
@@ -148,7 +160,8 @@ def test_change_is_carried_out_or_has_a_known_refusal(kind, change):
             await revert_to_first_snapshot(run, vm, change)
         assert [each.problem for each in run.cluster.list("ListOperations", filter="state=failed")] == []
 
-    run_sequence(sequence)
+    with branches:
+        run_sequence(sequence)
 
 
 async def revert_to_first_snapshot(run, vm, change):

@@ -1,9 +1,13 @@
 """The disks and the ISO image of a replicated VM change. The walk checks markers, volumes and bookings."""
 
+from itertools import product
+
 import pytest
 
+from tests.simulation.branches import Branches
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_reprotection import protect_with_third_host, roles, set_sync_percent, state_of, volumes
+from tests.support.seeds import with_branches
 
 CHANGES = {
     "AddDisk": {"size_gb": 2},
@@ -78,26 +82,32 @@ def test_change_needs_space_on_the_standby_node(command):
     run_sequence(sequence)
 
 
-@pytest.mark.parametrize("seconds", [0, *(pytest.param(each, marks=pytest.mark.soak) for each in (0.3, 1, 1.5, 2.5))])
+INTERRUPTIONS = {
+    "deletion": ("DestroyVm", {"vm": "web", "force": True}),
+    "purge": ("DestroyVm", {"vm": "web", "force": True, "purge": True}),
+    "power": ("cut_power", {"node": "h2", "seconds": 30}),
+    "failover": ("cause_failover", {"vm": "web"}),
+    "driver": ("fail_driver", {"node": "h2", "call": 1}),
+}
+_AT_ONCE, _LATER = list(product(INTERRUPTIONS, [0])), list(product(INTERRUPTIONS, (0.3, 1, 1.5, 2.5)))
+
+
 @pytest.mark.parametrize(
-    ("action", "fields"),
-    [
-        ("DestroyVm", {"vm": "web", "force": True}),
-        ("DestroyVm", {"vm": "web", "force": True, "purge": True}),
-        ("cut_power", {"node": "h2", "seconds": 30}),
-        ("cause_failover", {"vm": "web"}),
-        ("fail_driver", {"node": "h2", "call": 1}),
-    ],
+    ("command", "cases"), [case for command in CHANGES for case in with_branches(command, _AT_ONCE + _LATER, _AT_ONCE)]
 )
-@pytest.mark.parametrize("command", CHANGES)
-def test_interrupted_change_leaves_nothing_behind(command, action, fields, seconds):
+def test_interrupted_change_leaves_nothing_behind(command, cases):
+    branches = Branches(cases)
+
     async def sequence(run):
         await prepare(run)
         assert await run.do(command, vm="web", **CHANGES[command]) == ""
+        interruption, seconds = branches.split(run.world.directory)
+        action, fields = INTERRUPTIONS[interruption]
         await run.do("wait", seconds=seconds + 0.2)
         await run.do(action, **fields)
 
-    run_sequence(sequence)
+    with branches:
+        run_sequence(sequence)
 
 
 @pytest.mark.parametrize("is_first", [True, False])

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from itertools import product
 
 import msgspec
 import pytest
@@ -15,10 +16,12 @@ from girginosvm.features.monitoring.alert.rules import RULES
 from girginosvm.features.monitoring.alert.rules.rule import Situation
 from girginosvm.features.registry import REGISTRY
 from girginosvm.hypervisor.fake.pools import FakePlaces
+from tests.simulation.branches import Branches
 from tests.simulation.walk import backups, incidents, invariants
 from tests.simulation.walk.cluster import Cluster
 from tests.simulation.walk.run import Run
 from tests.simulation.walk.world import simulate
+from tests.support.seeds import with_branches
 
 ADMIN = Actor("token", "admin", "admin", Role.ADMIN)
 CARD = {"name": "br-lan", "kind": "bridge", "has_link": True, "ports": ["eth1"]}
@@ -225,28 +228,31 @@ async def cancel(bench):
 
 STEPS = ("ports", "create", "snapshot", "migration", "replication", "handover", "resize", "delete", "network")
 STEPS += ("backup", "restore", "uefi")
-QUICK = {(restart_agents, "backup", 2.5), (cancel, "replication", 1)}
-INTERRUPTIONS = [
-    pytest.param(*case, marks=() if case in QUICK else pytest.mark.soak, id=f"{case[0].__name__}-{case[1]}-{case[2]}")
-    for interrupt in (restart_agents, lose_host, cancel)
-    for step in STEPS
-    for case in ((interrupt, step, delay_s) for delay_s in (0, 1, 2.5))
-]
+INTERRUPTS = {interrupt.__name__: interrupt for interrupt in (restart_agents, lose_host, cancel)}
+DELAYS_S = (0, 1, 2.5)
+QUICK = {"backup": [("restart_agents", 2.5)], "replication": [("cancel", 1)]}
 
 
-@pytest.mark.parametrize(("interrupt", "step", "delay_s"), INTERRUPTIONS)
-def test_interrupted_run_has_no_pass_and_leaves_nothing_behind(interrupt, step, delay_s):
+@pytest.mark.parametrize(
+    ("step", "cases"),
+    [case for step in STEPS for case in with_branches(step, product(INTERRUPTS, DELAYS_S), QUICK.get(step, ()))],
+)
+def test_interrupted_run_has_no_pass_and_leaves_nothing_behind(step, cases):
+    branches = Branches(cases)
+
     async def sequence(bench):
         await bench.send("ArmHa")
         await bench.send("StartClusterSelftest")
         sql = "SELECT 1 FROM selftest_step WHERE step ->> 'kind' = ?"
         await bench.wait_for(lambda: bench.cluster.engine.rows(sql, step))
+        interrupt, delay_s = branches.split(bench.world.directory)
         await asyncio.sleep(delay_s)
-        await interrupt(bench)
-        assert (await bench.wait_for_end()).state == ("incomplete" if interrupt is cancel else "failed")
+        await INTERRUPTS[interrupt](bench)
+        assert (await bench.wait_for_end()).state == ("incomplete" if interrupt == "cancel" else "failed")
         await bench.require_clean()
 
-    on_bench(sequence)
+    with branches:
+        on_bench(sequence)
 
 
 def test_vm_of_a_user_in_the_project_of_the_test_is_neither_deleted_nor_asked():

@@ -4,15 +4,15 @@ The walk's invariants say what "cleanly" means: no operation still runs, each vo
 what its guest has written.
 """
 
-from itertools import product
-
 import pytest
 
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.migration.reports import CompleteMigration
+from tests.simulation.branches import Branches
 from tests.simulation.walk import join
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.work_in_progress import WORK
+from tests.support.seeds import with_branches
 
 _ARRIVING_VMS = "SELECT vm FROM vm_migration WHERE target = ? AND source <> target"
 # By the name of the object: its removal, and the code with which that is refused.
@@ -135,14 +135,17 @@ INTERRUPTIONS = {
 }
 
 
-def interrupt(work, interruption, after_s):
+def interrupt(work, interruptions, after_s):
+    branches = Branches(interruptions)
+
     async def sequence(run):
         await WORK[work].begin(run)
         if after_s:
             await run.do("wait", seconds=after_s)
-        await INTERRUPTIONS[interruption](run, WORK[work])
+        await INTERRUPTIONS[branches.split(run.world.directory)](run, WORK[work])
 
-    run_sequence(sequence)
+    with branches:
+        run_sequence(sequence)
 
 
 @pytest.mark.soak
@@ -216,19 +219,18 @@ _ALWAYS = {
 
 
 @pytest.mark.parametrize(
-    ("work", "interruption"),
-    [pytest.param(*pair, marks=() if pair in _ALWAYS else pytest.mark.soak) for pair in product(WORK, INTERRUPTIONS)],
+    ("work", "interruptions"),
+    [case for work in WORK for case in with_branches(work, INTERRUPTIONS, {b for a, b in _ALWAYS if a == work})],
 )
-def test_work_that_has_just_begun(work, interruption):
+def test_work_that_has_just_begun(work, interruptions):
     """Fails if the interruption is accepted or refused other than its function asserts, or if afterwards an operation
     does not end, the cluster's lists or bookings differ from the hosts, or a disk loses its last write."""
-    interrupt(work, interruption, after_s=0)
+    interrupt(work, interruptions, after_s=0)
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("interruption", list(INTERRUPTIONS)[1:])
 @pytest.mark.parametrize("work", WORK)
-def test_work_that_is_under_way(work, interruption):
+def test_work_that_is_under_way(work):
     """Fails if the interruption is accepted or refused other than its function asserts, or if afterwards an operation
     does not end, the cluster's lists or bookings differ from the hosts, or a disk loses its last write."""
-    interrupt(work, interruption, after_s=0.7)
+    interrupt(work, list(INTERRUPTIONS)[1:], after_s=0.7)

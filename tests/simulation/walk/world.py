@@ -7,6 +7,7 @@ import io
 import tempfile
 from collections import defaultdict
 from contextlib import ExitStack
+from pathlib import Path
 from random import Random
 from unittest.mock import patch
 
@@ -26,6 +27,7 @@ class World:
     of the commands that were accepted and whose operation, if they have one, is done."""
 
     def __init__(self, directory, seed):
+        self.directory = Path(directory)
         self.root = f"/proc/self/root{directory}"  # of all hosts; a pool below /dev would be a volume group
         self.seed = seed
         self.skipped_ms = 0  # by which the clocks on the wall and of the log are ahead; no timer notices that

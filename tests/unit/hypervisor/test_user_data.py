@@ -200,8 +200,11 @@ def test_meta_data_quotes_ambiguous_hostnames(name: str) -> None:
     "users", ["", "users: [default, deploy]", "users: [{name: deploy}, {sudo: x}]", "user: ada\nusers: []"]
 )
 def test_default_user_gets_ssh_keys(users: str) -> None:
-    assert "users" not in merged(f"#cloud-config\n{users}\n") or users
-    assert len(parts(f"#cloud-config\n{users}\n")) == 2
+    """cloud-init gives ``ssh_authorized_keys`` to the default user, so the settings for users stay as they are."""
+    text = f"#cloud-config\n{users}\n"
+    added = {"hostname": "web01", "preserve_hostname": False, "ssh_authorized_keys": [KEY]}
+    assert merged(text) == (yaml.safe_load(text) or {}) | added
+    assert len(parts(text)) == 2
 
 
 @pytest.mark.parametrize(

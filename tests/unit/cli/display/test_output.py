@@ -245,7 +245,7 @@ def test_output_is_valid_in_every_encoding(form: str, encoding: str) -> None:
     output.write({"items": [{"notes": notes}]}, form, out, columns=["notes"])
     out.seek(0)
     text = out.read()
-    assert "steri" in text or "u015fteri" in text
+    assert "\\u015fteri" in text.replace("\\u015F", "\\u015f")  # neither encoding has the letter ş
     if form == "json":
         assert json.loads(text) == [{"notes": notes}]
     if form == "yaml":

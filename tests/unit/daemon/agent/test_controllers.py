@@ -1,4 +1,8 @@
-"""When a controller runs its reconciler, in virtual time."""
+"""When a controller runs its reconciler, in virtual time.
+
+The first pass starts at 0 s, and takes 0.1 s unless a test says otherwise. A pause follows each pass: three times as
+long as the pass, and 0.25 s at most.
+"""
 
 import asyncio
 import contextlib
@@ -50,17 +54,23 @@ def run_times(
 
 
 def test_burst_of_changes_uses_a_quarter_of_the_time() -> None:
+    """A pass of 0.04 s and its pause of 0.12 s follow each other."""
     changes = [0.01 * number for number in range(1, 90)]
     assert run_times(changes, until=0.9, duration_s=0.04) == [0.0, 0.16, 0.32, 0.48, 0.64, 0.8]
 
 
 def test_pause_after_a_long_pass_is_a_quarter_of_a_second() -> None:
+    """A pass of 0.25 s and the longest pause follow each other."""
     assert run_times([0.01 * number for number in range(1, 140)], until=1.5, duration_s=0.25) == [0.0, 0.5, 1.0]
 
 
 def test_urgent_pass_skips_the_pause_once() -> None:
-    assert run_times([0.05, 0.2], until=1.0, hurry_at=0.15) == [0.0, 0.15, 0.5]
-    assert run_times([], until=1.0, hurry_at=0.05) == [0.0, 0.1]
+    assert run_times([0.05, 0.2], until=1.0, hurry_at=0.15) == [
+        0.0,
+        0.15,  # hurried, although the pause would last until 0.35
+        0.5,  # the change at 0.2 waits for the end of the urgent pass at 0.25, and for a whole pause
+    ]
+    assert run_times([], until=1.0, hurry_at=0.05) == [0.0, 0.1]  # the urgent pass waits only for the running pass
 
 
 def test_end_of_the_work_of_an_urgent_pass_skips_the_pause_once() -> None:
@@ -70,10 +80,17 @@ def test_end_of_the_work_of_an_urgent_pass_skips_the_pause_once() -> None:
             if len(self.run_times) > 1:
                 queue.keep_running("work", lambda: asyncio.sleep(0.05))
 
-    assert run_times([], until=0.9, hurry_at=0.15, kind=Working) == [0.0, 0.15, 0.3, 0.65]
+    assert run_times([], until=0.9, hurry_at=0.15, kind=Working) == [
+        0.0,  # starts no work
+        0.15,  # hurried; the pass ends at 0.25, and its work at 0.3
+        0.3,  # no pause after the urgent work; the pass ends at 0.4, and its work at 0.45
+        0.65,  # the whole pause after 0.4, because this work was not urgent
+    ]
 
 
 def test_ends_of_work_skip_pauses_only_for_a_while() -> None:
+    """A pass takes 0.02 s, and its pause 0.06 s. Three pauses are skipped, since a fourth would exceed 0.2 s in all."""
+
     class Working(SlowReconciler):
         async def reconcile(self, queue: WorkQueue) -> None:
             await super().reconcile(queue)

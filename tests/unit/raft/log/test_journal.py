@@ -138,7 +138,7 @@ def test_power_loss_keeps_truncations_and_flushed_entries(seed: int) -> None:
     for _ in range(4):
         journal = Journal(disk, segment_bytes=SEGMENT_BYTES)
         recovered = [(entry.index, entry.term) for entry in journal.recovered_entries]
-        assert recovered[: len(flushed)] == flushed or len(flushed) == 0
+        assert recovered[: len(flushed)] == flushed
         assert journal.hard_state.term >= max((term for _, term in flushed), default=0)
         log = list(recovered)
         for _ in range(random_source.randrange(1, 12)):

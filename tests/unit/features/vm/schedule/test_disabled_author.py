@@ -12,7 +12,7 @@ from tests.unit.features.access.auth.conftest import FAST_HASHER, PASSWORD
 EMAIL = "ada@example.org"
 
 
-def test_schedule_of_disabled_user_is_named_in_the_answer_or_shows_its_author_or_ends(engine):
+def test_schedule_of_disabled_user_is_named_in_the_answer_and_shows_its_author(engine):
     engine.furnish()
     vm = create_vm(engine, "web")["vm"]
     user = engine.run(CreateUser(email=EMAIL, password=FAST_HASHER.hash(PASSWORD)))["user"]
@@ -20,7 +20,8 @@ def test_schedule_of_disabled_user_is_named_in_the_answer_or_shows_its_author_or
     schedule = engine.run(AddSchedule(vm=vm, what="stop", cron="* * * * *"), actor=author)["schedule"]
     answer = engine.run(DisableUser(user=user))
     listed = ListSchedules(vm=vm).fetch(engine.reader).items
-    assert schedule in repr(answer) or EMAIL in repr(listed) or not listed
+    assert [each["id"] for each in answer["schedules"]] == [schedule]
+    assert [(each.id, each.created_by) for each in listed] == [(schedule, EMAIL)]
 
 
 def test_answer_lists_the_schedules_of_the_user_and_of_the_users_tokens(engine):

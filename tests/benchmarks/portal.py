@@ -68,9 +68,7 @@ def connect(port: int, headers: dict[str, str]) -> Iterator[Client]:
 
 
 def post(node: Node, path: str, **body: Any) -> Any:
-    answer = node.call("POST", path, body)
-    assert "code" not in answer, answer
-    return answer
+    return node.call_ok("POST", path, body)
 
 
 def add_customers(node: Node, numbers: range) -> None:

@@ -27,8 +27,7 @@ class BackedUpVm:
 
     def __init__(self, node: BackupNode, server: Server, name: str, path: str) -> None:
         self.node, self.server, self.name, self._files = node, server, name, server.files / path
-        answer = node.call("POST", "/v1/backup-destinations", server.request(name, path=path))
-        assert "code" not in answer, answer
+        node.call_ok("POST", "/v1/backup-destinations", server.request(name, path=path))
         self.id = node.create_vm(name, disk_gb=1)
         node.write(self.id, "first")
         self._first = self.begin()

@@ -36,8 +36,7 @@ def test_standard_programs_open_the_archive(tmp_path: Path) -> None:
 @pytest.mark.soak
 def test_new_host_restores_from_s3_and_can_use_the_stored_credentials(start_node: StartNode) -> None:
     def run(node: Node, path: str, body: dict[str, object]) -> None:
-        answer = node.call("POST", path, body)
-        assert "code" not in answer, answer
+        answer = node.call_ok("POST", path, body)
         if answer.get("operation"):
             assert wait_for_operation(node, answer)["state"] == "done"
 

@@ -54,8 +54,7 @@ def operator_of(node: Node, server: Server) -> PageReader:
 
 
 def done(node: Node, method: str, path: str, **body: Any) -> Any:
-    answer = node.call(method, path, body)
-    assert "code" not in answer, answer
+    answer = node.call_ok(method, path, body)
     assert not answer.get("operation") or wait_for_end(node, answer)["state"] == "done"
     return answer
 

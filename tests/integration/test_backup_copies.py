@@ -25,10 +25,7 @@ def node(tmp_path: Path) -> Iterator[BackupNode]:
 def add_second(node: BackupNode, **settings: Any) -> Path:
     path = node.share.with_name("second")
     path.mkdir()
-    answer = node.call(
-        "POST", "/v1/backup-destinations", {"name": "second", "kind": "local", "path": str(path)} | settings
-    )
-    assert "code" not in answer, answer
+    node.call_ok("POST", "/v1/backup-destinations", {"name": "second", "kind": "local", "path": str(path)} | settings)
     return path
 
 

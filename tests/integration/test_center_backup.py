@@ -35,8 +35,7 @@ def run_cli(node: Node, *words: str) -> subprocess.CompletedProcess[str]:
 def add_destination(node: Node, directory: Path) -> None:
     directory.mkdir(exist_ok=True)
     node.call("POST", "/v1/backup-deletion", {"keep": "off"})
-    answer = node.call("POST", "/v1/backup-destinations", {"name": "nas", "kind": "local", "path": str(directory)})
-    assert "code" not in answer, answer
+    answer = node.call_ok("POST", "/v1/backup-destinations", {"name": "nas", "kind": "local", "path": str(directory)})
     if answer.get("operation"):
         assert wait_for_operation(node, answer)["state"] == "done"
 

@@ -141,7 +141,7 @@ def test_survivor_without_quorum_restores_and_keeps_its_vm(start_node: StartNode
     wait_for_voters(node, 3)
     archive, checksum, domain = back_up(node), access_checksum(node), node.host_state()["domains"][vm]
     write_token(node, "later")
-    assert "code" not in node.call("POST", "/v1/ha/arm", {})
+    node.call_ok("POST", "/v1/ha/arm", {})
     assert "failover is armed" in request_restore(node, archive, replace_cluster=True)["detail"]
     for other in others.values():
         other.remove()

@@ -19,7 +19,7 @@ POLICY = "/v1/backup-policies/nightly"
 
 def run_policy(node: Node) -> None:
     """Wait for the backups of the policy."""
-    assert "code" not in node.call("POST", f"{POLICY}/run", {})
+    node.call_ok("POST", f"{POLICY}/run", {})
     node.wait_for(POLICY, lambda policy: policy["state"] != "running")
 
 
@@ -68,7 +68,7 @@ def test_rehearsal_changes_nothing_at_the_destination_and_can_be_repeated(
     share = tmp_path / "nas"
     original = start_original(start_node, share)
     hook = {"name": "hook", "kind": "webhook", "url": f"https://127.0.0.1:{original.port}/no-receiver"}
-    assert "code" not in original.call("POST", "/v1/alert-channels", hook)
+    original.call_ok("POST", "/v1/alert-channels", hook)
     run_policy(original)
     key, host = recovery_key(original), start_node("rehearsal").ready()
     add_destination(host, share)

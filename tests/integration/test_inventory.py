@@ -29,7 +29,7 @@ NETWORK6 = {"cidr6": "2001:db8::/64", "gateway6": "2001:db8::1"}
 def node(tmp_path_factory):
     with run_pair(tmp_path_factory.mktemp("inventory")) as pair:
         first = pair["n1"]
-        assert "code" not in (answer := first.call("POST", "/v1/networks", NETWORK | NETWORK6)), answer
+        first.call_ok("POST", "/v1/networks", NETWORK | NETWORK6)
         web, _, _, gone = (run_vm(pair, name=name, network="office") for name in ("web", "db", "mail", "gone"))
         for answer in (
             request_until_accepted(first, f"/v1/vms/{web}/replicas", target="n2"),
@@ -82,7 +82,7 @@ def test_size_of_the_pages_and_a_change_between_them_do_not_show(node, monkeypat
 
     def fetch(reader):
         whole = fetch_as_gzip(inventory_queries.ShowInventory(), reader)
-        assert "code" not in node.call("POST", "/v1/networks", {"name": "late", "bridge": "br1"})
+        node.call_ok("POST", "/v1/networks", {"name": "late", "bridge": "br1"})
         monkeypatch.setattr(inventory_queries, "PAGE_ROWS", 1)
         return whole, fetch_as_gzip(inventory_queries.ShowInventory(), reader)
 

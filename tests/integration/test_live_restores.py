@@ -131,4 +131,4 @@ def test_restore_in_place_and_pools_without_overlays_are_refused(node: BackupNod
     assert restore(node, backup, pool="fast")["code"] == "live-restore-refused"
     preview = node.call("GET", f"/v1/vm-backups/{backup['id']}/restore?name=copy&pool=fast&live=true")
     assert "needs qcow2 files" in preview["refused"]
-    assert "code" not in node.call("DELETE", "/v1/pools/fast", {})
+    node.call_ok("DELETE", "/v1/pools/fast", {})

@@ -47,8 +47,7 @@ def nodes(tmp_path_factory):
             ("vms", {"name": "web", "image": "tiny", "network": "pub", "address6": "2001:db8:0:7::/64"}),
             ("vms/web/firewall", {"groups": ["ssh"]}),
         ):
-            answer = second.call("POST", f"/v1/{path}", body)
-            assert "code" not in answer, answer
+            second.call_ok("POST", f"/v1/{path}", body)
         second.wait_for("/v1/vms/web", lambda vm: vm["state"] == "running")
         join(second, first.ready(), "n2", confirm=True)
         first.wait_for("/v1/vms/web", lambda vm: vm.get("state") == "running")
@@ -91,8 +90,7 @@ def test_request_completes_after_kill(nodes, point):
         # The agent waits for the lock of this file, so no request may be sent inside the block.
         with FakeHostState(node.root / "var/lib/girginosvm/fake-host.json").edit("taps") as faults:
             faults[tap] = "it is down"
-    answer = node.call(method, path, body, key=f"k{number}" * (method == "POST"))
-    assert "code" not in answer, answer
+    answer = node.call_ok(method, path, body, key=f"k{number}" * (method == "POST"))
     node.wait_until(lambda: len(node.killed) > killed, point)
     if "operation" in answer:
         node.wait_for(f"/v1/operations/{answer['operation']}", lambda operation: operation["state"] == "done")

@@ -107,7 +107,7 @@ def test_plan_that_a_team_chooses_keeps_the_limit_of_an_operator(node: BackupNod
     client, vm = new_token(node, "planner", spare="operator"), node.create_vm("slow", project="spare", start=False)
     succeed(node, "POST", "/v1/plans", {"name": "little", "vcpu": 1, "memory_mb": 64})
     node.finish("POST", f"/v1/vms/{vm}/settings", disk_iops=123)
-    assert "code" not in client.send("POST", f"/v1/vms/{vm}/settings", {"plan": "little"}).json
+    assert client.send("POST", f"/v1/vms/{vm}/settings", {"plan": "little"}).status in (200, 202)
     assert node.wait_for(f"/v1/vms/{vm}", lambda answer: answer["plan"])["limits"]["disk_iops"] == 123
 
 

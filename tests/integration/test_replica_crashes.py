@@ -91,8 +91,7 @@ def test_disk_is_added_once_on_both_nodes_after_a_kill(pair: Pair, point: str) -
 def test_loss_and_return_of_an_uplink_are_reported_after_a_kill(pair: Pair, point: str) -> None:
     first, second = pair.values()
     bridge = f"br-lan{UPLINK_FAILPOINTS.index(point)}"
-    answer = first.call("POST", "/v1/networks", {"name": bridge, "bridge": bridge, "kind": "bridge"})
-    assert "code" not in answer, answer
+    first.call_ok("POST", "/v1/networks", {"name": bridge, "bridge": bridge, "kind": "bridge"})
     vm = run_replicated_vm(pair, network=bridge)
     with killed_at(first, point), host_of(first).edit("lost_uplinks") as lost:
         lost[bridge] = True

@@ -38,8 +38,7 @@ def test_vms_of_a_dead_host_run_again_with_their_addresses(start_node: StartNode
     for name in ("n2", "n3"):
         join(nodes[name], first, name)
     wait_for_voters(first, 3)
-    added = first.call("POST", "/v1/backup-destinations", storage.request("s3"))
-    assert "code" not in added, added
+    first.call_ok("POST", "/v1/backup-destinations", storage.request("s3"))
     vms = []
     for name in ("db", "mail", "web"):
         request_until_accepted(first, "/v1/vms", name=name, image="tiny", node="n3", memory_mb=256)

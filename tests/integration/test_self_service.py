@@ -102,8 +102,7 @@ def node(tmp_path: Path) -> Iterator[PortalNode]:
             ("POST", "/v1/customers", {"name": "acme", "email": "ops@acme.example", "self_service": True}),
             ("PATCH", "/v1/customers/acme/quota", {"vms": 1}),
         ]:
-            answer = node.call(method, path, body)
-            assert "code" not in answer, answer
+            node.call_ok(method, path, body)
         yield node
 
 

@@ -87,8 +87,7 @@ def test_pool_is_added_after_a_kill_and_its_removal_leaves_nothing(node: Node, p
         add_pool(node, name, nfs="127.0.0.1:/added")
     assert node.call("GET", f"/v1/pools/{name}")["reached_by"] == ["n1"]
     assert list(host_of(node).storage.section("notes")["/added"]) == ["cluster"]
-    answer = node.call("DELETE", f"/v1/pools/{name}")
-    assert "code" not in answer, answer
+    node.call_ok("DELETE", f"/v1/pools/{name}")
     node.wait_until(
         lambda: not any(name in path for path in host_of(node).section("shared_pools")), "the end of the connections"
     )
@@ -117,8 +116,7 @@ def test_fence_is_proved_after_a_kill_and_the_guest_runs_on(node: Node, guests: 
 def test_pool_is_claimed_after_a_kill_and_the_guest_runs_on(node: Node, guests: dict[str, str], point: str) -> None:
     before = clients_of(node, guests["nas"])
     with killed_at(node, point):
-        answer = node.call("POST", "/v1/pools/nas/claim", {})
-        assert "code" not in answer, answer
+        node.call_ok("POST", "/v1/pools/nas/claim", {})
     assert clients_of(node, guests["nas"]) == before
     assert_runs_once(node, guests["nas"])
 

@@ -255,7 +255,6 @@ def test_center_that_is_restored_from_the_backup_before_an_update_does_not_conti
     node.call("PUT", "/v1/update/mirror", {"url": "https://mirror.example.test"})
     run(node, "apply", "--file", publisher.bundle(RELEASE))
     archive = node.root / "var/backups" / node.call("GET", "/v1/update")["backup"]
-    answer = node.call("POST", "/v1/backups/restore", {"file": str(archive), "confirm": True, "replace_cluster": True})
-    assert "code" not in answer, answer
+    node.call_ok("POST", "/v1/backups/restore", {"file": str(archive), "confirm": True, "replace_cluster": True})
     status = node.wait_for("/v1/update", lambda reply: reply.get("state") == "none")
     assert (status["level_held"], status["mirror"]) == (False, "https://mirror.example.test")

@@ -42,8 +42,7 @@ class BackupNode(Node):
         self.share.mkdir(exist_ok=True)
         self.ready().upload_image("tiny", create_qcow2(self.root / "tiny.qcow2"))
         self.call("POST", "/v1/backup-deletion", {"keep": keep_deleted})
-        answer = self.call("POST", "/v1/backup-destinations", {"name": "nas", "kind": "local", "path": str(self.share)})
-        assert "code" not in answer, answer
+        self.call_ok("POST", "/v1/backup-destinations", {"name": "nas", "kind": "local", "path": str(self.share)})
         return self
 
     def finish(self, method: str, path: str, **body: Any) -> Any:

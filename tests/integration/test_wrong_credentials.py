@@ -17,9 +17,7 @@ ALLOWED_GUESSES = 10
 
 def set_up(node: PortalNode, path: str, **body: Any) -> Any:
     """Send a change as root, which has to succeed."""
-    answer = node.call("POST", path, body)
-    assert "code" not in answer, answer
-    return answer
+    return node.call_ok("POST", path, body)
 
 
 @pytest.fixture(scope="module")

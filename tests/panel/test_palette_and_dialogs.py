@@ -23,8 +23,8 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         add_users(node)
         node.upload_image("tiny", create_qcow2(folder / "tiny.qcow2"))
         network = {"name": "lan", "bridge": "br0", "cidr": "10.7.0.0/24", "gateway": "10.7.0.1", "cidr6": "fd00:7::/64"}
-        assert "code" not in node.call("POST", "/v1/networks", network)
-        assert "code" not in node.call("POST", "/v1/customers", {"name": "acme", "email": "it@acme.example"})
+        node.call_ok("POST", "/v1/networks", network)
+        node.call_ok("POST", "/v1/customers", {"name": "acme", "email": "it@acme.example"})
         vm = {"image": "tiny", "memory_mb": 128, "network": "lan"}
         run_operation(node, "POST", "/v1/vms", vm | {"name": "web", "tags": ["frontend"], "project": "acme"})
         run_operation(node, "POST", "/v1/vms", vm | {"name": "db"})

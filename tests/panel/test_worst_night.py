@@ -60,8 +60,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         first.upload_image("tiny", create_qcow2(first.root / "tiny.qcow2"))
         add_users(first)
         destination = {"name": "nas", "kind": "local", "path": str(tmp_path_factory.mktemp("backups"))}
-        assert "code" not in first.call("POST", "/v1/backup-destinations", destination)
-        assert "code" not in first.call("POST", "/v1/customers", {"name": "acme", "email": "ops@example.org"})
+        first.call_ok("POST", "/v1/backup-destinations", destination)
+        first.call_ok("POST", "/v1/customers", {"name": "acme", "email": "ops@example.org"})
         yield cluster
 
 
@@ -169,7 +169,7 @@ def test_without_a_quorum_a_frozen_vm_is_named_and_the_rest_is_unknown(cluster: 
     shop = cluster.run_vm("shop", "n1", project="acme")
     cluster.run_vm("far", "n2")
     cluster.finish(f"/v1/vms/{shop}/replicas", target="n2")
-    assert "code" not in first.call("POST", "/v1/ha/arm", {"dead_after": "8s"})
+    first.call_ok("POST", "/v1/ha/arm", {"dead_after": "8s"})
     first.wait_for(f"/v1/vms/{shop}/ha/explanation", lambda reply: reply["facts"]["protected"])
     page = open_panel("#/overview")
     for name in ("n2", "n3"):

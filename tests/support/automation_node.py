@@ -26,8 +26,7 @@ class AutomationNode(Node):
 
     def change(self, method: str, path: str, **body: Any) -> Any:
         """Make a change that must succeed, and wait for its operation."""
-        answer = self.call(method, path, body)
-        assert "code" not in answer, answer
+        answer = self.call_ok(method, path, body)
         if answer.get("operation"):
             ended = self.wait_for(f"/v1/operations/{answer['operation']}", lambda each: each["state"] != "running")
             assert ended["state"] == "done", ended

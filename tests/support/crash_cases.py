@@ -74,14 +74,8 @@ def create_stopped_vm(node: Node) -> str:
     return vm
 
 
-def check_success(answer: Any) -> Any:
-    """Return the answer, unless it is an error."""
-    assert "code" not in answer, answer
-    return answer
-
-
 def destroy_vm(node: Node, answer: Any) -> None:
-    check_success(node.call("DELETE", f"/v1/vms/{answer['vm']}", {"purge": True, "force": True}))
+    node.call_ok("DELETE", f"/v1/vms/{answer['vm']}", {"purge": True, "force": True})
 
 
 def check_cores_and_destroy(node: Node, answer: Any) -> None:
@@ -96,17 +90,17 @@ def delete_retained_disk(node: Node, answer: Any) -> None:
     """Delete the row of the retained disk. The product keeps its file, so this also deletes the file."""
     (disk,) = node.call("GET", "/v1/disks")["items"]
     assert disk["path"].endswith(f"{answer['vm']}-0.qcow2")
-    check_success(node.call("DELETE", f"/v1/disks/{disk['id']}"))
+    node.call_ok("DELETE", f"/v1/disks/{disk['id']}")
     with FakeHostState(node.root / node_audit.HOME / "fake-host.json").edit("volumes") as volumes:
         del volumes[str(Path(node.root, disk["path"].lstrip("/")))]
 
 
 def destroy_adopted(node: Node, answer: Any) -> None:
     """Destroy an adopted VM. Its disk is outside the pools, so only the row is deleted."""
-    check_success(node.call("DELETE", f"/v1/vms/{answer['vm']}", {"force": True}))
+    node.call_ok("DELETE", f"/v1/vms/{answer['vm']}", {"force": True})
     node.wait_for("/v1/disks", lambda reply: reply["items"])
     for disk in node.call("GET", "/v1/disks")["items"]:
-        check_success(node.call("DELETE", f"/v1/disks/{disk['id']}"))
+        node.call_ok("DELETE", f"/v1/disks/{disk['id']}")
 
 
 def add_unmanaged_domain(node: Node) -> str:
@@ -151,7 +145,7 @@ def upload_image(node: Node, key: str, prepared: Any) -> Any:
 
 
 def remove_image(node: Node, answer: Any) -> None:
-    check_success(node.call("DELETE", f"/v1/images/{answer['image']}"))
+    node.call_ok("DELETE", f"/v1/images/{answer['image']}")
 
 
 def create_image(node: Node) -> str:
@@ -199,7 +193,7 @@ def fake_host(node: Node) -> FakeHostState:
 
 
 def run_operation(node: Node, method: str, path: str, body: Any = None) -> None:
-    wait_for_success(node, check_success(node.call(method, path, body)))
+    wait_for_success(node, node.call_ok(method, path, body))
 
 
 def wait_for_success(node: Node, answer: Any) -> None:
@@ -425,7 +419,7 @@ CRASH_CASES = (
         "agent/propose:sent agent/bridges.uses agent/bridges.ensure",
         add_network,
         unused_number,
-        lambda node, answer: check_success(node.call("DELETE", f"/v1/networks/{answer['network']}")),
+        lambda node, answer: node.call_ok("DELETE", f"/v1/networks/{answer['network']}"),
     ),
     CrashCase(
         "network rm",
@@ -439,7 +433,7 @@ CRASH_CASES = (
         "agent/volumes.facts agent/volumes.observe",
         add_pool,
         unused_number,
-        lambda node, answer: check_success(node.call("DELETE", f"/v1/pools/{answer['pool']}")),
+        lambda node, answer: node.call_ok("DELETE", f"/v1/pools/{answer['pool']}"),
     ),
     CrashCase(
         "agent start",

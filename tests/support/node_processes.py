@@ -101,21 +101,32 @@ class LocalApi:
         Repeats the request with the same key while the agent does not answer or answers with 5xx. The exception is 502
         for a change: that is a refusal because of a host, and the same key would get it again.
         """
-        last_answer: list[Any] = [None]
+        return self._repeat_request(method, path, body, key)[1]
+
+    def call_ok(self, method: str, path: str, body: Any = None, key: str = "") -> Any:
+        """Send a request as ``call`` does, and return the answer. Raises AssertionError unless its status is 2xx."""
+        status, answer = self._repeat_request(method, path, body, key)
+        assert 200 <= status < 300, f"{method} {path}: {status} {answer}"
+        return answer
+
+    def _repeat_request(self, method: str, path: str, body: Any, key: str) -> tuple[int, Any]:
+        status: int = 0
+        answer: Any = None
 
         def is_answered() -> bool:
+            nonlocal status, answer
             try:
-                status, last_answer[0] = self.request(method, path, body, key)
+                status, answer = self.request(method, path, body, key)
             except OSError as error:
-                last_answer[0] = error
+                answer = error
                 return False
             return status < 500 or (status == 502 and method != "GET")
 
         try:
             self.wait_until(is_answered, f"{method} {path}")
         except AssertionError as error:
-            raise AssertionError(f"the last answer: {last_answer[0]}; {error}") from error
-        return last_answer[0]
+            raise AssertionError(f"the last answer: {answer}; {error}") from error
+        return status, answer
 
     def wait_for(self, path: str, condition: Callable[[Any], Any]) -> Any:
         """Repeat GET ``path`` until ``condition`` is true for the answer, and return that answer."""

@@ -35,8 +35,7 @@ _numbers = itertools.count(1)
 
 def call(node: PortalNode, method: str, path: str, /, **body: Any) -> Any:
     """Send a request as an operator, and return the answer when its operation is done."""
-    answer = node.call(method, path, body or None)
-    assert "code" not in (answer or {}), answer
+    answer = node.call_ok(method, path, body or None)
     if answer and method != "GET" and answer.get("operation"):
         ended = node.wait_for(f"/v1/operations/{answer['operation']}", lambda each: each["state"] != "running")
         assert ended["state"] == "done", ended

@@ -12,9 +12,7 @@ from tests.support.portal import PortalAnswer
 
 
 def succeed(node: Node, method: str, path: str, body: Any = None) -> Any:
-    answer = node.call(method, path, body)
-    assert "code" not in answer, answer
-    return answer
+    return node.call_ok(method, path, body)
 
 
 def grant(node: Node, who: str, **roles: str) -> None:

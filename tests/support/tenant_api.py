@@ -52,8 +52,12 @@ class Answer(NamedTuple):
 
     @property
     def code(self) -> str:
-        """The code of a problem, or an empty string."""
-        return self.json["code"] if self.status >= 400 else ""
+        """The code of a problem, or an empty string for a status of 2xx. Raises for any other answer."""
+        if 200 <= self.status < 300:
+            return ""
+        assert self.status >= 400, f"neither a success nor a problem: {self.status} {self.text}"
+        assert self.json["code"], self.text
+        return str(self.json["code"])
 
 
 class TenantClient:

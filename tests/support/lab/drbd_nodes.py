@@ -57,7 +57,7 @@ class DrbdNode:
     def upload_image(self, name: str, image: Path) -> None:
         options = ("-H", "Content-Type: application/octet-stream", "--data-binary", f"@{image}")
         answer = self._curl(f"/v1/images/upload/{name}", *options)
-        assert "code" not in answer, answer
+        assert "image" in answer, answer
 
     def is_ready(self) -> bool:
         return any(pool["capacity_bytes"] for pool in self.call("GET", "/v1/pools").get("items", ()))

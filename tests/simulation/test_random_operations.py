@@ -6,12 +6,11 @@ import os
 import pytest
 
 from tests.simulation.random_operations import run_random_operations
-from tests.support.seeds import some_seeds
 
 FIRST, COUNT = int(os.environ.get("FIRST", "1")), int(os.environ.get("SEEDS", "25"))
 
 
-@pytest.mark.parametrize("seed", some_seeds(range(FIRST, FIRST + COUNT)))
+@pytest.mark.parametrize("seed", range(FIRST, FIRST + COUNT))
 def test_database_and_host_converge_after_random_faults(seed: int) -> None:
     assert run_random_operations(seed) == []
 

@@ -151,12 +151,13 @@ def test_new_disk_ends_the_protection_until_both_copies_have_it():
     assert order_of("add", "n2 replicas.ensure", "n1 replicas.ensure")[0] == "n2 replicas.ensure"
 
 
+@pytest.mark.parametrize("stride", [24, 8])
 @pytest.mark.parametrize("change", CHANGES)
-def test_one_fault_after_every_eighth_step_loses_nothing(change):
+def test_one_fault_after_some_steps_loses_nothing(change, stride):
     """Fails if two hosts ever answer for the VM, a write is lost, or the guest gets a disk or size that a copy lacks.
     It also fails if the VM does not recover after the repair, or the log then differs from DRBD, volumes, guest or
     bookings."""
-    for count, step in enumerate(range(1, len(steps_of(change)) + 1, 8)):
+    for count, step in enumerate(range(1, len(steps_of(change)) + 1, stride)):
         Interruption(_COMMON_FAULTS[count % len(_COMMON_FAULTS)], step).check(partial(run_change, change))
 
 

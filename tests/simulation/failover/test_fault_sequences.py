@@ -22,7 +22,7 @@ from tests.simulation.failover.interruption import Interruption
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import SECOND
 from tests.support.node_records import add_node
-from tests.support.seeds import FIRST_STEPS, some_seeds
+from tests.support.seeds import FIRST_STEPS
 
 FIRST_SEED = int(os.environ.get("FIRST", "1"))
 SEEDS = int(os.environ.get("SEEDS", "30"))
@@ -149,6 +149,6 @@ async def cause_random_faults(cluster):
     return cluster.answering(vm)
 
 
-@pytest.mark.parametrize("seed", some_seeds(range(FIRST_SEED, FIRST_SEED + SEEDS)))
+@pytest.mark.parametrize("seed", range(FIRST_SEED, FIRST_SEED + SEEDS))
 def test_random_faults_keep_promises(seed):
     assert len(planned_moves.simulate(cause_random_faults, seed)) == 1

@@ -328,11 +328,12 @@ async def interrupt_standby(fault, step, cluster):
     return bool(was_reached)
 
 
+@pytest.mark.parametrize("stride", [7, 1])
 @pytest.mark.parametrize("fault", ["second-agent-killed", "second-power"])
-def test_standby_node_that_fails_after_any_step_does_not_open_early(fault):
+def test_standby_node_that_fails_after_any_step_does_not_open_early(fault, stride):
     step = 1
     while simulate(partial(interrupt_standby, fault, step)):
-        step += 1
+        step += stride
     assert step > 8
 
 

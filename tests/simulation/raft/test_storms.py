@@ -22,6 +22,7 @@ from tests.simulation.raft.storm import HardStorm, ReplacementStorm, Storm
 from tests.simulation.replay_seed import run_with_hash_seeds
 
 FIRST, COUNT = int(os.environ.get("FIRST", "0")), int(os.environ.get("SEEDS", "40"))
+COUNTS = [COUNT] if "SEEDS" in os.environ else [10, COUNT]  # the quick run has the first
 
 
 def run_storm(seed: int, *, dedup: bool = True) -> Storm:
@@ -37,19 +38,20 @@ def run_or_explain(storm: Storm, seed: int) -> Storm:
     return storm
 
 
-def test_storms_keep_raft_invariants() -> None:
+@pytest.mark.parametrize("count", COUNTS)
+def test_storms_keep_raft_invariants(count: int) -> None:
     acknowledged = terms = changes = installs = 0
-    for seed in range(FIRST, FIRST + COUNT):
+    for seed in range(FIRST, FIRST + count):
         result = run_storm(seed)
         acknowledged += len(result.acknowledged)
         terms += max(result.cluster.invariants.leaders)
         changes += len(result.completed_changes)
         installs += result.cluster.installs
     # Without writes, elections, membership changes and snapshots the storms would test nothing.
-    assert acknowledged > 30 * COUNT
-    assert terms >= 2 * COUNT
-    assert changes >= COUNT // 2
-    assert installs >= COUNT // 2
+    assert acknowledged > 30 * count
+    assert terms >= 2 * count
+    assert changes >= count // 2
+    assert installs >= count // 2
 
 
 def test_replaced_databases_keep_raft_invariants() -> None:
@@ -68,15 +70,16 @@ def test_storm_of_seed_46_keeps_raft_invariants() -> None:
     run_storm(46)
 
 
-def test_slow_majority_can_write() -> None:
+@pytest.mark.parametrize("count", COUNTS)
+def test_slow_majority_can_write(count: int) -> None:
     acknowledged = lost = 0
-    for seed in range(FIRST, FIRST + COUNT):
+    for seed in range(FIRST, FIRST + count):
         result = HardStorm(seed)
         run_or_explain(result, seed)
         acknowledged += len(result.acknowledged)
         lost += len(result.lost_hosts)
-    assert acknowledged > 10 * COUNT
-    assert lost >= COUNT // 2
+    assert acknowledged > 10 * count
+    assert lost >= count // 2
 
 
 REPLAY = "from tests.simulation.raft.storm import Storm; storm = Storm(7); storm.run(); print(storm.cluster.trace())"

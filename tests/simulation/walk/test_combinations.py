@@ -136,7 +136,7 @@ async def request(run, vm, action, fields):
     return ""
 
 
-# Each kind and each change is in the quick run at least once. Changes share a beginning if they need the same pools.
+# Each kind and each change has a test of its own at least once. The others share a beginning with the same pools.
 CELLS = [
     cell
     for kind, quick in zip(KINDS, cycle(CHANGES))

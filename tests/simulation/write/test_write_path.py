@@ -18,7 +18,6 @@ from girginosvm.state import idempotency, tx
 from tests.simulation.raft.invariants import InvariantViolation
 from tests.simulation.replay_seed import run_with_hash_seeds
 from tests.simulation.write.storm import StormCounts, WriteStorm, run_storm
-from tests.support.seeds import some_seeds
 
 FIRST = int(os.environ.get("FIRST", "0"))
 COUNT = int(os.environ.get("SEEDS", "60"))
@@ -28,7 +27,7 @@ COUNT = int(os.environ.get("SEEDS", "60"))
 SEEDS_PER_TEST = 20
 
 
-@pytest.mark.parametrize("first", some_seeds(range(FIRST, FIRST + COUNT, SEEDS_PER_TEST)))
+@pytest.mark.parametrize("first", range(FIRST, FIRST + COUNT, SEEDS_PER_TEST))
 def test_storms_keep_acknowledged_results(first: int) -> None:
     seeds = range(first, min(first + SEEDS_PER_TEST, FIRST + COUNT))
     cores = len(os.sched_getaffinity(0))

@@ -1,50 +1,76 @@
 #!/bin/sh
-# Installs what the tests and the demo need: distribution packages, the virtual environment, npm modules.
+# Installs what the tests or a demo need: distribution packages, the virtual environment, npm modules.
 # Run as root, from anywhere. The second run compares a stamp and ends at once.
 #
+#   setup.sh [demo | demo-failover | demo-ceph]   only what this demo needs; without a name, also what the tests need
 #   VENV=DIR  another virtual environment than .venv (it is then not written to)
 set -eu
 cd "$(dirname "$0")/.."
 venv=${VENV:-.venv}
-stamp=.cache/setup.stamp
+purpose=${1:-tests}
 
 say() { echo "setup: $*" >&2; }
 
-# What the stamp stands for: change one of these and everything below runs again.
-want=$(cat build/setup.sh build/web/copy_libraries.sh requirements/dev.txt /etc/os-release \
+# README.md names the packages of the demo. gcc and the headers compile libvirt's module for Python.
+packages="libvirt-daemon-system libvirt-clients qemu-system-x86 qemu-utils ovmf nftables iproute2 iputils-ping
+          python3-venv python3-dev gcc pkg-config libvirt-dev binutils cpio e2fsprogs"
+programs="libvirtd virsh qemu-img nft cpio"
+requirements=requirements/run.txt
+npm_folders=build/web
+has_kernel_hosts=
+case "$purpose" in
+demo) ;;
+demo-failover) has_kernel_hosts=yes ;;
+demo-ceph) packages="$packages debootstrap" programs="$programs debootstrap" ;;
+tests)
+    has_kernel_hosts=yes
+    packages="$packages rpm genisoimage patchelf ccache debootstrap openssh-client openssh-server sudo
+              chromium-headless-shell curl jq pebble dnf createrepo-c firewalld shellcheck lvm2 thin-provisioning-tools
+              swtpm swtpm-tools bind9-utils libnbd0 busybox isc-dhcp-client slapd ldap-utils oathtool php-cli php-curl
+              prometheus ansible-core pngquant rclone"
+    programs="$programs debootstrap rpmbuild sshd sudo pebble curl jq dnf createrepo_c firewalld shellcheck
+              named-checkzone lvm thin_check swtpm_setup slapd ldapsearch busybox dhclient oathtool php prometheus
+              promtool ansible-playbook pngquant rclone $venv/bin/pytest"
+    requirements=requirements/dev.txt
+    npm_folders="$npm_folders tests/panel"
+    ;;
+*) say "$purpose is not known; give demo, demo-failover, demo-ceph, or nothing for the tests"; exit 2 ;;
+esac
+[ -z "$has_kernel_hosts" ] || packages="$packages drbd-utils kmod xz-utils" programs="$programs drbdadm"
+
+# What a stamp stands for: change one of these and everything below runs again.
+want=$(cat build/setup.sh build/web/copy_libraries.sh requirements/run.txt requirements/dev.txt /etc/os-release \
     build/web/package-lock.json tests/panel/package-lock.json |
     sha256sum | cut -d' ' -f1)
+stamp=.cache/setup-$purpose.stamp
 ready() {
-    [ "$(cat "$stamp" 2>/dev/null)" = "$want" ] && [ -x "$venv/bin/pytest" ] || return 1
+    # The tests need all that the demos need.
+    [ "$(cat "$stamp" 2>/dev/null)" = "$want" ] || [ "$(cat .cache/setup-tests.stamp 2>/dev/null)" = "$want" ] || return 1
     # One at a time: dash looks at the first name only.
-    for name in libvirtd virsh qemu-img nft debootstrap cpio rpmbuild sshd sudo pebble curl jq dnf createrepo_c firewalld shellcheck named-checkzone \
-        drbdadm lvm thin_check swtpm_setup slapd ldapsearch busybox dhclient oathtool php prometheus promtool ansible-playbook pngquant rclone; do
+    for name in $programs "$venv/bin/python"; do
         command -v "$name" >/dev/null || return 1
     done
-    [ -d tests/panel/node_modules ] && [ -d assets/web/vendor ]
+    [ -d assets/web/vendor ] && { [ "$purpose" != tests ] || [ -d tests/panel/node_modules ]; }
 }
 if ready; then exit 0; fi
-[ "$(id -u)" = 0 ] || { say "needs root to install packages; run make tools once as root"; exit 1; }
+[ "$(id -u)" = 0 ] || { say "needs root to install packages; run the same command as root once"; exit 1; }
 mkdir -p .cache
 
 packages_debian() {
-    list="python3 python3-venv python3-dev gcc pkg-config rpm libvirt-dev libvirt-daemon-system libvirt-clients
-          qemu-system-x86 qemu-utils ovmf iproute2 nftables iputils-ping util-linux kmod genisoimage e2fsprogs cpio
-          binutils xz-utils patchelf ccache debootstrap openssh-client openssh-server sudo chromium-headless-shell curl jq pebble
-          dnf createrepo-c firewalld shellcheck drbd-utils lvm2 thin-provisioning-tools swtpm swtpm-tools bind9-utils
-          libnbd0 busybox isc-dhcp-client slapd ldap-utils oathtool php-cli php-curl prometheus ansible-core pngquant
-          rclone"
-    [ "${VERSION_ID:-13}" = 12 ] || list="$list virtiofsd" # no longer a part of QEMU
-    command -v npm >/dev/null || list="$list nodejs npm"
+    # virtiofsd is a part of QEMU only in Debian 12.
+    [ -z "$has_kernel_hosts" ] || [ "${VERSION_ID:-13}" = 12 ] || packages="$packages virtiofsd"
+    command -v npm >/dev/null || packages="$packages nodejs npm"
     missing=
-    for name in $list; do
+    for name in $packages; do
         dpkg-query -W -f='${Status}' "$name" 2>/dev/null | grep -q 'ok installed' || missing="$missing $name"
     done
     [ -n "$missing" ] || return 0
     apt-get -qq update
     say "installing$missing"
     [ -w /usr ] || { say "/usr is read-only: cannot install$missing"; exit 1; }
-    quiet_services
+    trap undo_precautions EXIT
+    trap 'exit 130' HUP INT TERM
+    take_precautions
     # An installation that was interrupted is finished first: apt refuses to begin beside it.
     if [ -n "$(dpkg --audit)" ]; then DEBIAN_FRONTEND=noninteractive dpkg --configure -a >/dev/null; fi
     # A machine just started often updates itself: its lock is waited for (seconds).
@@ -52,19 +78,25 @@ packages_debian() {
         install $missing >/dev/null
     # Its package would let it listen on all addresses from the next boot on.
     case "$missing" in *prometheus*) rm -f /etc/systemd/system/multi-user.target.wants/prometheus.service ;; esac
+    undo_precautions
 }
 
 # The tests start their own libvirtd in namespaces: an installation must not start services on this machine.
-# A policy with our mark is what a killed run left: it is taken over, and goes when this run ends.
+# Nor does it index the manual pages, which can take minutes; man-db's daily job does that.
+# What a killed run has left is taken over, and undone when this run ends.
 policy=/usr/sbin/policy-rc.d
 mark='# written by girginosvm build/setup.sh'
-quiet_services() {
+man_switch=/var/lib/man-db/auto-update
+take_precautions() {
+    [ ! -e $man_switch ] || mv $man_switch $man_switch.girginosvm
     if [ -e "$policy" ] && ! grep -qxF "$mark" "$policy"; then return 0; fi
-    trap 'rm -f "$policy"' EXIT
-    trap 'exit 130' HUP INT TERM
     printf '#!/bin/sh\n%s\nexit 101\n' "$mark" >"$policy.new"
     chmod 755 "$policy.new"
     mv "$policy.new" "$policy"
+}
+undo_precautions() {
+    [ ! -e $man_switch.girginosvm ] || mv $man_switch.girginosvm $man_switch
+    if grep -qsxF "$mark" "$policy"; then rm "$policy"; fi
 }
 
 # Not run: written for AlmaLinux 10, and not tried yet. libvirt-devel is looked for in CRB, debootstrap and
@@ -73,9 +105,10 @@ packages_almalinux() {
     say "AlmaLinux: this path has not been run yet"
     dnf -y -q install dnf-plugins-core epel-release
     dnf config-manager --set-enabled crb
-    dnf -y -q install python3 python3-devel gcc pkgconf-pkg-config rpm-build libvirt-devel libvirt-daemon libvirt-daemon-kvm \
-        libvirt-client qemu-kvm qemu-img edk2-ovmf iproute nftables iputils util-linux kmod xorriso e2fsprogs cpio \
-        binutils busybox patchelf ccache openssh-clients openssh-server sudo nodejs npm debootstrap chromium curl jq
+    dnf -y -q install python3 python3-devel gcc pkgconf-pkg-config libvirt-devel libvirt-daemon libvirt-daemon-kvm \
+        libvirt-client qemu-kvm qemu-img edk2-ovmf iproute nftables iputils util-linux e2fsprogs cpio binutils nodejs npm
+    [ "$purpose" = demo ] || dnf -y -q install rpm-build kmod xorriso busybox patchelf ccache openssh-clients \
+        openssh-server sudo debootstrap chromium curl jq
 }
 
 . /etc/os-release
@@ -95,18 +128,21 @@ for name in /usr/bin/python3 python3.11 python3.12 python3.13 python3; do
 done
 [ -n "$python" ] || { say "needs Python 3.11, 3.12 or 3.13"; exit 1; }
 
+# dev.txt has all of run.txt. So the tests add to the environment of a demo, which may be running.
 if [ "$venv" = .venv ]; then
-    lock="$python $(sha256sum requirements/dev.txt | cut -d' ' -f1)"
+    lock="$python $(cat requirements/run.txt requirements/dev.txt | sha256sum | cut -d' ' -f1)"
     if [ "$(cat "$venv/.lock" 2>/dev/null)" != "$lock" ]; then
-        say "virtual environment $venv from requirements/dev.txt"
         rm -rf "$venv"
         "$python" -m venv "$venv"
-        "$venv/bin/pip" -q --disable-pip-version-check install --use-pep517 --require-hashes -r requirements/dev.txt
         echo "$lock" >"$venv/.lock"
     fi
+    say "virtual environment $venv from $requirements"
+    "$venv/bin/pip" -q --disable-pip-version-check install --no-compile --use-pep517 --require-hashes -r $requirements
+    # pip would use one core for this. Some packages contain files that are not valid Python.
+    PYTHONDONTWRITEBYTECODE='' "$venv/bin/python" -m compileall -qq -j0 "$venv/lib" || :
 fi
 
-for folder in build/web tests/panel; do
+for folder in $npm_folders; do
     say "npm modules of $folder"
     (cd "$folder" && npm ci --silent --no-audit --no-fund --ignore-scripts)
 done

@@ -1,4 +1,4 @@
-"""Decides which tests `make test` runs, and which it leaves to `make soak`."""
+"""Decides which tests every run of `.ci/run` has, and which ones are left to `make soak`."""
 
 from __future__ import annotations
 
@@ -39,8 +39,8 @@ def unused_entries(path: str, tests: Mapping[str, Set[str]]) -> list[str]:
 
 
 def runs_always(nodeid: str, marks: Set[str], system: str) -> bool:
-    """Return whether `make test` runs a test in this system. One that is for both runs in the target system."""
-    if system != ("target" if "target" in marks else "machine"):
+    """Return whether a test always runs in a system: by `make test` on the machine, or by `make test-target`."""
+    if system not in marks:
         return False
     is_fast = nodeid.startswith(_FAST_FOLDERS) or not (marks & _REAL_MARKS or nodeid.startswith(_REAL_FOLDERS))
     return (is_fast and "soak" not in marks) or bool(section_of(nodeid, marks))

@@ -28,6 +28,9 @@ for port in /root/sys/class/virtio-ports/*; do
     ln -s "/dev/${port##*/}" "/dev/virtio-ports/$name"
 done
 mount -o bind "/host$lab_modules" /root/usr/lib/modules
+# Through the overlay, the machine does not see which modules run (tests/support/soak/tracing.py).
+mkdir -p /root/machine-files
+mount -o bind /host /root/machine-files
 
 echo "$lab_name" >/root/proc/sys/kernel/hostname
 echo "127.0.0.1 localhost $lab_name" >/root/etc/hosts

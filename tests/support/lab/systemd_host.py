@@ -20,6 +20,7 @@ from tests.support.host_logs import SERIAL_LOGS, HostLogs, Logs, files
 from tests.support.lab import kvm
 from tests.support.lab.lab_switch import Switch
 from tests.support.lab.namespaces import LabError, Startable, run_command, start_ticks, wait_until
+from tests.support.soak.processor_time import parent_of_groups
 
 INIT = Path(__file__).with_name("systemd_init.sh")
 # The checkout can be anywhere, also below /tmp, of which hosts and services have their own. So hosts have it in /opt.
@@ -28,7 +29,6 @@ mkdir -p opt/checkout opt/environment
 mount -o bind,ro '{Path(__file__).parents[3]}' opt/checkout
 mount -o bind,ro '{sys.prefix}' opt/environment
 """
-CGROUPS = (Path("/sys/fs/cgroup/unified"), Path("/sys/fs/cgroup"))  # version 2, beside version 1 or alone
 DEVICES = "link set lo up\nlink add br-vsw type bridge\nlink set br-vsw up\n"
 NAMESPACES = ("--mount", "--pid", "--net", "--uts", "--ipc")
 
@@ -49,7 +49,7 @@ class SystemdHost(Startable):
         self.state = Path(tempfile.mkdtemp(prefix="gvm-systemd-", dir="/var/tmp"))
         self.pid = 0
         self._prepare = prepare
-        self._cgroup = next(path for path in CGROUPS if (path / "cgroup.procs").exists()) / self.state.name
+        self._cgroup = parent_of_groups() / self.state.name
         self._unshare: subprocess.Popen[bytes] | None = None
         written = files(self.state / "upper", "var/log/*.log", "var/log/libvirt/**/*", *SERIAL_LOGS)
         self._logs = HostLogs(name, files(self.state, "*.log"), self._read_journal, written)

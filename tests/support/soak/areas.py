@@ -1,4 +1,4 @@
-"""Tells from the words in a path which areas of the product a test or a source file is about."""
+"""Tells from the words in a path which areas of the product a file of tests is about, for ``ONLY=``."""
 
 from __future__ import annotations
 

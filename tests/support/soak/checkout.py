@@ -10,14 +10,41 @@ import os
 import shutil
 import subprocess
 import sys
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
 from tests.support.soak.plan import SoakFile
+from tests.support.soak.records import RECORDS
 from tests.support.soak.results import RESULTS, SoakError
 
 _INSTALLED = ("assets/web/vendor", "tests/panel/node_modules")  # by `make tools`
 _PYTHON = {"machine": (sys.executable,), "target": ("build/target/run.sh", "python")}
+# The variables of make would reach the makefiles that tests run.
+ENVIRONMENT = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "JOBS", "ONLY")} | {
+    "PY": sys.executable,
+    "PYTHONDONTWRITEBYTECODE": "",
+}
+
+
+def find_files(directory: Path, paths: Sequence[str], *, is_quick: bool = False) -> list[SoakFile]:
+    """Return those of these files that have tests for `make soak`, or with ``is_quick`` tests for `make test`."""
+    if not paths:
+        return []
+    with tempfile.NamedTemporaryFile("r") as output:
+        part = "quick" if is_quick else "soak"
+        _run(directory, sys.executable, "-m", "tests.support.soak.listing", output.name, part, *paths)
+        return [SoakFile(path, tuple(systems), alone) for path, systems, alone in json.load(output)]
+
+
+def pytest_command(file: SoakFile, system: str, *, is_quick: bool) -> list[str]:
+    """Return the command that runs the tests of a file that belong in this system: all, or those of `make test`.
+
+    The tests of a simulation are independent, so one that has the machine to itself uses all cores.
+    """
+    workers = ("-n", "logical") if file.runs_alone and file.path.startswith("tests/simulation/") else ()
+    marks = "always" if is_quick else system
+    return [*_PYTHON[system], "-m", "pytest", file.path, "-m", marks, "--durations=5", *workers]
 
 
 class Checkout:
@@ -25,57 +52,24 @@ class Checkout:
 
     def __init__(self, source: Path, directory: Path) -> None:
         self.directory = directory
-        # The variables of make would reach the makefiles that tests run.
-        self.environment = {
-            name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "JOBS", "ONLY")
-        } | {"PY": sys.executable, "PYTHONDONTWRITEBYTECODE": ""}
-        self._changes: dict[str, list[str] | None] = {}
         directory.mkdir(parents=True, exist_ok=True)
-        self._run("git", "init", "-q")
-        self._run("git", "fetch", "-q", "--update-shallow", str(source), "HEAD")
-        self._run("git", "checkout", "-q", "--force", "--detach", "FETCH_HEAD")
+        _run(directory, "git", "init", "-q")
+        _run(directory, "git", "fetch", "-q", "--update-shallow", str(source), "HEAD")
+        _run(directory, "git", "checkout", "-q", "--force", "--detach", "FETCH_HEAD")
         for name in _INSTALLED:
             if (source / name).exists():
                 shutil.rmtree(directory / name, ignore_errors=True)
                 shutil.copytree(source / name, directory / name, symlinks=True)
-        self.commit = self._run("git", "rev-parse", "--short=8", "HEAD").strip()
-        self.lacks_changes = bool(self._run("git", "-C", str(source), "status", "--porcelain", f":!{RESULTS}"))
-
-    def test_paths(self) -> list[str]:
-        """Return all files of tests."""
-        return self._run("git", "ls-files", ":(glob)tests/**/test_*.py").split()
-
-    def changes_since(self, commit: str) -> list[str] | None:
-        """Return the paths that have changed since a commit; None if it is unknown, as after a rebase."""
-        if commit not in self._changes:
-            try:
-                self._changes[commit] = self._run("git", "diff", "--name-only", commit, "HEAD", "--").splitlines()
-            except SoakError:
-                self._changes[commit] = None
-        return self._changes[commit]
-
-    def find_soak_files(self, paths: Sequence[str]) -> list[SoakFile]:
-        """Return those of these files that have tests which `make test` leaves out."""
-        output = self.directory.with_name("files.json")
-        self._run(sys.executable, "-m", "tests.support.soak.listing", str(output), *paths)
-        return [SoakFile(path, tuple(systems), alone) for path, systems, alone in json.loads(output.read_text())]
+        self.commit = _run(directory, "git", "rev-parse", "--short=8", "HEAD").strip()
+        self.lacks_changes = bool(_run(source, "git", "status", "--porcelain", f":!{RESULTS}", f":!{RECORDS}"))
 
     def compile_modules(self, system: str) -> None:
-        """Write the bytecode, which the many processes of the tests would otherwise each compile again."""
-        self._run(*_PYTHON[system], "-m", "compileall", "-q", "girginosvm", "tests/support")
+        """Write the bytecode that reveals which modules run. Without bytecode each process would compile them again."""
+        _run(self.directory, *_PYTHON[system], "-m", "tests.support.soak.tracing")
 
-    def test_command(self, file: SoakFile, system: str) -> list[str]:
-        """Return the command that runs all tests of a file that belong in this system.
 
-        The tests of a simulation are independent, so one that has the machine to itself uses all cores.
-        """
-        workers = ("-n", "logical") if file.runs_alone and file.path.startswith("tests/simulation/") else ()
-        return [*_PYTHON[system], "-m", "pytest", file.path, "-m", system, "--durations=5", *workers]
-
-    def _run(self, *command: str) -> str:
-        done = subprocess.run(
-            command, cwd=self.directory, env=self.environment, capture_output=True, text=True, check=False
-        )
-        if done.returncode:
-            raise SoakError(f"{' '.join(command[:4])} has failed:\n{(done.stdout + done.stderr)[-3000:]}")
-        return done.stdout
+def _run(directory: Path, *command: str) -> str:
+    done = subprocess.run(command, cwd=directory, env=ENVIRONMENT, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise SoakError(f"{' '.join(command[:4])} has failed:\n{(done.stdout + done.stderr)[-3000:]}")
+    return done.stdout

@@ -1,4 +1,7 @@
-"""Collects tests, and writes those of their files that `make soak` runs as JSON: ``listing.py OUTPUT PATH...``."""
+"""Collects tests, and writes the files that take turns as JSON: ``listing.py OUTPUT PART PATH...``.
+
+The part ``soak`` has the files with tests that only `make soak` runs. The part ``quick`` has those of `make test`.
+"""
 
 from __future__ import annotations
 
@@ -9,13 +12,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.selection import SYSTEMS, is_left_to_soak
+from tests.support.selection import SYSTEMS, is_left_to_soak, runs_always
 
 
 class Listing:
     """A plugin of pytest."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_quick: bool) -> None:
+        self._is_quick = is_quick
         self.systems: dict[str, set[str]] = defaultdict(set)
         self.alone: set[str] = set()
 
@@ -26,17 +30,25 @@ class Listing:
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         for item in session.items:
             path, marks = item.nodeid.partition("::")[0], {mark.name for mark in item.iter_markers()}
+            if self._is_quick:
+                self.systems[path] |= {"machine"} if runs_always(item.nodeid, marks, "machine") else set()
+                continue
             self.systems[path] |= {system for system in SYSTEMS if is_left_to_soak(item.nodeid, marks, system)}
             if "alone" in marks:
                 self.alone.add(path)
 
 
-def main(output: str, *paths: str) -> int:
-    listing = Listing()
-    code = pytest.main(["--collect-only", "--continue-on-collection-errors", "-qq", *paths], plugins=[listing])
+def main(output: str, part: str, *paths: str) -> int:
+    listing = Listing(is_quick=part == "quick")
+    options = ("--collect-only", "--continue-on-collection-errors", "-qq")
+    code = pytest.main([*options, *paths], plugins=[listing])
     files = [(path, sorted(systems), path in listing.alone) for path, systems in listing.systems.items() if systems]
     Path(output).write_text(json.dumps(files))
-    return 0 if code in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED) else code
+    return (
+        code
+        if code in (pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR, pytest.ExitCode.INTERRUPTED)
+        else 0
+    )
 
 
 if __name__ == "__main__":

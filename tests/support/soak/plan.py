@@ -9,8 +9,8 @@ from tests.support.soak.areas import AREAS, areas_of
 from tests.support.soak.results import Result, SoakError
 
 UNKNOWN_S = 180  # what a file that has never run is expected to take
-# Returns the paths that have changed since a commit; None if the checkout does not have that commit.
-ChangesSince = Callable[[str], Collection[str] | None]
+# Busy files use a little more than one core each, since they start processes. That must not keep a core idle.
+_SPARE_LOAD = 0.25
 
 
 class SoakFile(NamedTuple):
@@ -43,38 +43,43 @@ def expected_seconds(file: SoakFile, results: Mapping[str, Result]) -> int:
     return results[file.path].seconds if file.path in results else UNKNOWN_S
 
 
-def order_files(files: Iterable[SoakFile], results: Mapping[str, Result], changes: ChangesSince) -> list[SoakFile]:
+def order_files(
+    files: Iterable[SoakFile], results: Mapping[str, Result], is_due: Callable[[str], bool]
+) -> list[SoakFile]:
     """Return the files in the order of their turns.
 
-    First come those that have failed or never run, then those whose area has changed since their pass, then all others.
-    In the last two groups the oldest pass comes first.
+    First come those that have failed or never run, then those that are due, then all others. In the last two groups
+    the oldest pass comes first.
     """
 
     def rank(file: SoakFile) -> tuple[int, str, str]:
         result = results.get(file.path)
         if result is None or not result.has_passed:
             return 0, "", file.path
-        return 1 if _has_changed(file.path, changes(result.commit)) else 2, result.last_pass, file.path
+        return 1 if is_due(file.path) else 2, result.last_pass, file.path
 
     return sorted(files, key=rank)
 
 
-def _has_changed(path: str, changed: Collection[str] | None) -> bool:
-    """Return whether the file itself has changed, or a file of its areas other than tests and manuals."""
-    if changed is None or path in changed:
-        return True
-    areas = areas_of(path)
-    return any(areas & areas_of(other) for other in changed if "/test_" not in other and not other.endswith(".md"))
+def expected_load(file: SoakFile, results: Mapping[str, Result]) -> float:
+    """Return how many cores a file has kept busy in its last run; one if that is not known."""
+    result = results.get(file.path)
+    if result is None or result.processor_seconds is None or not result.seconds:
+        return 1
+    # An emulated guest takes a whole core while it boots, even if it is idle afterwards.
+    return max(result.processor_seconds / result.seconds, 1 if "target" in file.systems else 0)
 
 
 def next_file(
-    waiting: Sequence[SoakFile], running: Collection[SoakFile], results: Mapping[str, Result], left_s: float, jobs: int
+    waiting: Sequence[SoakFile], running: Collection[SoakFile], results: Mapping[str, Result], left_s: float, cores: int
 ) -> SoakFile | None:
-    """Return the first waiting file that is expected to end in time; None if there is none or if it has to wait."""
+    """Return the first waiting file that is expected to end in time; None if there is none or if it has to wait.
+
+    Files wait for free cores, because an overloaded machine makes tests miss their limits and their times useless.
+    """
     file = next((file for file in waiting if expected_seconds(file, results) <= left_s), None)
     if file is None or not running:
         return file
     together = (file, *running)
-    # An emulated guest takes a whole core while it boots, so fewer files run beside those of the target system.
-    limit = jobs - 1 if any("target" in each.systems for each in together) else jobs
-    return file if len(together) <= limit and not any(each.runs_alone for each in together) else None
+    has_cores = sum(expected_load(each, results) for each in together) <= cores + _SPARE_LOAD
+    return file if has_cores and not any(each.runs_alone for each in together) else None

@@ -26,7 +26,8 @@ def file(name, *, alone=False):
         ("integration/test_a.py::test", "machine", [], ["machine"]),
         ("e2e/test_listed.py::test", "target lab", ["target"], []),
         ("e2e/test_listed.py::test", "target lab soak", [], ["target"]),
-        ("e2e/test_listed.py::test", "machine target lab", ["target"], ["machine"]),
+        ("e2e/test_listed.py::test", "machine target lab", ["machine", "target"], []),
+        ("e2e/test_a.py::test", "machine target lab", [], ["machine", "target"]),
         ("e2e/test_a.py::test_listed[one]", "target lab", ["target"], []),
         ("e2e/test_a.py::test_listed[two]", "target lab soak", [], ["target"]),
         ("e2e/test_a.py::test[listed]", "target lab soak", ["target"], []),
@@ -44,23 +45,17 @@ def test_each_listed_file_exists():
     assert [entry for entry in selection.listed_tests() if not (ROOT / entry.partition("::")[0]).is_file()] == []
 
 
-def test_files_without_a_pass_come_first_then_changed_areas_then_the_oldest_passes():
+def test_files_without_a_pass_come_first_then_due_files_then_the_oldest_passes():
     passes = {
-        "failed": ("aa", False, "2030-01-09"),
-        "rebased": ("ff", True, "2030-01-05"),
-        "backups": ("aa", True, "2030-01-06"),
-        "exports": ("aa", True, "2030-01-07"),
-        "dhcp": ("aa", True, "2030-01-01"),
-        "alerts": ("aa", True, "2030-01-02"),
-        "restores": ("bb", True, "2030-01-03"),
+        "failed": (False, "2030-01-09"),
+        "due_for_longer": (True, "2030-01-05"),
+        "due": (True, "2030-01-06"),
+        "oldest": (True, "2030-01-01"),
+        "newest": (True, "2030-01-07"),
     }
-    results = {file(name).path: Result(commit, passed, 1, day) for name, (commit, passed, day) in passes.items()}
-    changes = {
-        "aa": ["girginosvm/backup/locks.py", file("exports").path, "docs/README.md", file("load").path],
-        "bb": [],
-    }
+    results = {file(name).path: Result("aa", passed, 1, day) for name, (passed, day) in passes.items()}
     expected = [file(name) for name in ("failed", "new", *list(passes)[1:])]
-    assert order_files(reversed(expected), results, changes.get) == expected
+    assert order_files(reversed(expected), results, lambda path: "due" in path) == expected
 
 
 def test_file_that_needs_an_idle_machine_runs_beside_no_other():
@@ -71,17 +66,17 @@ def test_file_that_needs_an_idle_machine_runs_beside_no_other():
     assert next_file([other], [file("running")], {}, 1000, 4) == other
 
 
-@pytest.mark.parametrize(("jobs", "on_machine", "with_target"), [(4, 4, 3), (1, 1, 1)])
-def test_one_file_less_runs_beside_those_of_the_target_system(jobs, on_machine, with_target):
-    plain = SoakFile("tests/integration/test_a.py", ("machine",))
-
-    def count_running(first):
-        running = []
-        while following := next_file([plain if running else first], running, {}, 1000, jobs):
-            running.append(following)
-        return len(running)
-
-    assert (count_running(plain), count_running(file("lab"))) == (on_machine, with_target)
+@pytest.mark.parametrize(
+    ("system", "processor_seconds", "side_by_side"),
+    [("machine", None, 2), ("machine", 105, 2), ("machine", 190, 1), ("machine", 50, 4), ("target", 50, 2)],
+)
+def test_only_as_many_files_run_as_two_cores_can_carry(system, processor_seconds, side_by_side):
+    waiting = SoakFile("tests/e2e/test_a.py", (system,))
+    results = {waiting.path: Result("aa", True, 100, "2030-01-01", processor_seconds)}
+    running = []
+    while following := next_file([waiting], running, results, 1000, cores=2):
+        running.append(following)
+    assert len(running) == side_by_side
 
 
 def test_only_takes_areas_and_paths():

@@ -5,7 +5,8 @@ LEVEL ?= all
 # Test processes at a time. Many tests wait for processes, disks and timers, so there are more than there are cores.
 JOBS ?= $(shell echo $$(($$(nproc) + 2)))
 # Tests start thousands of processes; without this each of them would compile the modules again.
-COMPILE := PYTHONDONTWRITEBYTECODE= $(PY) -m compileall -q girginosvm tests/support
+COMPILE := PYTHONDONTWRITEBYTECODE= $(PY) -m compileall -q -j0 girginosvm tests/support
+COMPILE_machine := $(COMPILE)
 COMPILE_target := PY=$(PY) build/target/run.sh python -m compileall -q girginosvm tests/support
 # Tests run on this machine, or in the target system: a Debian 13 that is set up like AlmaLinux 10.
 PYTEST_machine := PYTHONDONTWRITEBYTECODE= $(PY) -m pytest
@@ -13,8 +14,12 @@ PYTEST_target := PYTHONDONTWRITEBYTECODE= PY=$(PY) build/target/run.sh python -m
 # An emulated guest takes a whole core while it boots, so fewer of those tests run at a time.
 JOBS_machine = $(JOBS)
 JOBS_target = $(shell echo $$(($(JOBS) > 1 ? $(JOBS) - 1 : 1)))
-TESTS_machine := tests
+# With CHANGED, only the files that a change concerns.
+TESTS_machine = $(if $(CHANGED),@.cache/changed-tests,tests)
 TESTS_target := tests/drivers tests/e2e tests/integration
+
+STAGE := build/stage.sh
+MAKEFLAGS += --no-print-directory
 
 # What each level runs. `unit` needs nothing; `host` root, libvirt, QEMU and Chromium; `lab` boots guests.
 # tests/conftest.py marks as `always` what is not left to `make soak`.
@@ -25,17 +30,22 @@ MARK_lab := always and lab
 MARK_build := always and build
 MARK_all := always
 
-.PHONY: help setup tools check lint types imports unit test compile demo demo-kill demo-look demo-back demo-down demo-failover demo-ceph golden pictures exe rpm bundle releases bench soak lock sim
+.PHONY: help setup tools check lint types imports unit test test-target record compile demo demo-kill demo-look demo-back demo-down demo-failover demo-ceph golden pictures exe rpm bundle releases bench soak lock sim
 
 help: ## this list
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-10s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
 
 setup: tools ## all that the tests need: the tools, and the target system (a second run ends at once)
 	@build/target/create.sh >/dev/null
 	@PY=$(PY) build/client_generator.sh >/dev/null
 
-tools: ## packages, virtual environment, npm modules
+tools: ## what make test needs: packages, virtual environment, npm modules
 	@VENV=$(VENV) build/setup.sh
+
+# Each demo installs only what it needs.
+tools-of-%:
+	@VENV=$(VENV) build/setup.sh $*
+	@$(COMPILE)
 
 check: lint types imports unit ## what every commit passes: style, types, import rules, unit tests
 
@@ -53,30 +63,58 @@ unit: tools
 	@$(COMPILE)
 	@$(PYTEST_machine) -n $(JOBS) tests/unit tests/architecture -m "$(MARK_unit)"
 
-test: $(if $(filter unit,$(LEVEL)),tools,setup) ## all checks and tests; LEVEL=unit|host|lab|build|all
-	@case "$(LEVEL)" in unit|host|lab|build|all) ;; *) echo "LEVEL=$(LEVEL): unit, host, lab, build or all" >&2; exit 2;; esac
-	@$(PY) -m tests.support.lab.prerequisites $(LEVEL)
-	@case "$(LEVEL)" in unit|all) $(MAKE) -s lint types imports;; esac
-	@$(COMPILE)
-	@# The executable is compiled beside the tests on the machine. Its own tests run in the target system.
-	@[ "$(LEVEL)" = lab ] || $(MAKE) -s -j2 $(if $(filter build,$(LEVEL)),,test-on-machine) $(if $(filter build all,$(LEVEL)),compile)
-	@[ "$(LEVEL)" = unit ] || $(COMPILE_target)
-	@[ "$(LEVEL)" = unit ] || $(MAKE) -s test-on-target
+test: ## checks and tests on this machine; CHANGED=1 only those that your change concerns; LEVEL=unit|host|lab
+	@$(STAGE) "make test" $(MAKE) -s stages-on-machine
 
+test-target: ## what .ci/run adds to make test: the tests in the target system, with the compiled executable
+	@$(STAGE) "make test-target" $(MAKE) -s stages-on-target
+
+prerequisites:
+	@case "$(LEVEL)" in unit|host|lab|build|all) ;; *) echo "LEVEL=$(LEVEL): unit, host, lab, build or all" >&2; exit 2;; esac
+	@$(STAGE) tools $(MAKE) -s tools
+	@$(PY) -m tests.support.lab.prerequisites $(LEVEL)
+
+# What uses only one core runs beside the tests.
+stages-on-machine: prerequisites
+	@[ -z "$(CHANGED)" ] || $(PY) -m tests.support.soak.changed "$(CHANGED)" .cache/changed-tests
+	@$(STAGE) linter $(MAKE) -s lint
+	@$(MAKE) -s -j2 $(if $(filter unit all,$(LEVEL)),stage-types) $(if $(filter build,$(LEVEL)),,stage-machine)
+	@# The executable has its tests in the target system.
+	@[ "$(LEVEL)" != build ] || $(MAKE) -s test-target
+
+stage-types:
+	@$(STAGE) "types and import rules" $(MAKE) -s types imports
+
+stage-machine:
+	@[ -n "$(CHANGED)" ] && [ ! -s .cache/changed-tests ] || $(STAGE) tests $(MAKE) -s test-on-machine
+
+stages-on-target: prerequisites
+	@$(MAKE) -s -j2 $(if $(filter build all,$(LEVEL)),stage-compile) stage-target
+
+stage-compile:
+	@$(STAGE) executable $(MAKE) -s compile
+
+stage-target:
+	@$(STAGE) "target system" sh -c 'build/target/create.sh >/dev/null'
+	@$(STAGE) tests $(MAKE) -s test-on-target
+
+# pytest's exit code 5 says that no test was selected, which a small change can cause.
 test-on-%:
 	@rm -f .cache/failed-tests
-	@$(PYTEST_$*) -n $(JOBS_$*) $(TESTS_$*) -m "$(MARK_$(LEVEL))" --durations=20 || $(MAKE) -s repeat-on-$*
+	@$(COMPILE_$*)
+	@$(PYTEST_$*) -n $(JOBS_$*) $(TESTS_$*) -m "$(MARK_$(LEVEL))" --durations=20 || \
+	  { [ $$? = 5 ] && [ -n "$(CHANGED)" ]; } || $(MAKE) -s repeat-on-$*
 
 # Emulated hosts, browsers and clusters share few cores, and can miss their time limits. REPEAT=no is strict.
 repeat-on-%:
 	@[ "$(REPEAT)" != no ] && [ -s .cache/failed-tests ]
-	@$(PYTEST_$*) @.cache/failed-tests -m "$(MARK_$(LEVEL))"
+	@$(STAGE) "repetition of failed tests" env $(PYTEST_$*) @.cache/failed-tests -m "$(MARK_$(LEVEL))"
 	@sed 's/^/UNSTABLE, passed only when repeated alone: /' .cache/failed-tests
 
 compile:
 	@PY=$(PY) nice -n 5 build/compile.sh cache > .compile.out 2>&1 || { cat .compile.out; exit 1; }
 
-demo: tools ## three hosts, one cluster, a VM on each, panel on https://127.0.0.1:1997; HOSTS=1|3|5
+demo: tools-of-demo ## three hosts, one cluster, a VM on each, panel on https://127.0.0.1:1997; HOSTS=1|3|5
 	@$(PY) -m tests.support.lab.demo up $(or $(HOSTS),3)
 
 demo-kill: ## kill girginosvm on the demo's leading host
@@ -91,10 +129,10 @@ demo-back: ## start in the demo what demo-kill killed
 demo-down: ## end the demo and delete all that it made
 	@$(PY) -m tests.support.lab.demo down
 
-demo-failover: tools ## switch off a host with DRBD, and see its VM continue on another one (2 minutes)
+demo-failover: tools-of-demo-failover ## switch off a host with DRBD, and see its VM continue on another one (2 minutes)
 	@$(PY) -u -m tests.support.lab.demo_failover
 
-demo-ceph: setup ## three hosts on Ceph: a migration without a copy, and a failover (3 minutes)
+demo-ceph: tools-of-demo-ceph ## three hosts on Ceph: a migration without a copy, and a failover (3 minutes)
 	@$(COMPILE_target)
 	@PY=$(PY) build/target/run.sh python -u -m tests.support.lab.demo_ceph
 
@@ -144,6 +182,9 @@ $(OPENTOFU)/bin/tofu:
 
 soak: setup $(BACKUP_SERVERS)/bin/weed $(LOCKING_SERVERS)/usr/bin/restic-rest-server $(OPENTOFU)/bin/tofu ## all other tests, in turns; MINUTES=30 ONLY=backup, see docs/development/contributing.md
 	@exec $(PY) -m tests.support.soak --minutes "$(MINUTES)" --only "$(ONLY)" --jobs $(JOBS)
+
+record: tools ## record which code the tests of make test run, for CHANGED=1; MINUTES and ONLY as for make soak
+	@exec $(PY) -m tests.support.soak --quick --minutes "$(MINUTES)" --only "$(ONLY)" --jobs $(JOBS)
 
 lock: ## write the lock files from requirements/*.in (needs uv)
 	@for name in run dev build client; do \

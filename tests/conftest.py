@@ -38,8 +38,8 @@ TARGET_TESTS = (
     "tests/e2e/",
     *(f"tests/integration/test_{name}.py" for name in ("diagnosis_scripts", "installer", "rpm")),
 )
-# `make soak` runs these on the machine itself as well, where the demo runs.
-MACHINE_TESTS = ("tests/drivers/test_domains.py", "tests/e2e/test_vm.py")
+# These run on the machine itself as well, where the demo runs. They give `make test` a real VM and a cluster.
+MACHINE_TESTS = ("tests/drivers/test_domains.py", "tests/e2e/test_vm.py", "tests/e2e/test_cluster.py")
 
 FAILED_TESTS = Path(__file__).parents[1] / ".cache/failed-tests"
 MAX_REPEATED = 5
@@ -148,7 +148,7 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark where a test runs (in the target system, on the machine, or in both), and whether `make test` runs it."""
+    """Mark where a test runs (in the target system, on the machine, or in both), and whether it always runs there."""
     is_for_target = item.nodeid.startswith(TARGET_TESTS) and not mark_names(item).isdisjoint((*LEVELS, "soak"))
     if is_for_target:
         item.add_marker("target")

@@ -6179,7 +6179,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'positionals': [],
         'examples': [
             'girginosvm update apply --backup',
-            'girginosvm update apply --file girginosvm-0.4.0-install.sh --dry-run',
+            'girginosvm update apply --file girginosvm-0.5.0-install.sh --dry-run',
         ],
         'fields': [
             {'name': 'backup', 'help': 'Back up the center first. This is also done without the option.', 'flag': 'backup', 'type': 'bool', 'default': False},

@@ -28,6 +28,7 @@ LEVELS: Final = {
     2: "corrected outcomes of release 0.2.0",
     3: "commands and tables of release 0.3.0",
     4: "commands and tables of release 0.4.0",
+    5: "commands and tables of release 0.5.0",
 }
 HIGHEST_SUPPORTED: Final = max(LEVELS)
 # A node that has not reported for this long, and does not vote, no longer keeps the level down.

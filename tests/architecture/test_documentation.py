@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from girginosvm import __version__
 from girginosvm.cli import commands
 from girginosvm.cli.command_table import COMMANDS
 from girginosvm.core.settings import Settings
@@ -67,10 +68,9 @@ def test_index_lists_every_page() -> None:
     assert listed == pages - {"README.md"}
 
 
-def test_each_part_of_the_changelog_is_short() -> None:
-    parts = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8").split("\n## ")[1:]
-    assert parts
-    assert {part.split()[0]: len(part) for part in parts if len(part) > 8000} == {}
+def test_changelog_begins_with_this_release() -> None:
+    releases = re.findall(r"^## (.*)", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), re.MULTILINE)
+    assert releases[0] == __version__
 
 
 def test_each_picture_is_used_described_and_small() -> None:

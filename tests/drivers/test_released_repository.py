@@ -7,30 +7,19 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
-from tests.integration.test_released_backups import run
+from tests.integration.test_released_backups import move_destination, run, run_instead_of_due_work
 from tests.integration.test_vm_backups import BackupNode
-from tests.support.released_files import HOST, recorded_backups, releases_in, saved_state, unpack, unpack_node
-from tests.support.vm_pair import wait_for_end
+from tests.support.released_files import (
+    HOST,
+    recorded_backups,
+    releases_from_level_4,
+    releases_in,
+    saved_state,
+    unpack,
+    unpack_node,
+)
 
 pytestmark = pytest.mark.host
-
-
-def verify(node: BackupNode, path: str) -> None:
-    """Verify a backup.
-
-    Once the recorded backups are a week old, the node begins its weekly check at its start. That check waits for the
-    recorded path of the destination, so it is cancelled.
-    """
-    answers = []
-
-    def is_accepted() -> bool:
-        for operation in node.call("GET", "/v1/operations?filter=kind=vm.backup-verify,state=running")["items"]:
-            node.call("POST", f"/v1/operations/{operation['id']}/cancel", {})
-        answers.append(node.call("POST", f"{path}/verify", {}))
-        return bool(answers[-1].get("code") != "backup-in-use")
-
-    node.wait_until(is_accepted, "the end of the weekly check")
-    assert wait_for_end(node, answers[-1])["state"] == "done"
 
 
 @pytest.mark.parametrize("release", releases_in("backups"))
@@ -44,16 +33,20 @@ def test_old_backups_are_verified_and_restored_and_a_new_one_survives_their_dele
     with BackupNode(root, tmp_path / "share", **HOST) as node:
         node.wait_for("/v1/membership", lambda answer: answer.get("level") == HIGHEST_SUPPORTED)
         node.call("POST", "/v1/nodes/h1/uncordon", {})
-        moved = node.call("POST", "/v1/backup-destinations/nas/settings", {"path": str(node.share)})
-        assert "code" not in moved, moved
-        for path in paths:
-            verify(node, path)
+        move_destination(node, "nas", node.share)
+        copies = []
+        if release in releases_from_level_4():
+            move_destination(node, "usb", tmp_path / "copies")
+            copies = [f"/v1/vm-backups/{backup['copy']['id']}" for backup in backups]
+        for path in (*paths, *copies):
+            run_instead_of_due_work(node, f"{path}/verify")
             verified = node.call("GET", path)
             assert (verified["state"], bool(verified["verified_at"])) == ("complete", True)
         vm = run(node, "POST", f"{paths[-1]}/restore", replace=True)["vm"]
         assert saved_state(node, vm) == later["state"]
 
-        newest = node.back_up(vm)
+        made = run(node, "POST", f"/v1/vms/{vm}/backups", destination="nas")["backup"]
+        newest = node.call("GET", f"/v1/vm-backups/{made}")
         assert newest["repository"] == later["answer"]["repository"]
         for path in paths:
             run(node, "DELETE", path)

@@ -1,4 +1,4 @@
-"""How real migrations use the links: several connections, the replication network, and a node of the last release."""
+"""How real migrations use the links: several connections, the replication network, and a node of an earlier release."""
 
 from __future__ import annotations
 
@@ -109,10 +109,11 @@ def add_replication_network(cluster):
     on_switch(cluster, f"tc qdisc add dev r2 root tbf rate {LINK_BYTES_PER_S}bps burst 128kb limit 16mb")
 
 
-def test_guest_moves_both_ways_between_the_previous_release_and_this_one(cluster):
-    old_release.unpack_source(old_release.PREVIOUS, cluster.state / "previous")
+@pytest.mark.parametrize("previous", old_release.UPDATING_RELEASES)
+def test_guest_moves_both_ways_between_the_previous_release_and_this_one(cluster, previous):
+    old_release.unpack_source(previous, cluster.state / "previous")
     start_nodes(cluster, h1={"PYTHONPATH": str(cluster.state / "previous"), "PYTHONDONTWRITEBYTECODE": ""})
-    assert releases(api(cluster))["h1"][0] == old_release.PREVIOUS.version
+    assert releases(api(cluster))["h1"][0] == previous.version
     vm, (old, new) = start_vm(cluster), cluster.hosts.values()
     memory = memory_digest(old, vm)
     move(api(cluster), "/v1/vms/web/migrate", target="h2")

@@ -1,4 +1,4 @@
-"""Three hosts that were installed from the real previous release are updated, as docs/operate/updates.md describes.
+"""Three hosts that were installed from a real earlier release are updated, as docs/operate/updates.md describes.
 
 ``released_cluster.py`` says what stands in for the compiled program and for a kernel with DRBD.
 """
@@ -19,32 +19,35 @@ from tests.support.lab.counting_vm import CountingVm
 from tests.support.lab.released_cluster import ReleasedCluster, ReleasePublisher
 from tests.support.lab.update_cluster import Writers, api
 from tests.support.lab.update_lab import bundle_path
-from tests.support.old_release import PREVIOUS
+from tests.support.old_release import UPDATING_RELEASES, Release
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
 APPLY = ("apply", "--file", bundle_path(__version__))
 FAULTY_UNITS = ("systemctl", "list-units", "--state=failed,not-found", "--no-legend", "girginosvm*")
-# docs/operate/upgrade.md recommends it. It needs the new feature level.
+# docs/operate/upgrade.md recommends it. It needs feature level 4.
 KEEP_BACKUPS = ("girginosvm", "backup", "deletion", "set", "--keep", "7d", "--admin-only")
 
 
 @pytest.fixture
-def cluster() -> Iterator[ReleasedCluster]:
+def cluster(previous: Release) -> Iterator[ReleasedCluster]:
     with (
         tempfile.TemporaryDirectory(prefix="gvm-release-", dir="/var/tmp") as folder,  # hosts have their own /tmp
-        ReleasedCluster(ReleasePublisher(Path(folder))) as running,
+        ReleasedCluster(ReleasePublisher(Path(folder), previous)) as running,
     ):
         yield running
 
 
-def test_protected_guest_and_writes_continue_through_update_rollback_and_confirmation(cluster: ReleasedCluster) -> None:
+@pytest.mark.parametrize("previous", UPDATING_RELEASES)
+def test_protected_guest_and_writes_continue_through_update_rollback_and_confirmation(
+    cluster: ReleasedCluster, previous: Release
+) -> None:
     installed, hosts, center = cluster.installed, cluster.installed.hosts, cluster.installed.center
     acceptance = Acceptance(hosts, lambda _: ("girginosvm",))
     acceptance.add_destination()
     vm = CountingVm(cluster)
     own, (qemu,) = vm.node, vm.node.qemu_pids()
-    assert {host.intact_release() for host in hosts} == {PREVIOUS.version}
+    assert {host.intact_release() for host in hosts} == {previous.version}
     acknowledged: set[str] = set()
 
     def require_undisturbed_guest() -> None:
@@ -71,11 +74,11 @@ def test_protected_guest_and_writes_continue_through_update_rollback_and_confirm
             assert acknowledged - token_names(api(host)) == set()
 
     installed.update(*APPLY, "--dry-run")
-    update(*APPLY, state="installed", release=__version__, level=PREVIOUS.level)
-    refused = center.run(*KEEP_BACKUPS, check=False)
-    assert "level-low" in refused.stderr
-    update("rollback", state="rolled-back", release=PREVIOUS.version, level=PREVIOUS.level)
-    update(*APPLY, state="installed", release=__version__, level=PREVIOUS.level)
+    update(*APPLY, state="installed", release=__version__, level=previous.level)
+    if previous.level < 4:
+        assert "level-low" in center.run(*KEEP_BACKUPS, check=False).stderr
+    update("rollback", state="rolled-back", release=previous.version, level=previous.level)
+    update(*APPLY, state="installed", release=__version__, level=previous.level)
     update("confirm", state="confirmed", release=__version__, level=HIGHEST_SUPPORTED)
     center.run(*KEEP_BACKUPS)
     assert "is confirmed" in installed.update("rollback", code=5)

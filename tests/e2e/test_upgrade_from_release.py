@@ -17,7 +17,7 @@ from tests.support.lab.kernel_cluster import KernelCluster
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 
 
-@pytest.fixture(params=old_release.RELEASES)
+@pytest.fixture(params=list(reversed(old_release.RELEASES)))
 def release(request):
     return old_release.RELEASES[request.param]
 

@@ -6,15 +6,24 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
+from girginosvm.hypervisor.fake.shared_storage.driver import FakeSharedPools
 from tests.support.node_processes import Node
-from tests.support.released_files import GOLDEN, HOST, releases_in, unpack_node
+from tests.support.released_files import (
+    HOST,
+    SHARED_VMS,
+    recorded_answers,
+    releases_from_level_4,
+    releases_in,
+    unpack_node,
+)
+from tests.support.vm_pair import host_of, power_of, wait_for_end
 
 # Fields that differ in every run: log position, times, release, free resources of the host.
 CHANGING_FIELDS = {
@@ -41,17 +50,24 @@ CHANGING_FIELDS = {
     "acceleration_reason",
 }
 
-# Join tokens expire after ten minutes, and a center tries its port again.
-CHANGING_IN = {"/v1/membership/tokens": "state", "/v1/centers": "problem"}
+CHANGING_IN = {
+    "/v1/membership/tokens": {"state"},  # they expire after ten minutes
+    "/v1/centers": {"problem"},  # a center tries its port again
+    # The copies grow old, and the next scan misses the destination. test_released_backups.py gives it to the site.
+    "/v1/backup-sites": {"scanned_at", "problem", "problem_said"},
+    "/v1/backup-site-vms": {"age", "state", "problem", "problem_said", "warnings"},
+}
+# Lists to which a later release adds its new permissions.
+PERMISSION_LISTS = (".allowed", ".refused")
 
 
 @pytest.fixture(scope="module", params=releases_in("data"))
 def released_node(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[tuple[Node, Any]]:
-    root = tmp_path_factory.mktemp("released")
+    root = tmp_path_factory.mktemp("released") / "node"
     unpack_node(request.param, root)
-    answers = json.loads((GOLDEN / f"data/{request.param}.json").read_text(encoding="utf-8"))
+    answers = recorded_answers(request.param)
     with Node(root, **HOST) as node:
         node.wait_for("/v1/membership", lambda answer: answer.get("level") == HIGHEST_SUPPORTED)
         yield node, answers
@@ -64,8 +80,9 @@ def find_differences(old: Any, new: Any, path: str) -> Iterator[str]:
     """Yield a line for each value of the old answer that is missing or different now. New fields and items are fine."""
     keys = ("name",) if path.startswith("/v1/alert-rules") else KEYS  # a rule has no ID
     if isinstance(old, dict) and isinstance(new, dict):
+        changing = CHANGING_FIELDS | CHANGING_IN.get(path.partition(".")[0].partition("?")[0], set())
         for name, value in old.items():
-            if name not in CHANGING_FIELDS and name != CHANGING_IN.get(path.partition(".")[0].partition("?")[0]):
+            if name not in changing:
                 yield from (
                     find_differences(value, new[name], f"{path}.{name}") if name in new else [f"{path}.{name}: gone"]
                 )
@@ -80,6 +97,8 @@ def find_differences(old: Any, new: Any, path: str) -> Iterator[str]:
         new_items = {item[key]: item for item in new}
         for item in old:
             yield from find_differences(item, new_items.get(item[key]), f"{path}[{item.get('name', item[key])}]")
+    elif path.startswith("/v1/access/explanation") and path.endswith(PERMISSION_LISTS):
+        yield from (f"{path}: {permission} is gone" for permission in old if permission not in new)
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
         for position, pair in enumerate(zip(old, new, strict=True)):
             yield from find_differences(*pair, f"{path}[{position}]")
@@ -105,3 +124,33 @@ def test_released_data_can_be_changed(released_node: tuple[Node, Any]) -> None:
     created = node.call("POST", "/v1/vms", {"name": "later", "image": "tiny", "network": "office"})
     node.wait_for(f"/v1/vms/{created['vm']}", lambda answer: answer["state"] == "running")
     assert node.call("GET", "/v1/events/verify").get("code") is None
+
+
+@pytest.mark.parametrize("release", releases_from_level_4())
+def test_released_shared_pools_and_placement_rules_still_work(release: str, tmp_path: Path) -> None:
+    """The fake Ceph accepts only the key that the release has stored."""
+    unpack_node(release, root := tmp_path / "node")
+    with Node(root, **HOST) as node:
+
+        def run(path: str, **body: Any) -> None:
+            answer = node.call("POST", f"/v1/{path}", body)
+            assert "operation" in answer, answer
+            assert wait_for_end(node, answer)["state"] == "done"
+
+        node.wait_for("/v1/membership", lambda answer: answer.get("level") == HIGHEST_SUPPORTED)
+        node.call("POST", "/v1/nodes/h1/uncordon", {})
+        host = host_of(node)
+        for name, pool in SHARED_VMS.items():
+            vm = recorded_answers(release)[f"/v1/vms/{name}"]
+            disk = vm["disks"][0]["path"]
+            checked = node.call("POST", f"/v1/pools/{pool}/check", {})
+            assert (checked.get("nodes"), checked.get("health")) == (["h1"], "ok"), checked
+            assert (power_of(node, vm["id"]), host.section("contents")[disk]) == ("running", name)
+            FakeSharedPools(host).write(vm["id"], disk, "the guest is neither fenced nor locked out")
+            run(f"vms/{name}/stop", force=True)
+            run(f"vms/{name}/start")
+            assert host.section("contents")[disk] == "the guest is neither fenced nor locked out"
+            run("vms", name=f"later-{name}", image="tiny", pool=pool, memory_mb=64)
+
+        refused = node.call("POST", "/v1/vms", {"name": "web02", "image": "tiny", "tags": ["prod"]})
+        assert "rule spread" in refused.get("detail", ""), refused

@@ -1,4 +1,4 @@
-"""The real previous release updates itself to this one, and this one rolls back to it."""
+"""A real earlier release updates itself to this one, and this one rolls back to it."""
 
 from __future__ import annotations
 
@@ -15,20 +15,22 @@ from tests.integration.test_upgrade import Writer, have_equal_state, releases, t
 from tests.support.center_archives import recovery_key, restore
 from tests.support.node_cluster import StartNode, join, start_voters
 from tests.support.node_processes import REPO, Node, create_qcow2
-from tests.support.old_release import PREVIOUS, prefix_for, unpack_old_release
+from tests.support.old_release import UPDATING_RELEASES, Release, prefix_for, unpack_old_release
 from tests.support.releases import Publisher, install_bundle
 from tests.support.vm_pair import power_of, wait_for_end
+
+pytestmark = pytest.mark.parametrize("previous", UPDATING_RELEASES)
 
 
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.soak)], ids=["single-node", "three-nodes"])
 def test_update_is_rolled_back_without_a_loss_and_raises_the_level_once_it_is_confirmed(
-    request: pytest.FixtureRequest, start_node: StartNode, tmp_path: Path, count: int
+    request: pytest.FixtureRequest, start_node: StartNode, tmp_path: Path, previous: Release, count: int
 ) -> None:
     old, installed, publisher = tmp_path / "old", tmp_path / "installed", Publisher(tmp_path / "publisher")
-    unpack_old_release(PREVIOUS, old)
+    unpack_old_release(previous, old)
     installed.symlink_to(old)  # the release that a process runs from its next start on
     nodes = start_voters(partial(start_node, prefix=prefix_for(installed)), count)
-    first, old_bundle, bundle = nodes["n1"], publisher.bundle(PREVIOUS.version), publisher.bundle(__version__)
+    first, old_bundle, bundle = nodes["n1"], publisher.bundle(previous.version), publisher.bundle(__version__)
     for node in nodes.values():
         install_bundle(old_bundle, node.root / "var/lib/girginosvm")
         hold_at_restart(node)
@@ -51,12 +53,12 @@ def test_update_is_rolled_back_without_a_loss_and_raises_the_level_once_it_is_co
         uploaded = _accepted(first, "update/bundles", bundle.read_bytes())
         _accepted(first, "update/apply", {"bundle": uploaded["bundle"]})
         status = take_turns(REPO, (__version__, HIGHEST_SUPPORTED), "installed")
-        assert (status["level"], status["level_held"]) == (PREVIOUS.level, True)
+        assert (status["level"], status["level_held"]) == (previous.level, True)
 
     update()
     vms.append(_create_vm(first, "between"))
     _accepted(first, "update/rollback", {})
-    assert take_turns(old, (PREVIOUS.version, PREVIOUS.level), "rolled-back")["level"] == PREVIOUS.level
+    assert take_turns(old, (previous.version, previous.level), "rolled-back")["level"] == previous.level
     assert wait_for_end(first, _accepted(first, "vms/between/reboot", {}))["state"] == "done"
 
     update()
@@ -71,13 +73,15 @@ def test_update_is_rolled_back_without_a_loss_and_raises_the_level_once_it_is_co
 
 
 @pytest.mark.soak
-def test_way_back_after_the_level_has_risen_keeps_every_guest_running(start_node: StartNode, tmp_path: Path) -> None:
+def test_way_back_after_the_level_has_risen_keeps_every_guest_running(
+    start_node: StartNode, tmp_path: Path, previous: Release
+) -> None:
     """The steps of "After the level has risen" in docs/operate/updates.md."""
     old, installed, publisher = tmp_path / "old", tmp_path / "installed", Publisher(tmp_path / "publisher")
-    unpack_old_release(PREVIOUS, old)
+    unpack_old_release(previous, old)
     installed.symlink_to(old)
     host = start_node("n1", prefix=prefix_for(installed)).ready()
-    install_bundle(publisher.bundle(PREVIOUS.version), host.root / "var/lib/girginosvm")
+    install_bundle(publisher.bundle(previous.version), host.root / "var/lib/girginosvm")
     hold_at_restart(host)
     host.upload_image("tiny", create_qcow2(tmp_path / "tiny.qcow2"))
     vms, key = [_create_vm(host, "before")], recovery_key(host)
@@ -101,8 +105,8 @@ def test_way_back_after_the_level_has_risen_keeps_every_guest_running(start_node
     host.stop()
     host = start_node("n1", again=True, prefix=prefix_for(old)).ready()
 
-    previous = dict.fromkeys(("fresh", "n1"), (PREVIOUS.version, PREVIOUS.level))
-    fresh.wait_until(lambda: releases(fresh) == previous, "both nodes to have the old release")
+    expected = dict.fromkeys(("fresh", "n1"), (previous.version, previous.level))
+    fresh.wait_until(lambda: releases(fresh) == expected, "both nodes to have the old release")
     assert [event for event in host.host_state()["happened"]["events"][len(events) :] if event[1] in vms] == []
     assert wait_for_end(fresh, _accepted(fresh, "vms/after/reboot", {}))["state"] == "done"
     fresh.wait_until(lambda: have_equal_state([fresh, host]), "both nodes to be equal")

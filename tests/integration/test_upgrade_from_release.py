@@ -26,15 +26,21 @@ from tests.support.vm_pair import host_of, power_of, request_until_accepted, run
 OLD_RULES = {"dead_after_ms": 0, "lease_wait_ms": 20_000, "reserve": "none"}
 NEW_RULES = {"dead_after_ms": 800, "lease_wait_ms": 6000, "reserve": "node"}
 # The rules with which each release arms failover, and the one by which a host without power is found.
-ARMED_BY = {"0.2.0": (OLD_RULES, "slow"), "0.3.0": (NEW_RULES, "fast")}
+ARMED_BY = {"0.2.0": (OLD_RULES, "slow"), "0.3.0": (NEW_RULES, "fast"), "0.4.0": (NEW_RULES, "fast")}
 # The codes of an old node's answers to a new one. 0.2.0 has neither request, and a fake host has no journal.
-LOG_AND_METRICS = {"0.2.0": ["level-low", "level-low"], "0.3.0": ["system-log-missing", None]}
+LOG_AND_METRICS = {
+    "0.2.0": ["level-low", "level-low"],
+    "0.3.0": ["system-log-missing", None],
+    "0.4.0": ["system-log-missing", None],
+}
 
 
 @pytest.mark.parametrize(
     ("version", "order", "down_s"),
     [
-        pytest.param("0.3.0", "n1 n3 n2", 0, id="0.3.0-own-node-first"),
+        pytest.param("0.4.0", "n1 n3 n2", 0, id="0.4.0-own-node-first"),
+        pytest.param("0.4.0", "n2 n3 n1", 0, id="0.4.0-standby-node-first", marks=pytest.mark.soak),
+        pytest.param("0.3.0", "n1 n3 n2", 0, id="0.3.0-own-node-first", marks=pytest.mark.soak),
         pytest.param("0.3.0", "n2 n3 n1", 0, id="0.3.0-standby-node-first", marks=pytest.mark.soak),
         pytest.param("0.2.0", "n1 n3 n2", 0, id="0.2.0-own-node-first", marks=pytest.mark.soak),
         pytest.param("0.2.0", "n2 n3 n1", 0, id="0.2.0-standby-node-first", marks=pytest.mark.soak),
@@ -47,7 +53,8 @@ def test_protected_vm_runs_through_the_upgrade_and_fails_over_afterwards(
 ) -> None:
     """The VM runs on n1, and n2 is its standby node."""
     old, (rules, rule) = RELEASES[version], ARMED_BY[version]
-    nodes = start_voters(partial(start_node, prefix=unpack_old_release(old, tmp_path / "old")), 3)
+    prefix = unpack_old_release(old, tmp_path / "old")
+    nodes = start_voters(partial(start_node, prefix=prefix, needs_guard=old.level >= 4), 3)
     expected = dict.fromkeys(nodes, (old.version, old.level))
     vm = _run_protected_vm(nodes)
     before = _domain_events(nodes["n1"])

@@ -143,7 +143,8 @@ class LocalApi:
 class Node(LocalApi):
     """The processes of one node under ``root``, with extra variables in ``environment``.
 
-    The guard starts with the first lease. A node with a ``prefix`` gets none: old releases have it in their agent.
+    The guard starts with the first lease. A node with a ``prefix`` gets one only with ``needs_guard``: on a fake host,
+    releases before 0.4.0 have it in their agent.
     """
 
     def __init__(
@@ -151,6 +152,7 @@ class Node(LocalApi):
         root: Path,
         *,
         prefix: Sequence[str] = (),
+        needs_guard: bool = False,
         module: str = "girginosvm",
         compiled: Path | None = None,
         **environment: str,
@@ -171,7 +173,7 @@ class Node(LocalApi):
         self._stop_requested = threading.Event()
         self._supervisors = {
             name: threading.Thread(target=self._supervise, args=(name,), daemon=True)
-            for name in (*(() if prefix else ("guard",)), "raft", "agent")
+            for name in (*(("guard",) if needs_guard or not prefix else ()), "raft", "agent")
         }
         for supervisor in self._supervisors.values():
             supervisor.start()

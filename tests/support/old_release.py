@@ -7,6 +7,8 @@ import subprocess
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import pytest
+
 from tests.support.lab.machine import on_machine
 from tests.support.node_processes import REPO
 
@@ -24,9 +26,16 @@ RELEASES: Final = {
     for release in (
         Release("0.2.0", 2, "81cbd59ad520cd5b4e2fa205572709614168fa8d"),
         Release("0.3.0", 3, "b468461a0a9bd3f9a4b9e6135cc83cfdc166fc2a"),
+        Release("0.4.0", 4, "e9c1297c802b5691900366ad3ae8bb42fcf14abd"),
     )
 }
 PREVIOUS: Final = max(RELEASES.values(), key=lambda release: release.level)
+# The parameters of a test with each release that can update itself. All but the previous one are left to `make soak`.
+UPDATING_RELEASES: Final = [
+    pytest.param(release, id=release.version, marks=() if release == PREVIOUS else pytest.mark.soak)
+    for release in reversed(RELEASES.values())
+    if release.level >= 3
+]
 FAKES = "girginosvm/hypervisor/fake"
 
 # An upgrade does not change the kernel. So an old fake driver gets today's simulated DRBD. That of 0.2.0 needs these

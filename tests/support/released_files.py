@@ -8,17 +8,24 @@ import tarfile
 from pathlib import Path
 from typing import Any, Final
 
+from girginosvm.hypervisor.fake.state import FakeHostState
 from tests.support.node_processes import Node
 
 GOLDEN: Final = Path(__file__).parents[1] / "golden"
 CHECKSUMS: Final = GOLDEN / "released.sha256"
 ADA: Final = {"email": "ada@example.org", "password": "a long enough password"}
 HOST: Final = {"GIRGINOSVM_NODE_NAME": "h1", "GIRGINOSVM_ADDRESS": "127.0.0.1", "GIRGINOSVM_BIND": "127.0.0.1"}
+# Where the archive of a data directory has the state of the fake Ceph and NFS.
+FAKE_STORAGE: Final = "var/fake-storage.json"
+# The recorded VMs in shared pools, each with its pool. The disk of each contains the VM's name.
+SHARED_VMS: Final = {"on-ceph": "ceph", "on-nfs": "nfs"}
+_BEFORE_LEVEL_4: Final = ("0.1.0", "0.2.0", "0.3.0")
 
 
 def recorded_root(release: str) -> Path:
     """Return the root of the node that has written the files. Some of them contain this path."""
-    return Path(f"/tmp/girginosvm-{release}")
+    directory = Path(f"/tmp/girginosvm-{release}")
+    return directory if release in _BEFORE_LEVEL_4 else directory / "h1"  # the fake storage is beside the root
 
 
 def files_of_release(release: str) -> list[Path]:
@@ -31,8 +38,21 @@ def releases_in(folder: str) -> list[str]:
     return sorted(path.name.removesuffix(".tar.xz") for path in (GOLDEN / folder).glob("*.tar.xz"))
 
 
+def releases_from_level_4() -> list[str]:
+    """Return the releases whose files have shared pools, grants, placement rules, copies and a second site."""
+    return [release for release in releases_in("data") if release not in _BEFORE_LEVEL_4]
+
+
+def recorded_answers(release: str) -> Any:
+    """Return the REST answers of a release by their paths."""
+    return json.loads((GOLDEN / f"data/{release}.json").read_text(encoding="utf-8"))
+
+
 def recorded_backups(release: str) -> Any:
-    """Return the recovery key of a release's backups, the name of its archive, and each backup of its VM."""
+    """Return the recovery key of a release's backups, the name of its archive, and each backup of its VM.
+
+    From level 4 on, each backup has its ``copy``, and ``other_site`` has the backups of another cluster.
+    """
     return json.loads((GOLDEN / f"backups/{release}.json").read_text(encoding="utf-8"))
 
 
@@ -44,10 +64,14 @@ def unpack(folder: str, release: str, directory: Path) -> None:
 
 
 def unpack_node(release: str, root: Path) -> None:
-    """Unpack the data directory of a release below another root."""
+    """Unpack the data directory of a release below another root, and its fake storage beside that root."""
     unpack("data", release, root)
     host_file = root / "var/lib/girginosvm/fake-host.json"
     host_file.write_text(host_file.read_text().replace(str(recorded_root(release)), str(root)))
+    if release not in _BEFORE_LEVEL_4:
+        storage = FakeHostState(host_file).storage.path
+        storage.parent.mkdir(mode=0o700)
+        (root / FAKE_STORAGE).rename(storage)
 
 
 def saved_state(node: Node, vm: str) -> dict[str, Any]:

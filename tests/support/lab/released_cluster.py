@@ -1,4 +1,4 @@
-"""Three hosts with systemd and real DRBD, installed from a bundle of the previous release.
+"""Three hosts with systemd and real DRBD, installed from a bundle of an earlier release.
 
 Each bundle has the RPM spec, units, installer and update.sh of its own release. Two things stand in for others:
 
@@ -24,7 +24,7 @@ from tests.support.lab.remote_replicas import start_service
 from tests.support.lab.update_cluster import UpdateCluster, api
 from tests.support.lab.update_lab import RealPublisher, UpdateHost
 from tests.support.node_processes import REPO
-from tests.support.old_release import PREVIOUS, unpack_source
+from tests.support.old_release import Release, unpack_source
 
 _PROGRAM: Final = """#!/bin/sh
 export PYTHONPATH=/opt/{source} PYTHONDONTWRITEBYTECODE=1
@@ -39,13 +39,15 @@ printf '[keyfile]\\nunmanaged-devices=interface-name:disks0\\n' >etc/NetworkMana
 
 
 class ReleasePublisher(RealPublisher):
-    """Has the bundles of the previous release, whose files are in ``source``, and of this checkout."""
+    """Has the bundles of an earlier release, whose files are in ``source``, and of this checkout."""
 
-    oldest = PREVIOUS.version
+    def __init__(self, folder: Path, release: Release) -> None:
+        self._release, self.oldest = release, release.version
+        super().__init__(folder)
 
     def _publish_all(self) -> None:
         self.source = self.mirror.with_name("source")
-        unpack_source(PREVIOUS, self.source, "packaging", "integrations", "requirements", "pyproject.toml")
+        unpack_source(self._release, self.source, "packaging", "integrations", "requirements", "pyproject.toml")
         shutil.copytree(REPO / "assets/web/vendor", self.source / "assets/web/vendor")
         for name in ("replica_service.py", "nbd_server.py"):  # other ports, to run beside those of this checkout
             file = self.source / "tests/support/lab" / name
@@ -53,12 +55,12 @@ class ReleasePublisher(RealPublisher):
         for source in (self.source, REPO):  # the hosts cannot write there
             compileall.compile_dir(source / "girginosvm", quiet=1)
         date = str(int((self.source / "pyproject.toml").stat().st_mtime))  # that of the commit
-        self._publish(PREVIOUS.version, _PROGRAM.format(source="previous"), self.source, SOURCE_DATE_EPOCH=date)
+        self._publish(self.oldest, _PROGRAM.format(source="previous"), self.source, SOURCE_DATE_EPOCH=date)
         self._publish(__version__, _PROGRAM.format(source="checkout"))
 
 
 class InstalledNode(DrbdNode):
-    """A host with systemd, and the emulated host that has its DRBD. ``source`` has the previous release."""
+    """A host with systemd, and the emulated host that has its DRBD. ``source`` has the earlier release."""
 
     host: UpdateHost
     root = Path("/")

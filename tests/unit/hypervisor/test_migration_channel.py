@@ -1,4 +1,4 @@
-"""The real processes at both ends of a migration, also those of the previous release."""
+"""The real processes at both ends of a migration, also those of earlier releases."""
 
 import contextlib
 import errno
@@ -69,10 +69,10 @@ def ends(tmp_path_factory):
         yield made
 
 
-@pytest.fixture(scope="module")
-def previous(tmp_path_factory):
+@pytest.fixture(scope="module", params=old_release.UPDATING_RELEASES)
+def previous(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("previous") / "source"
-    old_release.unpack_source(old_release.PREVIOUS, folder)
+    old_release.unpack_source(request.param, folder)
     return folder
 
 

@@ -27,7 +27,7 @@ class CheckForUpdate(AgentRequest, frozen=True, kw_only=True):
     status=202,
     examples=(
         "girginosvm update apply --backup",
-        "girginosvm update apply --file girginosvm-0.4.0-install.sh --dry-run",
+        "girginosvm update apply --file girginosvm-0.5.0-install.sh --dry-run",
     ),
 )
 class ApplyUpdate(AgentRequest, frozen=True, kw_only=True):

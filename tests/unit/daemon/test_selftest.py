@@ -37,6 +37,7 @@ def test_compiler_settings_cover_every_package() -> None:
         assert f"--noinclude-custom-mode={name}:bytecode" in settings
 
 
+@pytest.mark.soak
 def test_selftest_passes_from_source_and_leaves_no_files(
     folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -83,6 +84,7 @@ def test_selftest_fails_if_the_libvirt_of_the_host_cannot_be_loaded(
     assert f"libvirt: FAILED: {reason}" in capsys.readouterr().out
 
 
+@pytest.mark.soak
 def test_terminated_selftest_leaves_no_files_and_processes(folder: Path) -> None:
     command = [sys.executable, "-m", "girginosvm", "selftest"]
     process = subprocess.Popen(command, cwd=ROOT, env={"PATH": "/usr/bin:/bin", "TMPDIR": str(folder)})

@@ -64,8 +64,9 @@ class Caller:
                 await asyncio.sleep(0.01)
 
 
+# The quick run has one case, because only real processes show that an acknowledged write was flushed.
 @pytest.mark.parametrize("kills", [5, pytest.param(50, marks=pytest.mark.soak)])
-@pytest.mark.parametrize("kind", [KilledLeader, PowerLoss])
+@pytest.mark.parametrize("kind", [pytest.param(KilledLeader, marks=pytest.mark.soak), PowerLoss])
 async def test_failover_applies_acknowledged_writes_exactly_once(
     tmp_path: Path, kind: type[KilledLeader | PowerLoss], kills: int
 ) -> None:
@@ -92,6 +93,7 @@ async def test_failover_applies_acknowledged_writes_exactly_once(
     assert {counts.get(command, 0) for caller in callers for command in caller.unknown} <= {0, 1}
 
 
+@pytest.mark.soak
 async def test_writes_fail_without_a_majority(trio: RaftProcesses) -> None:
     async with trio.running():
         survivor = await trio.leader()
@@ -111,6 +113,7 @@ async def test_writes_fail_without_a_majority(trio: RaftProcesses) -> None:
         assert counts.get("alone", 0) <= 1
 
 
+@pytest.mark.soak
 async def test_every_member_accepts_writes(trio: RaftProcesses) -> None:
     async with trio.running():
         for name in trio.names:

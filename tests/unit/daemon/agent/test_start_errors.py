@@ -71,6 +71,7 @@ async def test_raft_process_of_another_release_is_rejected(tmp_path: Path) -> No
     assert "9.9.9" in lines[-1]["detail"]
 
 
+@pytest.mark.soak
 async def test_occupied_port_is_named(tmp_path: Path) -> None:
     raft = await asyncio.create_subprocess_exec(
         sys.executable, "-m", "girginosvm", "raft", "--root", str(tmp_path), cwd=REPO, stderr=asyncio.subprocess.DEVNULL
@@ -86,6 +87,7 @@ async def test_occupied_port_is_named(tmp_path: Path) -> None:
     assert (lines[-1]["code"], port in lines[-1]["detail"]) == ("port-taken", True)
 
 
+@pytest.mark.soak
 async def test_agent_with_raft_process_ends_if_port_is_occupied(tmp_path: Path) -> None:
     """It used to start the agent again and again."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
@@ -122,6 +124,7 @@ async def test_second_agent_ends_and_keeps_the_socket_of_the_first(tmp_path: Pat
         assert (run / "agent.sock").stat().st_ino == before
 
 
+@pytest.mark.soak
 async def test_raft_process_uses_the_log_level_of_the_settings(tmp_path: Path) -> None:
     raft = await asyncio.create_subprocess_exec(
         sys.executable,

@@ -15,6 +15,8 @@ from tests.support import snapshot_failpoints
 from tests.support.certificates import Authority
 from tests.support.raft_processes import RaftProcesses
 
+pytestmark = pytest.mark.soak
+
 
 @pytest.fixture
 def trio(tmp_path: Path) -> RaftProcesses:

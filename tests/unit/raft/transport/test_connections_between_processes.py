@@ -12,6 +12,8 @@ from girginosvm.raft.transport.dialer import needs_connection
 from tests.support.certificates import Authority
 from tests.support.raft_processes import RaftProcesses
 
+pytestmark = pytest.mark.soak
+
 OBSERVER_COUNT = 4
 
 

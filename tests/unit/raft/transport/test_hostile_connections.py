@@ -32,6 +32,8 @@ from girginosvm.raft.transport.tls_files import TlsFiles
 from tests.support.certificates import Authority
 from tests.support.raft_processes import RaftProcesses
 
+pytestmark = pytest.mark.soak
+
 TIMEOUT_S = 20.0
 MAX_MEMORY_GROWTH_BYTES = 12 * 1024 * 1024
 PICKLED = pickle.dumps(print)

@@ -84,7 +84,7 @@ def read_pages(reader: Reader, count: int, **fields: Any) -> list[str]:
     return found
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 21))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 21))])
 def test_pages_equal_a_plain_filter_and_sort(seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The limits are as small as the fleet, so that every way to search is used."""
     for name, limit in {"_SHORT_WALK": 2, "_LONG_WALK": 8, "_FEW_MATCHES": 8, "_MANY_MATCHES": 60}.items():

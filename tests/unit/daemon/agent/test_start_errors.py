@@ -13,6 +13,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from girginosvm.core.errors import Conflict, HostError, find_problem
 from girginosvm.raft.ipc.protocol import Hello, encode_frame, read_frame
 

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import sys
-
 import pytest
 
 from tests.support import connection_scenarios, packet_scenarios
 from tests.support.lab.kernel_host import KernelHosts
-from tests.support.lab.lab_node import CHECKOUT
 
 pytestmark = pytest.mark.host
 NAMES = [scenario.__name__ for scenario in packet_scenarios.SCENARIOS]
@@ -38,15 +35,9 @@ def host_that_tracks_bridges():
 
 @pytest.mark.lab
 @pytest.mark.soak
-@pytest.mark.parametrize(
-    ("options", "names"),
-    [
-        pytest.param([], NAMES, id="all"),
-        *(pytest.param(["--firewalld"], [name], id=f"{name}-firewalld") for name in NAMES),
-    ],
-)
-def test_scenarios_pass_with_connection_tracking_of_bridges(host_that_tracks_bridges, options, names):
-    """In an emulated host, each scenario beside firewalld takes about a minute."""
-    command = ("env", "-C", CHECKOUT, sys.executable, "-m", packet_scenarios.__name__, *options, *names)
-    done = host_that_tracks_bridges.run(*command, timeout=1400)
-    assert done.stdout.split() == names, done.stderr
+@pytest.mark.parametrize("name", NAMES)
+@pytest.mark.parametrize("options", [[], ["--firewalld"]], ids=["plain", "firewalld"])
+def test_scenario_passes_with_connection_tracking_of_bridges(host_that_tracks_bridges, options, name):
+    """Each scenario gets new nodes, because it changes their kernel settings and the zones of their firewalld."""
+    done = host_that_tracks_bridges.run_module(packet_scenarios.__name__, *options, name, timeout=1400)
+    assert done.stdout.split() == [name], done.stderr

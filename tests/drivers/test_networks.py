@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -21,7 +20,6 @@ from girginosvm.hypervisor.lease.frame_filter import NftFrameFilter
 from girginosvm.hypervisor.net import frames, routing
 from tests.support import network_scenarios, spoofed_frames
 from tests.support.lab.kernel_host import KernelHosts
-from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import wait_until
 from tests.support.network_lab import OUTSIDE6, Namespace
 from tests.support.network_scenarios import DUAL_STACK, SCENARIOS
@@ -55,6 +53,13 @@ def test_scenario_passes_and_next_agent_has_nothing_to_change(scenario, new_lab,
     assert commands == []
 
 
+@pytest.fixture(scope="module")
+def host_that_tracks_bridges():
+    """A host whose kernel has VLANs and nf_conntrack_bridge. Each scenario creates namespaces of its own in it."""
+    with KernelHosts(1, memory_mib=1536) as machines:
+        yield machines.hosts[0]
+
+
 @pytest.mark.lab
 @pytest.mark.parametrize(
     ("scenario", "options"),
@@ -72,11 +77,9 @@ def test_scenario_passes_and_next_agent_has_nothing_to_change(scenario, new_lab,
         ),
     ],
 )
-def test_scenario_passes_with_connection_tracking_of_bridges(scenario, options):
-    """In an emulated host, firewalld and NetworkManager need minutes."""
-    with KernelHosts(1) as machines:
-        command = ("env", "-C", CHECKOUT, sys.executable, "-m", network_scenarios.__name__, *options, scenario.__name__)
-        assert machines.hosts[0].run(*command, timeout=1400).stdout.split() == [scenario.__name__]
+def test_scenario_passes_with_connection_tracking_of_bridges(host_that_tracks_bridges, scenario, options):
+    done = host_that_tracks_bridges.run_module(network_scenarios.__name__, *options, scenario.__name__, timeout=1400)
+    assert done.stdout.split() == [scenario.__name__]
 
 
 def test_no_spoofed_frame_passes_during_migration(new_lab, monkeypatch):

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.support.lab.kernel_host import DATA_DISKS, KernelHosts
+from tests.support.lab.namespaces import LabError
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]  # the tests of DRBD and LVM in `make test` use such hosts, too
 
@@ -42,6 +43,21 @@ def test_kernel_host_returns_output_and_exit_code(hosts: KernelHosts) -> None:
     done = host.run("sh", "-c", "cat; echo problem >&2; exit 3", check=False, stdin="x" * 100_000)
     assert (done.returncode, done.stdout, done.stderr) == (3, "x" * 100_000, "problem\n")
     assert host.run("no-such-program", check=False).returncode == 127
+
+
+def test_modules_are_forked_from_one_process_and_fail_one_by_one(hosts: KernelHosts) -> None:
+    def run(statement: str) -> str:
+        arguments = ("--number=1", "--repeat=1", "--setup=import os", statement)
+        return hosts.hosts[0].run_module("timeit", *arguments, timeout=120).stdout.splitlines()[0]
+
+    show_server = "print(os.getppid(), open(f'/proc/{os.getppid()}/cmdline').read())"
+    server = run(show_server)
+    assert "tests.support.fork_server" in server
+    with pytest.raises(LabError, match=r"(?s)exit 1\n.*ZeroDivisionError"):
+        run("1 / 0")
+    with pytest.raises(LabError, match="exit 137"):
+        run("os.kill(os.getpid(), 9)")
+    assert run(show_server) == server
 
 
 def test_kernel_hosts_end_with_their_switch(hosts: KernelHosts) -> None:

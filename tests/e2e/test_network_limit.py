@@ -3,7 +3,6 @@
 Without hardware virtualization the guest is emulated twice, and boots in minutes.
 """
 
-import compileall
 import sys
 from collections.abc import Iterator
 
@@ -12,7 +11,6 @@ import pytest
 from girginosvm.features.vm.vm.desired_state import tap_name
 from tests.support.lab.drbd_nodes import EmulatedNode
 from tests.support.lab.kernel_host import KernelHosts
-from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import wait_until
 from tests.support.lab.traffic_guest import traffic_image
 
@@ -42,7 +40,6 @@ for port, offset in ((5001, 120), (5002, 128)):  # tcpi_bytes_acked, tcpi_bytes_
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[EmulatedNode]:
-    compileall.compile_dir(CHECKOUT / "girginosvm", quiet=1)
     image = traffic_image()
     with KernelHosts(0) as hosts:
         node = EmulatedNode(hosts.state, hosts.switch, 1, memory_mib=2048)

@@ -1,6 +1,10 @@
-"""Starts daemon processes by forking one that has imported their modules: importing is most of the cost of a start.
+"""Starts processes by forking one that has imported their modules: importing is most of the cost of a start.
 
-The server ends with the process that has started it, and its children end with the server.
+``ForkedDaemon`` is for nodes on fake hosts. Its server ends with the process that has started it, and the daemons end
+with the server. Emulated hosts use ``fork_client.py``.
+
+A request has a module, its arguments, its environment and its directory. It comes with four descriptors: a pipe for the
+status, and the standard streams. If the module has a function ``prepare_forks``, the server calls it before it forks.
 """
 
 from __future__ import annotations
@@ -10,7 +14,7 @@ import contextlib
 import functools
 import gc
 import importlib
-import json
+import marshal
 import os
 import pkgutil
 import runpy
@@ -20,6 +24,7 @@ import socket
 import subprocess
 import sys
 import threading
+import warnings
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +32,11 @@ from girginosvm.core.system.child_process import CHILD_FLAG
 
 REPOSITORY = Path(__file__).parents[2]
 MAX_REQUEST_BYTES = 1 << 17
+DAEMONS = {
+    "raft": "girginosvm.daemon.raft_process.main",
+    "agent": "girginosvm.daemon.agent.main",
+    "guard": "girginosvm.daemon.guard_process",
+}
 _servers: list[subprocess.Popen[bytes]] = []
 _lock = threading.Lock()
 
@@ -36,9 +46,10 @@ class ForkedDaemon:
 
     def __init__(self, arguments: list[str], environment: dict[str, str], log: Path) -> None:
         reader, writer = os.pipe()
-        with _lock:
-            request = json.dumps([arguments, environment, str(log)]).encode()
-            socket.send_fds(_connect(arguments[0]), [request], [writer])
+        with _lock, open(os.devnull, "r+b") as nothing, open(log, "ab") as errors:
+            requests, server = _connect(arguments[0])
+            request = marshal.dumps(("girginosvm", [*arguments, CHILD_FLAG, str(server)], environment, str(REPOSITORY)))
+            socket.send_fds(requests, [request], [writer, nothing.fileno(), nothing.fileno(), errors.fileno()])
         os.close(writer)
         self._status = os.fdopen(reader)  # two lines: the process id, and later the exit code
         self._waiting = threading.Lock()
@@ -64,17 +75,14 @@ class ForkedDaemon:
 
 
 @functools.cache
-def _connect(daemon: str) -> socket.socket:
-    """Start the server for ``raft``, ``agent`` or ``guard``."""
-    module = (
-        "girginosvm.daemon." + {"raft": "raft_process.main", "agent": "agent.main", "guard": "guard_process"}[daemon]
-    )
+def _connect(daemon: str) -> tuple[socket.socket, int]:
+    """Start the server for ``raft``, ``agent`` or ``guard``. Returns the connection to it, and its process id."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:
-        command = [sys.executable, "-m", __name__, module]
+        command = [sys.executable, "-m", __name__, DAEMONS[daemon]]
         _servers.append(subprocess.Popen(command, stdin=theirs, stdout=subprocess.DEVNULL, cwd=REPOSITORY))
     atexit.register(ours.close)
-    return ours
+    return ours, _servers[-1].pid
 
 
 def _serve(requests: socket.socket) -> Any:
@@ -84,19 +92,39 @@ def _serve(requests: socket.socket) -> Any:
         for ready in select.select([requests, *children], [], [])[0]:
             if ready is not requests:
                 pid, status = children.pop(ready)
-                os.write(status, b"%d\n" % os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+                _report(status, os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
                 os.close(status)
                 os.close(ready)
                 continue
-            request, descriptors, *_ = socket.recv_fds(requests, MAX_REQUEST_BYTES, 1)
-            if not request:
+            message, descriptors, *_ = socket.recv_fds(requests, MAX_REQUEST_BYTES, 4)
+            if not message:
                 raise SystemExit
+            request = marshal.loads(message)
+            _prepare(*request[:2])
             if (pid := os.fork()) == 0:
+                for number, stream in enumerate(descriptors[1:]):
+                    os.dup2(stream, number)
                 for inherited in (*descriptors, *children, *(status for _, status in children.values())):
                     os.close(inherited)
-                return json.loads(request)
-            os.write(descriptors[0], b"%d\n" % pid)
+                return request
+            for stream in descriptors[1:]:
+                os.close(stream)
+            _report(descriptors[0], pid)
             children[os.pidfd_open(pid)] = pid, descriptors[0]
+
+
+def _report(status: int, number: int) -> None:
+    with contextlib.suppress(BrokenPipeError):  # the client has ended
+        os.write(status, b"%d\n" % number)
+
+
+def _prepare(module: str, arguments: list[str]) -> None:
+    """Import a module, and the daemon that its first argument names."""
+    with contextlib.suppress(Exception):  # the child meets the same error, and shows it to its client
+        getattr(importlib.import_module(module), "prepare_forks", lambda: None)()
+        if arguments and arguments[0] in DAEMONS:
+            importlib.import_module(DAEMONS[arguments[0]])
+    gc.freeze()
 
 
 def _import_modules(daemon: str) -> None:
@@ -109,18 +137,18 @@ def _import_modules(daemon: str) -> None:
 
 def main() -> None:
     gc.disable()
-    _import_modules(sys.argv[1])
-    gc.freeze()
-    server = os.getpid()
+    for daemon in sys.argv[1:]:
+        _import_modules(daemon)
     with socket.socket(fileno=os.dup(0)) as requests:
-        arguments, environment, log = _serve(requests)
-    with open(os.devnull, "rb") as nothing, open(log, "ab") as errors:
-        os.dup2(nothing.fileno(), 0)
-        os.dup2(errors.fileno(), 2)
+        module, arguments, environment, directory = _serve(requests)
+    sys.stdout = os.fdopen(1, "w", closefd=False)  # the old object has the properties of /dev/null
+    gc.enable()
+    os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)
-    sys.argv[1:] = [*arguments, CHILD_FLAG, str(server)]
-    runpy.run_module("girginosvm", run_name="__main__")
+    sys.argv[1:] = arguments
+    warnings.filterwarnings("ignore", f"'{module}' found in sys.modules")
+    runpy.run_module(module, run_name="__main__")
 
 
 if __name__ == "__main__":

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import functools
+import importlib
 import inspect
 import json
 import select
@@ -16,7 +18,7 @@ import subprocess
 import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from girginosvm.core.access import Actor, Role
@@ -47,6 +49,15 @@ from tests.support.node_records import add_pool, create_vm
 OUTSIDE, OUTSIDE6 = "198.51.100.1", "2001:db8:ffff::1"
 ADMIN = Actor("local", "root", "root", Role.ADMIN)
 _CLONE_NEWNET = 0x40000000
+
+
+@functools.cache
+def prepare_labs() -> None:
+    """Do what the first lab of a process would do: import what the agent loads late, and create a database to copy."""
+    REGISTRY.handlers(Command)
+    importlib.import_module("pyroute2")
+    with closing(Engine()) as engine:
+        engine.furnish()
 
 
 class Namespace:

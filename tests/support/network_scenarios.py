@@ -19,7 +19,7 @@ from girginosvm.features.vm.interface.commands import ChangeInterface, CommitInt
 from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.lab.namespaces import wait_until
-from tests.support.network_lab import ADMIN, OUTSIDE, OUTSIDE6, NetworkLab
+from tests.support.network_lab import ADMIN, OUTSIDE, OUTSIDE6, NetworkLab, prepare_labs
 
 DUAL_STACK = {"cidr": "192.0.2.0/24", "cidr6": "2001:db8:1::/64"}
 
@@ -232,6 +232,7 @@ SCENARIOS = {
     firewall_does_what_its_test_says: 1,
     deleted_networks_leave_nothing: 1,
 }
+prepare_forks = prepare_labs  # see fork_server.py
 
 if __name__ == "__main__":
     has_services = sys.argv[1] != "--without-services"

@@ -1,16 +1,15 @@
 """Runs the scenarios about isolation and connection tracking without pytest, as in a host with its own kernel.
 
-``python -m tests.support.packet_scenarios [--firewalld] NAME...`` prints the name of each scenario that passes.
+``python -m tests.support.packet_scenarios [--firewalld] NAME`` prints the name if the scenario passes.
 """
 
 from __future__ import annotations
 
 import sys
-import traceback
 from contextlib import ExitStack
 
 from tests.support import connection_scenarios, forwarding_scenarios, isolation_scenarios
-from tests.support.network_lab import NetworkLab
+from tests.support.network_lab import NetworkLab, prepare_labs
 
 _ISOLATION = (
     isolation_scenarios.guest_behind_nat_gets_no_frames_of_a_vpc,
@@ -32,22 +31,21 @@ SCENARIOS = {
     scenario: 2 if scenario in isolation_scenarios.WITH_TWO_NODES else 1 for scenario in _ISOLATION
 } | connection_scenarios.SCENARIOS
 SCENARIOS[forwarding_scenarios.forwarded_ports_reach_their_guests_only] = 2
+# `firewall-cmd --add-service=http`, without a start of Python. Scenarios use the port to see that a node is reached.
+_FIREWALLD = ("org.fedoraproject.FirewallD1", "/org/fedoraproject/FirewallD1", "org.fedoraproject.FirewallD1.zone")
+_ALLOW_HTTP = ("busctl", "--timeout=120", "call", *_FIREWALLD, "addService", "ssi", "", "http", "0")
+prepare_forks = prepare_labs  # see fork_server.py
 
 
 def run(scenario, *, has_services):
     with ExitStack() as stack:
         lab = NetworkLab(stack, SCENARIOS[scenario], has_services=has_services)
         for node in lab.nodes if has_services else ():
-            node.services.run("firewall-cmd", "--add-service=http")  # scenarios use it to see that a node is reached
+            node.run(*_ALLOW_HTTP)
         scenario(lab)
 
 
 if __name__ == "__main__":
     by_name = {scenario.__name__: scenario for scenario in SCENARIOS}
-    for name in (word for word in sys.argv[1:] if word != "--firewalld"):
-        try:
-            run(by_name[name], has_services="--firewalld" in sys.argv)
-        except Exception:
-            print(name, traceback.format_exc(), file=sys.stderr, flush=True)
-        else:
-            print(name, flush=True)
+    run(by_name[sys.argv[-1]], has_services="--firewalld" in sys.argv)
+    print(sys.argv[-1])

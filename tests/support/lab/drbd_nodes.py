@@ -3,7 +3,7 @@
 Without hardware virtualization, a host with another kernel is 30 times slower. ``EmulatedNode`` has everything in such
 a host. ``SplitNode`` has only DRBD and its driver there; girginosvm, libvirt and nftables run in namespaces.
 
-An ``EmulatedNode`` needs a whole core for two minutes until it is ready, and misses its time limits on a busy machine.
+An ``EmulatedNode`` needs a whole core until it is ready, and misses its time limits on a busy machine.
 So its tests are marked ``alone``.
 """
 
@@ -17,11 +17,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from tests.support import fork_client
 from tests.support.lab.kernel_host import KernelHost
 from tests.support.lab.kernel_network import ReplicationSwitch
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, LabNode
 from tests.support.lab.namespaces import wait_until
+from tests.support.lab.patient_release import SMALL_DISKS
 from tests.support.lab.remote_drbd_release import DRBD_ADDRESS, NUMBER_OFFSET
 from tests.support.lab.remote_replicas import start_service
 from tests.support.lab.warm_standbys import vm_pids
@@ -36,9 +38,12 @@ printf 'address = "%s"\\nnode_name = "%s"\\n' "$2" "$3" >/etc/girginosvm/girgino
 pidof virtlogd >/dev/null || virtlogd --daemon
 pidof libvirtd >/dev/null || libvirtd --daemon
 cd "$4"
-PYTHONDONTWRITEBYTECODE=1 setsid "$5" -m girginosvm agent --dev >>/var/log/girginosvm.log 2>&1 </dev/null &
+shift 4
+# One session has all processes. The guard imports no features, and keeps a command line by which tests find it.
+setsid sh -c '"$1" -m girginosvm guard & "$@" raft & "$@" agent &' sh "$@" >>/var/log/girginosvm.log 2>&1 </dev/null &
 echo $! >/run/girginosvm.pid
 """
+PATIENT_RELEASE = "tests.support.lab.patient_release"
 
 
 class DrbdNode:
@@ -48,6 +53,7 @@ class DrbdNode:
     kernel: KernelHost
     root: Path
     source = CHECKOUT  # the directory with the release that it runs
+    has_small_disks = False  # see patient_release.py
 
     def call(self, method: str, path: str, body: Any = None) -> Any:
         """Send a request to the API. Returns the answer, or an empty one while the service starts."""
@@ -79,6 +85,10 @@ class DrbdNode:
         self.kernel.stop()
         self.host.stop()
 
+    def variables(self) -> tuple[str, ...]:
+        """Arguments of env(1) for the processes of girginosvm."""
+        return (f"{SMALL_DISKS}=1",) if self.has_small_disks else ()
+
     def _connect_kernel(self) -> None:
         """Let a host of namespaces reach its emulated host at ``DRBD_ADDRESS``."""
         self.kernel.switch.connect_replication(self.host.name, self.host.pid)
@@ -92,7 +102,10 @@ class DrbdNode:
 
 
 class EmulatedNode(DrbdNode):
+    """Its Raft process and its agent are forked from one process. Nothing restarts them."""
+
     start_script = START
+    module = "girginosvm"
 
     def __init__(self, state: Path, switch: ReplicationSwitch, number: int, *, memory_mib: int = 1024) -> None:
         self.host = self.kernel = KernelHost(state / f"h{number}", switch, f"h{number}", memory_mib=memory_mib)
@@ -101,21 +114,14 @@ class EmulatedNode(DrbdNode):
     def boot(self) -> None:
         """Turn the host on, with girginosvm."""
         self.host.start()
-        values = (QEMU_CONF, self.host.address, self.host.name, self.source, sys.executable)
-        self.host.run("sh", "-ec", self.start_script, "sh", *values)
+        values = (QEMU_CONF, self.host.address, self.host.name, self.source, *fork_client.COMMAND, self.module)
+        self.host.run("env", *self.variables(), "sh", "-ec", self.start_script, "sh", *values)
 
 
 class PatientNode(EmulatedNode):
-    """Its agent waits longer for pools and standby nodes. Nothing restarts its processes."""
+    """Its agent waits longer for pools and standby nodes."""
 
-    start_script = (
-        START.partition("PYTHONDONTWRITEBYTECODE")[0]
-        + """
-for process in "girginosvm guard" "girginosvm raft" "tests.support.lab.patient_release agent"; do
-    PYTHONDONTWRITEBYTECODE=1 setsid "$5" -m $process >>/var/log/girginosvm.log 2>&1 </dev/null &
-done
-"""
-    )
+    module = PATIENT_RELEASE
 
 
 class SplitNode(DrbdNode):
@@ -141,11 +147,15 @@ class SplitNode(DrbdNode):
     def start_process(self, process: str) -> None:
         """Start the guard, the Raft process or the agent. Nothing restarts it."""
         module = "tests.support.lab.remote_drbd_release" if process == "agent" else "girginosvm"
+        if process == "raft" and self.has_small_disks:
+            module = PATIENT_RELEASE
         variables = (f"--chdir={self.source}", f"PYTHONPATH={self.source}", f"GIRGINOSVM_POINTS_FUSE={self.fuse}")
         argv = (sys.executable, "-m", module, process, "--root", str(self.root))
         log = str(self.host.state / "agent.log")
         # Not as a child of nsenter, which would stop when a test stops the process, and never continue.
-        self.host.run("sh", "-c", '"$@" >>"$0" 2>&1 </dev/null &', log, "setsid", "env", *variables, *argv)
+        self.host.run(
+            "sh", "-c", '"$@" >>"$0" 2>&1 </dev/null &', log, "setsid", "env", *variables, *self.variables(), *argv
+        )
 
     def upgrade(self) -> None:
         """End the processes of girginosvm, and start those of this checkout. The driver of DRBD keeps running."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import compileall
 import os
 import shutil
 import signal
@@ -16,7 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.support.host_logs import HostLogs, files
-from tests.support.lab.drbd_nodes import DrbdNode, SplitNode
+from tests.support.lab.drbd_nodes import PATIENT_RELEASE, DrbdNode, SplitNode
+from tests.support.lab.kernel_host import compile_sources
 from tests.support.lab.kernel_network import SWITCH_ADDRESS, ReplicationSwitch
 from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import LabError, Startable, wait_until
@@ -29,10 +29,19 @@ _REFUSAL_S = 120
 
 
 class KernelCluster(Startable):
-    """The nodes from h1 on, and a witness on the switch. ``api`` is that of the witness, which is not emulated."""
+    """The nodes from h1 on, and a witness on the switch. ``api`` is that of the witness, which is not emulated.
+
+    With ``has_small_disks``, each GiB that a request asks for is ``patient_release.SMALL_GIB``. That needs a
+    ``SplitNode`` or a ``PatientNode``.
+    """
 
     def __init__(
-        self, kind: Callable[..., DrbdNode] = SplitNode, *, node_count: int = 2, source: Path = CHECKOUT
+        self,
+        kind: Callable[..., DrbdNode] = SplitNode,
+        *,
+        node_count: int = 2,
+        source: Path = CHECKOUT,
+        has_small_disks: bool = False,
     ) -> None:
         self._source = source
         self._state = Path(tempfile.mkdtemp(prefix="gvm-drbd-", dir="/var/tmp"))
@@ -40,7 +49,7 @@ class KernelCluster(Startable):
         self.switch = ReplicationSwitch(self._state / "switch")
         self.nodes = {f"h{number}": kind(self._state, self.switch, number) for number in range(1, node_count + 1)}
         for node in self.nodes.values():
-            node.source = source
+            node.source, node.has_small_disks = source, has_small_disks
         self._witness_root = self._state / "witness"
         self.api = LocalApi(self._witness_root)
         self._witness: subprocess.Popen[bytes] | None = None
@@ -52,9 +61,8 @@ class KernelCluster(Startable):
         return self._witness_root
 
     def start(self) -> None:
-        # Without it, each process would spend half a minute on compiling in an emulated host.
         for source in {CHECKOUT, self._source}:
-            compileall.compile_dir(source / "girginosvm", quiet=1)
+            compile_sources(source)
         self.switch.start()
         with ThreadPoolExecutor() as threads:
             list(threads.map(lambda node: node.boot(), self.nodes.values()))
@@ -131,7 +139,10 @@ class KernelCluster(Startable):
         etc = self._witness_root / "etc/girginosvm"
         etc.mkdir(parents=True, exist_ok=True)
         (etc / "girginosvm.toml").write_text(f'address = "{SWITCH_ADDRESS}"\nnode_name = "witness"\nwitness = true\n')
-        argv = (sys.executable, "-m", "girginosvm", "agent", "--dev", "--root", str(self._witness_root))
+        first = self.nodes["h1"]  # the witness applies the same log, so it needs the same sizes of disks
+        python = ("env", *first.variables(), sys.executable)
+        module = PATIENT_RELEASE if first.has_small_disks else "girginosvm"
+        argv = (*python, "-m", module, "agent", "--dev", "--root", str(self._witness_root))
         with (self._witness_root / "log").open("ab") as log:
             self._witness = subprocess.Popen(
                 self.switch.command_inside(*argv), cwd=self._source, stdin=subprocess.DEVNULL, stdout=log, stderr=log

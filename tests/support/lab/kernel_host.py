@@ -7,7 +7,9 @@ Every host ends with its switch, and so with the process that started it, also a
 
 from __future__ import annotations
 
+import compileall
 import contextlib
+import functools
 import os
 import shutil
 import signal
@@ -16,6 +18,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.support import fork_client
 from tests.support.lab import kvm
 from tests.support.lab.kernel_agent_client import AgentClient
 from tests.support.lab.kernel_image import kernel_directory
@@ -72,6 +75,7 @@ class KernelHost(Startable):
     def boot(self) -> None:
         """Turn the host on, and do not wait until it is ready."""
         self._logs.begin_boot()
+        compile_sources(Path(fork_client.CHECKOUT))
         self._create_disks()
         (self.state / "agent.sock").unlink(missing_ok=True)
         self._start_machine()
@@ -126,6 +130,10 @@ class KernelHost(Startable):
             output = completed.stdout + completed.stderr
             raise LabError(f"{' '.join(command)}: exit {completed.returncode}\n{output}".rstrip())
         return completed
+
+    def run_module(self, module: str, *arguments: str, timeout: float) -> subprocess.CompletedProcess[str]:
+        """Run ``python -m MODULE`` in the checkout. Only the first call after a boot pays for the imports."""
+        return self.run("env", "-C", fork_client.CHECKOUT, *fork_client.COMMAND, module, *arguments, timeout=timeout)
 
     def pids(self) -> list[int]:
         """The processes that the host consists of."""
@@ -194,6 +202,13 @@ class KernelHost(Startable):
             return (self.state / name).exists()
 
         wait_until(exists, 30, f"{name} of {self.name}")
+
+
+@functools.cache
+def compile_sources(source: Path) -> None:
+    """Write the bytecode that is missing in a checkout. An emulated host would need minutes to compile it."""
+    for folder in ("girginosvm", "tests/support"):
+        compileall.compile_dir(source / folder, quiet=1)
 
 
 def processor_options() -> tuple[str, ...]:

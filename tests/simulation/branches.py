@@ -15,6 +15,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import faulthandler
 import os
 import shlex
@@ -125,19 +126,37 @@ def _end_child(pipe: TextIO, error: BaseException | None) -> NoReturn:
         os._exit(1 if error else 0)
 
 
+def _read_extents(path: Path) -> dict[int, bytes]:
+    """Return the data of a file by offset, without its holes. A fake disk is a sparse file of many gigabytes."""
+    extents, end = {}, 0
+    with path.open("rb", buffering=0) as file:
+        while True:
+            try:
+                start = file.seek(end, os.SEEK_DATA)
+            except OSError as error:
+                if error.errno != errno.ENXIO:  # ENXIO means that no data follows
+                    raise
+                return extents
+            end = file.seek(start, os.SEEK_HOLE)
+            extents[start] = os.pread(file.fileno(), end - start, start)
+
+
 class _SavedFiles:
     """The files of a directory as they are now. They keep their inodes, because the databases are open."""
 
     def __init__(self, directory: Path) -> None:
         self._directory, self._links = directory, directory.with_suffix(".saved")
         shutil.copytree(directory, self._links, copy_function=os.link)
-        self._files = [(path, path.read_bytes(), path.stat()) for path in self._links.rglob("*") if path.is_file()]
+        self._files = [(path, _read_extents(path), path.stat()) for path in self._links.rglob("*") if path.is_file()]
 
     def restore(self) -> None:
-        for path, content, status in self._files:
-            with path.open("r+b") as file:  # emptying it first would make the kernel allocate all its pages again
-                file.write(content)
-                file.truncate()
+        for path, extents, status in self._files:
+            with path.open("r+b") as file:
+                file.truncate(len(extents.get(0, b"")))  # emptying it would make the kernel allocate these pages again
+                for offset, content in extents.items():
+                    file.seek(offset)
+                    file.write(content)
+                file.truncate(status.st_size)
             os.utime(path, ns=(status.st_atime_ns, status.st_mtime_ns))
         shutil.rmtree(self._directory, ignore_errors=True)
         self._links.rename(self._directory)

@@ -66,6 +66,25 @@ def test_each_branch_finds_the_files_of_the_beginning(tmp_path):
     assert sorted(file.name for file in tmp_path.iterdir()) == ["a", "b", "c", "files"]
 
 
+def test_sparse_file_keeps_its_data_and_its_holes(tmp_path):
+    disk, size = tmp_path / "files/disk", 32 << 20
+    disk.parent.mkdir()
+    with disk.open("wb") as file:
+        file.seek(size // 2)
+        file.write(b"marker")
+        file.truncate(size)
+
+    def finish(case):
+        assert disk.stat().st_blocks * 512 < size // 4
+        assert disk.read_bytes() == bytes(size // 2) + b"marker" + bytes(size // 2 - 6)
+        with disk.open("r+b") as file:
+            for offset in (0, size // 2, size):
+                file.seek(offset)
+                file.write(case.encode())
+
+    run_cases(disk.parent, "ab", finish)
+
+
 @pytest.mark.parametrize(("cases", "failed"), [((1, 2, 3, 4), ["1", "3"]), ((2, 3), ["3"])])
 def test_each_failed_branch_is_named_with_its_traceback_and_command(tmp_path, request, cases, failed):
     with pytest.raises(FailedBranches) as failure:

@@ -26,7 +26,7 @@ tools=$("$PY" -c 'import sys, ssl; print(sys.base_prefix, sys.version, ssl.OPENS
 # libvirt-python is compiled in a directory with a random name, which debugging information would contain.
 no_debugging=-g0
 packages=$(digest requirements/build.txt - <<<"$tools $no_debugging")
-inputs() { digest "${sources[@]}" build/nuitka.spec - <<<"$packages $(gcc --version)"; }
+inputs() { digest "${sources[@]}" build/nuitka.spec build/nuitka_plugin.py - <<<"$packages $(gcc --version)"; }
 key=$(inputs)
 built=$cache/exe-build-$key
 
@@ -48,7 +48,7 @@ compile() {
     say "compiling, which takes some minutes (log: $work/log)"
     rm -rf "$work"
     mkdir "$work"
-    cp --parents "${sources[@]}" "$work"
+    cp --parents "${sources[@]}" build/nuitka_plugin.py "$work"
     mapfile -t options < <(grep -Ev '^[[:space:]]*(#|$)' build/nuitka.spec)
     [ "$(inputs)" = "$key" ] || { say "a source has changed since the start; run it again"; return 1; }
     export CCACHE_DIR=$cache/ccache NUITKA_CACHE_DIR=$cache/nuitka CCACHE_MAXSIZE=1G PYTHONHASHSEED=0

@@ -11,6 +11,7 @@
 --static-libpython=auto
 --reproducible=yes
 --update-check=never
+--user-plugin=build/nuitka_plugin.py
 
 # our own package: every module
 --include-package=girginosvm

@@ -34,7 +34,7 @@ mkdir "$work/packages"
 cp packaging/install.sh packaging/update.sh "$work"
 cp "$rpm" "$work/packages"
 if [ -n "${DEPS:-}" ]; then
-    command -v createrepo_c >/dev/null || fail "createrepo_c is missing; make setup installs it"
+    command -v createrepo_c >/dev/null || fail "createrepo_c is missing; make tools installs it"
     find "$DEPS" -name '*.rpm' ! -name 'girginosvm-*' -exec cp -t "$work/packages" {} +
     createrepo_c --quiet --revision=1 --set-timestamp-to-revision "$work/packages"
     # Whether nothing is missing shows in an empty system. (dnf wants to be root, also for this.)

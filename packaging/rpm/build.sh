@@ -9,7 +9,7 @@ cd "$(dirname "$0")/../.."
 tree=$(realpath "${1:-dist/girginosvm.dist}")
 output=$(realpath -m "${2:-dist}")
 PY=${PY:-.venv/bin/python}
-command -v rpmbuild >/dev/null || { echo "rpm: rpmbuild is missing; make setup installs it" >&2; exit 1; }
+command -v rpmbuild >/dev/null || { echo "rpm: rpmbuild is missing; make tools installs it" >&2; exit 1; }
 [ -x "$tree/girginosvm.bin" ] || { echo "rpm: $tree has no girginosvm.bin; make exe compiles it" >&2; exit 1; }
 export SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)} LC_ALL=C.UTF-8 TZ=UTC
 umask 022

@@ -185,7 +185,7 @@ def write_licenses(folder: Path, tree: Path, packages: Path) -> None:
             shutil.copy(Path(str(distribution.locate_file(file))), folder / f"{name}-{inner}")
     panel_licenses = sorted((REPO / "assets/web/vendor/licenses").glob("*.txt"))
     if not panel_licenses:
-        raise SystemExit("the libraries of the panel are missing; make setup installs them")
+        raise SystemExit("the libraries of the panel are missing; make tools installs them")
     for path in panel_licenses:
         shutil.copy(path, folder)
     for library in sorted(tree.glob("*.so.*")):  # of the system on which it was compiled

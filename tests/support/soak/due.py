@@ -27,7 +27,7 @@ _UNRECORDED_IN = {
     "tests/support/lab/kernel_host.py": ("tests/support/lab/",),
 }
 # These files choose tests, and change the result of none.
-_LISTS = (LIST, RECORDS, RESULTS)
+_LISTS = (LIST, RECORDS, RESULTS, "tests/simulation/quick_run.toml")
 
 
 class DueFiles:

@@ -17,11 +17,9 @@ class Slot:
     def __init__(self, checkout: Path, directory: Path, paths: Sequence[str]) -> None:
         self.directory = directory
         self._paths = [path for path in paths if not (checkout / path).is_symlink()]
-        directory.mkdir(exist_ok=True)
-        # .cache has the logs of hosts whose tests have failed.
-        old = [path for path in directory.iterdir() if path.name != ".cache"]
-        subprocess.run(["rm", "-rf", "--", *old], check=True)
-        subprocess.run(["cp", "-a", f"{checkout}/.", directory], check=True)
+        if directory.exists():
+            shutil.rmtree(directory)
+        subprocess.run(["cp", "-a", checkout, directory], check=True)
         self.has_access_times = self._try_access_times()
 
     def forget_reads(self) -> None:

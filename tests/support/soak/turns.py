@@ -95,7 +95,7 @@ class Turns:
             process = await asyncio.create_subprocess_exec(
                 *command,
                 cwd=self._slots[number].directory,
-                env=ENVIRONMENT | {"TEST_PORT_RANGE": str(number)},
+                env=ENVIRONMENT | {"TEST_PORT_RANGE": str(number), "FAILED_LOGS": f"{self._root}/.cache/failed-logs"},
                 stdin=asyncio.subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

@@ -375,10 +375,11 @@ function placementText({ node, fit: count, reasons }, memoryMb) {
   if (!node) return [h("b", { class: "bad" }, t("create.nowhere")), h("span", {}, ` ${why}.`)];
   const row = findByName("nodes", node);
   const capacity = row && memoryLimit(row) - (row.memory_reserve_mb ?? 0);
+  // Rounded down, as in the reasons of the placement that the VM's page shows afterwards.
+  const percent = capacity > 0 && Math.floor((100 * (row.memory_used_mb + (Number(memoryMb) || 0))) / capacity);
   return [
     h("b", {}, t(count === 1 ? "create.lands.only" : "create.lands", { node, n: number(count) })),
-    capacity > 0 &&
-      ` ${t("create.booked", { n: number((100 * (row.memory_used_mb + (Number(memoryMb) || 0))) / capacity) })}`,
+    capacity > 0 && ` ${t("create.booked", { n: number(percent) })}`,
   ];
 }
 

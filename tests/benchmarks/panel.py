@@ -10,12 +10,13 @@ from pathlib import Path
 from playwright.sync_api import Browser, Page, sync_playwright
 
 from tests.benchmarks.result_table import format_range, print_row
-from tests.panel.conftest import ARGUMENTS, FakeDaemonThread
+from tests.panel.conftest import ARGUMENTS
 from tests.support.browser_contexts import new_context
 from tests.support.lab.prerequisites import BROWSER
 from tests.support.node_cluster import run_nodes
 from tests.support.node_processes import create_qcow2
-from tests.support.panel_sessions import add_users, panel_sessions
+from tests.support.panel_sessions import PASSWORD, add_users, panel_sessions
+from tests.support.staged_cluster import StagedCluster
 
 RUNS = 5
 VM_COUNT = 300
@@ -69,16 +70,16 @@ def measure_first_views(chromium: Browser, folder: Path) -> None:
                 print_row(f"first view with {VM_COUNT} VMs: {name}", format_range(times_ms, "ms"), "goal: 1,000 ms")
 
 
-def measure_long_list(chromium: Browser) -> None:
+def measure_long_list(chromium: Browser, folder: Path) -> None:
     figures = dict.fromkeys(("memory_bytes", "read_bytes_s", "written_bytes_s", "uptime_s"), 1 << 20)
     figures |= dict.fromkeys(("received_bytes_s", "sent_bytes_s"), 1 << 10)
     loads = json.dumps({"items": [{"id": f"vm-{n:05}", "cpu_percent": n % 100, **figures} for n in range(LONG_LIST)]})
-    with closing(FakeDaemonThread(LONG_LIST)) as daemon:
-        page = new_context(chromium, viewport={"width": 1440, "height": 900}).new_page()
+    with closing(StagedCluster(folder / "long-list", LONG_LIST, 3)) as daemon:
+        page = new_context(chromium, ignore_https_errors=True, viewport={"width": 1440, "height": 900}).new_page()
         page.route("**/v1/load?*", lambda route: route.fulfill(body=loads, content_type="application/json"))
         page.goto(f"{daemon.url}#/machines")
-        page.fill("[name=username]", "operator")
-        page.fill("[name=password]", "right")
+        page.fill("[name=username]", "admin@example.org")
+        page.fill("[name=password]", PASSWORD)
         page.keyboard.press("Enter")
         page.wait_for_selector(f"[aria-rowcount='{LONG_LIST + 1}'] .gauge")
         frames_ms = page.evaluate(SCROLL)
@@ -93,4 +94,4 @@ def measure(folder: Path) -> None:
         options = {"args": ARGUMENTS, "ignore_default_args": ["--disable-dev-shm-usage"]}
         with closing(playwright.chromium.launch(executable_path=BROWSER, **options)) as chromium:
             measure_first_views(chromium, folder)
-            measure_long_list(chromium)
+            measure_long_list(chromium, folder)

@@ -12,9 +12,14 @@ import msgspec
 import pytest
 from playwright.sync_api import Browser, expect
 
+from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.backup.guest_files import GuestFilesystem
+from girginosvm.core.backup.transfer_rate import Transfer
+from girginosvm.core.errors import ErrorInfo
 from girginosvm.features.backup.destination import validation
+from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.files.responses import BackupFile, BackupFiles
+from girginosvm.features.backup.vm_backup.commands import RunVmBackup
 from tests.integration.test_vm_backups import BackupNode
 from tests.panel.test_three_nodes import go
 from tests.support import center_archives
@@ -34,12 +39,6 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[BackupNode]:
         add_users(node)
         node.back_up(node.create_vm("web"))
         yield node
-
-
-@pytest.fixture(scope="module")
-def daemon(run_fake_daemon: Any) -> Any:
-    with run_fake_daemon(5) as thread:
-        yield thread
 
 
 @pytest.fixture
@@ -171,27 +170,26 @@ def test_restore_test_shows_its_result(open_panel: Any, node: BackupNode) -> Non
     expect(page.locator("dialog pre").first).to_have_text(f"girginosvm vm backup verify {backup['id']}")
 
 
-def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any) -> None:
+def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     vm = "vm-00003"
-    transfer = {"done_bytes": 2**30, "total_bytes": 2**32, "rate_bytes_s": 50 * 2**20, "remaining_s": 61}
-    operation = next(iter(daemon.fake.rows["operations"].values())) | {
-        **{"id": "op-backup", "kind": "vm.backup", "subject_id": f"{vm}/backup", "state": "running"},
-        **{"problem": None, "finished_at": None, "progress": 25, "transfer": transfer},
-    }
-    daemon.put("operations", "operation", operation)
+    settings = DestinationSettings(kind="directory", path="/mnt/backups")
+    daemon.run(StoreDestination(name="nas", settings=settings))
+    operation = daemon.run(RunVmBackup(vm=vm))["operation"]
+    transfers = {operation: Transfer(2**30, 2**32, 50 * 2**20, 61)}
+    monkeypatch.setattr(daemon.context.workers, "transfer_of", transfers.get)  # no worker runs
     page = open_page(f"#/machines/{vm}")
-    page.route("**/backups?*", lambda route: route.fulfill(json={"items": []}))
     page.locator(".detail .tabs").get_by_role("link", name="Backups").click()
     work = page.locator(".running-work")
     expect(work).to_contain_text("1 GiB of 4 GiB · 50 MiB/s · 1 min 1 s left")
     assert check(page, "backup-running") == []
-    daemon.fake.rows["operations"]["op-backup"]["transfer"] = transfer | {"rate_bytes_s": None, "remaining_s": None}
+    transfers[operation] = Transfer(2**30, 2**32)
     expect(work.locator(".transfer")).to_have_text("1 GiB of 4 GiB")
-    error = {"code": "destination-full", "detail": f"destination {MARKUP} is full"}
-    daemon.fake.rows["operations"]["op-backup"]["transfer"] = transfer | {"retrying": error}
+    transfers[operation] = Transfer(
+        2**30, 2**32, retrying=ErrorInfo("destination-full", f"destination {MARKUP} is full")
+    )
     expect(work.locator(".transfer")).to_have_text(f"Trying again: destination {MARKUP} is full")
     assert check(page, "backup-retrying") == []
-    with page.expect_request("**/v1/operations/op-backup/cancel"):
+    with page.expect_response(lambda answer: answer.url.endswith(f"/{operation}/cancel") and answer.ok):
         press(work, "Cancel")
 
 

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import msgspec
 import pytest
 from playwright.sync_api import expect
 
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.ha.drill.proof_responses import Proof
+from girginosvm.features.ha.drill.commands import ReportDrill
 from tests.panel.test_failover import one_protected_vm
 from tests.panel.test_replicas import ON_N3
-from tests.support.fake_daemon_failover import NOW, protection_row
-from tests.support.forty_vms import daemon, healthy_cluster
+from tests.support.sample_cluster import node_id
 
-__all__ = ["daemon", "healthy_cluster", "one_protected_vm"]
+__all__ = ["one_protected_vm"]
 pytestmark = pytest.mark.web
 
 
@@ -25,19 +23,20 @@ def submit(page, path):
     return sent.value.post_data_json
 
 
+def run_drill(daemon, depth, result, reason=None):
+    daemon.post(f"/v1/vms/{ON_N3}/drills", depth=depth)
+    drill = daemon.engine.rows("SELECT created_index FROM drill_run")[0]["created_index"]
+    daemon.run(ReportDrill(vm=ON_N3, node=node_id("n1"), drill=drill, result=result, reason=reason))
+
+
 def test_results_are_shown_and_a_drill_is_scheduled_and_started(open_page, daemon):
     why = phrase("the copies differ in {size}", size="4 KiB")
-    proofs = [
-        Proof(depth="boot", passed_at=NOW),
-        Proof(depth="compare", passed_at=NOW, failed_at=NOW, problem=why.text, message=why),
-    ]
-    row = protection_row(daemon.fake.rows["vms"][ON_N3], "n1", "protected")
     page = open_page(f"#/machines/{ON_N3}")
-    daemon.put("protections", "drill_result", row | {"proofs": msgspec.to_builtins(proofs)})
+    run_drill(daemon, "boot", "passed")
+    run_drill(daemon, "compare", "passed")
+    run_drill(daemon, "compare", "failed", why)
     for text in ("Failover checkNot tested yet", "Trial bootPassed", "Copy comparisonFailed", why.text):
         expect(page.locator(".failover .facts")).to_contain_text(text)
-    page.route("**/drills", lambda route: route.fulfill(json={"vm": ON_N3, "operation": ""}))
-    page.route("**/schedules*", lambda route: route.fulfill(json={"items": [], "next_at": NOW}))
     page.get_by_role("button", name="Run drill…").click()
     page.select_option("#f-depth", "switch")
     assert submit(page, "/drills") == {"depth": "switch"}

@@ -8,52 +8,63 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
+from girginosvm.core.parsing.units import GIB
+from girginosvm.features.vm.migration.evacuation import MoveVmAway
+from girginosvm.features.vm.migration.reports import CompleteMigration, EndMigration, ReportLeftover, ReportTargetReady
 from tests.support.accessibility import LOOKS, check
-from tests.support.forty_vms import daemon, healthy_cluster
+from tests.support.sample_cluster import add_vm, node_id
 
-__all__ = ["daemon", "healthy_cluster"]
 pytestmark = pytest.mark.web
-MEMORY_REASON = {
-    "node": "n1",
-    "text": "has too little memory: 3 GiB free, 8 GiB requested",
-    "word": "memory",
-    "values": {"free": "3 GiB", "asked": "8 GiB"},
-}
 
 
-def vm(name: str, state: str, **fields: Any) -> dict[str, Any]:
-    empty = {"detail": "", "other_node": "", "code": "", "reasons": [], "retry_at": None}
-    return {"name": name, "id": f"vm-{name}", "state": state, **empty, **fields}
-
-
-def show(daemon: Any, *vms: dict[str, Any]) -> None:
-    """Replace the VMs of the evacuation, and tell the panel that something has changed."""
-    daemon.fake.evacuated_vms = list(vms)
-    daemon.loop.call_soon_threadsafe(daemon.fake.publish, "vm_migration", [])
-
-
-def migration(daemon: Any, name: str, progress: int | None) -> dict[str, Any]:
-    operation = next(iter(daemon.fake.rows["operations"].values()))
-    changes = {"id": f"op-{name}", "subject_id": f"vm-{name}", "kind": "vm.migrate", "state": "running"}
-    return {**operation, **changes, "progress": progress}
+@pytest.fixture
+def vm_count() -> int:
+    return 0
 
 
 @pytest.fixture(autouse=True)
-def operations(daemon: Any) -> Any:
-    before = dict(daemon.fake.rows["operations"])
-    yield
-    daemon.fake.rows["operations"] = before
+def n1_is_preferred(daemon: Any) -> None:
+    """VMs that leave n2 move to n1, which has more memory than n3."""
+    daemon.change_host("n1", memory_gb=64)
+    daemon.change_host("n3", memory_gb=32)
+
+
+def add_web(daemon: Any, node: str = "n2") -> str:
+    return add_vm(daemon.engine, 0, node, name="web")
+
+
+def add_vm_without_room(daemon: Any) -> None:
+    add_vm(daemon.engine, 1, "n2", name="db", memory_bytes=100 * GIB)
+
+
+def add_adopted_vm_that_is_off(daemon: Any) -> None:
+    add_vm(daemon.engine, 9, "n2", name="old", adopted=True)
+
+
+def move_away(daemon: Any, vm: str) -> None:
+    daemon.run(MoveVmAway(vm=vm, node=node_id("n2")), "n2")
+
+
+def end_move(daemon: Any, vm: str, source: str, target: str = "n1") -> None:
+    move = {"vm": vm, "node": node_id(source), "generation": daemon.generation(vm)}
+    daemon.run(ReportTargetReady(**move | {"node": node_id(target)}, port=49152), target)
+    assert daemon.run(CompleteMigration(**move), source)["accepted"]
+    daemon.report(vm)
+    daemon.run(ReportLeftover(**move), source)
 
 
 def line(page: Any, name: str) -> Any:
     return page.get_by_role("row", name=re.compile(name))
 
 
-STUCK = vm("db", "stays", code="memory-short", reasons=[MEMORY_REASON])
-
-
 def test_maintenance_says_first_what_happens_and_then_shows_it(open_page: Any, daemon: Any) -> None:
-    show(daemon, vm("web", "waiting"), STUCK, vm("old", "stays", code="vm-off"))
+    web = add_web(daemon, "n3")
+    daemon.post(f"/v1/vms/{web}/migrate", target="n2")
+    daemon.engine.shift_ms += 900_000  # the estimate is half of this: two VMs move at a time
+    daemon.send_heartbeats()
+    end_move(daemon, web, "n3", "n2")
+    add_vm_without_room(daemon)
+    add_adopted_vm_that_is_off(daemon)
     page = open_page("#/nodes/n2")
     page.get_by_role("button", name="Maintenance…").click()
     plan = page.get_by_role("alertdialog").locator(".plan")
@@ -68,31 +79,37 @@ def test_maintenance_says_first_what_happens_and_then_shows_it(open_page: Any, d
 
 
 def test_vm_that_is_off_or_waits_says_why(open_page: Any, daemon: Any) -> None:
-    nodes = daemon.fake.rows["nodes"]
-    nodes["node-2"] = daemon.fake.with_cordon(nodes["node-2"], "maintenance", "", holds=True)
-    busy = vm("web", "waiting", cause={"code": "vm-busy", "detail": "vm.snapshot has not ended"})
-    show(daemon, busy, vm("old", "stays", code="vm-off", cause={"code": "migration-unsupported", "detail": ""}))
+    daemon.post("/v1/nodes/n2/maintenance")
+    daemon.post(f"/v1/vms/{add_web(daemon)}/snapshots", name="before")
+    add_adopted_vm_that_is_off(daemon)
     page = open_page("#/nodes/n2/evacuation")
     expect(line(page, "web")).to_contain_text("vm.snapshot has not ended")
     expect(line(page, "old")).to_contain_text("It was adopted")
 
 
 def test_vm_is_followed_until_host_can_be_switched_off(open_page: Any, daemon: Any) -> None:
-    nodes = daemon.fake.rows["nodes"]
-    nodes["node-2"] = daemon.fake.with_cordon(nodes["node-2"], "maintenance", "", holds=True)
-    daemon.put("operations", "operation", migration(daemon, "web", 10))
-    show(daemon, vm("web", "moving", other_node="n1"))
+    daemon.post("/v1/nodes/n2/maintenance")
+    web, progress = add_web(daemon), daemon.start_api("n2").context.progress
+    move_away(daemon, web)
+    progress[web] = 10
     page = open_page("#/nodes/n2/evacuation")
     expect(line(page, "web")).to_contain_text("to n1")
     expect(line(page, "web")).to_contain_text("10 %")
     # The figure changes without an event.
-    daemon.fake.rows["operations"]["op-web"]["progress"] = 73
+    progress[web] = 73
     expect(line(page, "web")).to_contain_text("73 %")
-    with page.expect_request("**/v1/vms/vm-web/migrate-cancel"):
+    with page.expect_response(lambda answer: answer.url.endswith(f"/{web}/migrate-cancel") and answer.ok):
         line(page, "web").get_by_role("button", name="Cancel").click()
-    show(daemon, vm("web", "stays", code="migration-cancelled", retry_at="2099-01-01T03:14:00Z"))
-    expect(line(page, "web")).to_contain_text(re.compile("Its migration was cancelled. It is tried again at .*14:00"))
-    show(daemon, vm("web", "away", other_node="n1"))
+    cancelled = {"problem_code": "migration-cancelled", "problem": "it was cancelled"}
+    daemon.run(EndMigration(vm=web, node=node_id("n2"), generation=daemon.generation(web), **cancelled), "n2")
+    daemon.report(web)
+    daemon.run(ReportLeftover(vm=web, node=node_id("n1"), generation=daemon.generation(web) - 1))
+    retry_seconds = daemon.send("GET", "/v1/nodes/n2/evacuation")["items"][0]["retry_at"][16:19]
+    expect(line(page, "web")).to_contain_text(
+        re.compile(rf"Its migration was cancelled. It is tried again at .*\d:\d\d{retry_seconds}")
+    )
+    move_away(daemon, web)
+    end_move(daemon, web, "n2")
     expect(page.locator(".verdict")).to_have_text("No VM is running on n2. You can switch the host off.")
     page.get_by_role("button", name="End maintenance…").click()
     expect(page.get_by_role("alertdialog")).to_contain_text("VMs that return: 1 (web).")
@@ -101,14 +118,13 @@ def test_vm_is_followed_until_host_can_be_switched_off(open_page: Any, daemon: A
 
 
 def test_host_that_the_quorum_needs_is_not_simply_switched_off(open_page: Any, daemon: Any) -> None:
-    nodes = daemon.fake.rows["nodes"]
-    nodes["node-2"] = daemon.fake.with_cordon(nodes["node-2"], "maintenance", "", holds=True)
-    daemon.fake.unreachable = {"n3"}
+    daemon.post("/v1/nodes/n2/maintenance")
+    daemon.set_unreachable("n3")
     page = open_page("#/nodes/n2/evacuation")
     expect(page.locator(".verdict b")).to_have_text("Do not switch n2 off: the cluster would lose its quorum.")
     expect(page.locator(".verdict")).not_to_contain_text("You can switch")
     expect(page.locator(".verdict").get_by_role("button", name="Prepare for shutdown…")).to_be_visible()
-    daemon.fake.unreachable = {"n2"}
+    daemon.set_unreachable("n2")
     expect(page.locator(".verdict")).to_have_text("n2 is unreachable. As far as is known, no VM is running on it.")
 
 
@@ -116,13 +132,13 @@ def test_host_that_the_quorum_needs_is_not_simply_switched_off(open_page: Any, d
 def test_page_is_accessible_and_usable_with_keyboard(
     open_page: Any, daemon: Any, width: int, scheme: str, locale: str
 ) -> None:
-    nodes = daemon.fake.rows["nodes"]
-    nodes["node-2"] = daemon.fake.with_cordon(nodes["node-2"], "maintenance", "", holds=True)
-    rows = dict(daemon.fake.rows["vms"])
-    ids = list(rows)[:3]
-    daemon.put("operations", "operation", {**migration(daemon, "web", 42), "subject_id": ids[1]})
-    names = zip((STUCK, vm("web", "moving", other_node="n1"), vm("mail", "away", other_node="n3")), ids, strict=True)
-    show(daemon, *({**item, "id": row} for item, row in names))
+    daemon.post("/v1/nodes/n2/maintenance")
+    add_vm_without_room(daemon)
+    web, mail = add_web(daemon), add_vm(daemon.engine, 2, "n2", name="mail")
+    move_away(daemon, mail)
+    end_move(daemon, mail, "n2")
+    move_away(daemon, web)
+    daemon.start_api("n2").context.progress[web] = 42
     page = open_page("#/nodes/n2/evacuation", width=width, scheme=scheme, locale=locale)
     expect(page.locator("tbody .percent")).to_be_visible()
     assert check(page, f"evacuation-{width}-{scheme}-{locale}") == []

@@ -11,6 +11,10 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Locator, Page, Route, expect
 
+from girginosvm.core.action import Command
+from girginosvm.features.monitoring.alert_channel.commands import StoreAlertChannel
+from girginosvm.features.monitoring.alert_channel.records import ChannelSettings
+from girginosvm.features.vm.vm.power import StopVm
 from tests.panel.test_sign_in import code_of
 from tests.support.accessibility import LOOKS, check
 from tests.support.alert_receivers import WebhookReceiver
@@ -240,7 +244,7 @@ def test_line_is_dismissed_and_brought_back_and_policy_asks_for_a_destination(
 
 
 def test_overview_counts_only_the_alerts_that_no_item_tells(open_page: Any, daemon: Any) -> None:
-    failed = next(vm["id"] for vm in daemon.fake.rows["vms"].values() if vm.get("problem"))
+    failed = next(vm["id"] for vm in daemon.items("/v1/vms") if vm.get("problem"))
     alerts = [
         {"id": rule, "rule": rule, "object": subject, "severity": "critical", "state": "active"}
         for rule, subject in (("vm-down", failed), ("disk-failed", "sda"))
@@ -258,13 +262,13 @@ def test_checklist_is_read_again_for_its_own_tables_and_otherwise_once_a_minute(
         asked.append(route)
         route.fulfill(status=503, json={"code": "read-slow", "detail": "it took too long"})
 
-    def change(table: str) -> None:
-        """Change a table, and wait until the page knows of it."""
+    def change(command: Command) -> None:
+        """Apply a command, and wait until the page knows of it."""
         page.evaluate("""async () => {
           const { watchStream } = await import("/store.js");
           window.changed = new Promise((done) => watchStream((type) => type === "change" && done()));
         }""")
-        daemon.loop.call_soon_threadsafe(daemon.fake.publish, table, [])
+        daemon.run(command)
         page.evaluate("changed")
 
     def count_after(seconds: int) -> int:
@@ -280,9 +284,9 @@ def test_checklist_is_read_again_for_its_own_tables_and_otherwise_once_a_minute(
     page.evaluate("location.hash = '#/overview'")
     expect(page.locator(".checklist")).to_contain_text("It is not known what protects the cluster")
     expect(page.locator(".checklist .shape.unknown")).to_have_count(1)
-    change("vm")
+    change(StopVm(vm="vm-00000"))
     assert count_after(20) == 1
-    change("alert_channel")
+    change(StoreAlertChannel(name="team", settings=ChannelSettings(kind="webhook")))
     assert count_after(10) == 2
-    change("vm")
+    change(StopVm(vm="vm-00001"))
     assert count_after(35) == 3

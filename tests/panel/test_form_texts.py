@@ -12,22 +12,22 @@ pytestmark = pytest.mark.web
 
 
 def test_command_of_deletion_has_purge_if_disks_are_deleted(open_page: Any) -> None:
-    page = open_page("#/machines/vm-00093")
-    page.get_by_role("button", name="More for crm-00093").click()
+    page = open_page("#/machines/vm-00037")
+    page.get_by_role("button", name="More for crm-00037").click()
     page.get_by_role("menuitem", name="Delete…").click()
     command = page.locator("dialog[open] pre").first
-    expect(command).to_have_text("girginosvm vm delete crm-00093 --force")
+    expect(command).to_have_text("girginosvm vm delete crm-00037 --force")
     page.get_by_label("Also delete its disks").check()
-    expect(command).to_have_text("girginosvm vm delete crm-00093 --purge --force")
+    expect(command).to_have_text("girginosvm vm delete crm-00037 --purge --force")
 
 
 def test_command_of_shutdown_has_force_if_power_off_is_chosen(open_page: Any) -> None:
-    page = open_page("#/machines/vm-00093")
+    page = open_page("#/machines/vm-00037")
     page.get_by_role("button", name="Shut down…").click()
     command = page.locator("dialog[open] pre").first
-    expect(command).to_have_text("girginosvm vm stop crm-00093 --graceful")
+    expect(command).to_have_text("girginosvm vm stop crm-00037 --graceful")
     page.get_by_label("Power off if it is still running").check()
-    expect(command).to_have_text("girginosvm vm stop crm-00093 --graceful --force --after 60")
+    expect(command).to_have_text("girginosvm vm stop crm-00037 --graceful --force --after 60")
 
 
 def test_change_of_own_password_shows_request_and_no_command(open_page: Any) -> None:
@@ -37,11 +37,10 @@ def test_change_of_own_password_shows_request_and_no_command(open_page: Any) -> 
 
 
 def test_network_without_subnet_shows_no_count_of_free_addresses(open_page: Any, daemon: Any) -> None:
-    no_subnet = {"cidr": "", "gateway": "", "range_start": "", "range_end": "", "leased": 0, "free": 0}
-    network = daemon.fake.rows["networks"]["net-1"] | no_subnet | {"id": "net-lan", "name": "lan", "kind": "bridge"}
-    daemon.put("networks", "network", network)
+    daemon.post("/v1/networks", name="lan", bridge="br-lan")
+    free = daemon.send("GET", "/v1/networks/default")["free"]
     page = open_page("#/machines/new")
     page.select_option("#f-network", "default")
-    expect(page.locator("#s-network")).to_contain_text("540 free addresses in 10.10.0.0/16")
+    expect(page.locator("#s-network")).to_contain_text(f"{free:,} free addresses in 10.0.0.0/16")
     page.select_option("#f-network", "lan")
     expect(page.locator("#s-network")).to_contain_text("This network assigns no addresses")

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 from typing import Any
 
-import msgspec
 import pytest
 from playwright.sync_api import expect
 
-from girginosvm.features.ha.guest_probe.queries import GuestProbe, Screenshot
+from girginosvm.features.ha.guest_probe.commands import ReportGuestProbe, ResetHungGuest
 from girginosvm.hypervisor.guest_probe.png import as_png
-from tests.panel.test_replicas import ON_N3, last_command
-from tests.support.fake_daemon_members import NOW
-from tests.support.forty_vms import daemon, healthy_cluster
+from tests.panel.test_replicas import ON_N1
+from tests.support.sample_cluster import node_id
+from tests.support.sent_requests import SentRequests
 
-__all__ = ["daemon", "healthy_cluster"]
 pytestmark = pytest.mark.web
 
 
-def test_probe_is_set_and_a_hung_guest_shows_its_hold_and_its_screen(open_page: Any, daemon: Any) -> None:
-    daemon.fake.rows["probes"] = {}
-    page = open_page(f"#/machines/{ON_N3}")
+def test_probe_is_set_and_a_hung_guest_shows_its_hold_and_its_screen(
+    open_page: Any, daemon: Any, sent: SentRequests
+) -> None:
+    page = open_page(f"#/machines/{ON_N1}")
     section, dialog = page.locator(".guest-probe"), page.get_by_role("alertdialog")
     section.get_by_role("button", name="Set probe…").click()
     dialog.get_by_role("combobox").select_option("tcp")
@@ -31,18 +30,23 @@ def test_probe_is_set_and_a_hung_guest_shows_its_hold_and_its_screen(open_page: 
     dialog.get_by_role("checkbox").check()
     dialog.get_by_role("button", name="Set probe").click()
     expect(dialog).to_have_count(0)
-    assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N3}/ha/priority", {"probe": "tcp:443", "watchdog": True})
+    assert sent.last() == ("POST", f"/v1/vms/{ON_N1}/ha/priority", {"probe": "tcp:443", "watchdog": True})
 
-    times = {"reset_at": NOW, "held_until": NOW}
-    row = GuestProbe(id=ON_N3, vm="web", node="n3", probe="tcp:443", state="hung", watchdog=True, resets=3, **times)
-    daemon.put("probes", "guest_probe", msgspec.to_builtins(row))
+    probe = {"vm": ON_N1, "node": node_id("n1"), "probe": "tcp:443"}
+    for count in (1, 2, 3):
+        daemon.report(ON_N1, reboots=count - 1)
+        generation = daemon.generation(ON_N1)
+        assert daemon.run(ResetHungGuest(**probe, generation=generation, seen_at_ms=daemon.engine.now_ms))["accepted"]
+    daemon.report(ON_N1, reboots=3)
+    daemon.run(ReportGuestProbe(**probe, state="hung"))
     expect(section).to_contain_text("resets are on hold")
     section.get_by_role("button", name="End hold…").click()
     dialog.get_by_role("button", name="End hold").click()
     expect(dialog).to_have_count(0)
-    assert last_command(daemon)[1].endswith("/ha/unflap")
+    assert sent.last()[1].endswith("/ha/unflap")
 
-    screenshot = Screenshot(NOW, as_png(b"P6\n720 400\n255\n" + b"\x00\x00\xaa" * 720 * 400))
-    page.route("**/ha/screenshot", lambda route: route.fulfill(json=msgspec.to_builtins(screenshot)))
+    screenshot = daemon.config.path("screenshots", f"{ON_N1}.{generation}.png")
+    screenshot.parent.mkdir()
+    screenshot.write_bytes(as_png(b"P6\n720 400\n255\n" + b"\x00\x00\xaa" * 720 * 400))
     section.get_by_role("button", name="Show screenshot").click()
     expect(page.locator("img.screenshot")).to_have_js_property("naturalWidth", 720)

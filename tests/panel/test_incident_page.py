@@ -1,45 +1,38 @@
-"""The page of an incident in the states that are hard to cause on real nodes. An engine computes the answers."""
+"""The page of an incident in the states that are hard to cause on real nodes."""
 
 from __future__ import annotations
 
-import contextlib
 import re
 import time
-from collections.abc import Iterator
 from typing import Any
 
-import msgspec
 import pytest
 from playwright.sync_api import expect
 
-from girginosvm.features.backup.recovery.queries import foresee_node
-from girginosvm.features.backup.recovery.records import RecoveryRequest
 from tests.support.accessibility import check
-from tests.support.feature_engine import Engine
-from tests.support.forty_vms import daemon, healthy_cluster
-from tests.support.incident_records import incident_of, lose
-from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.node_records import add_pool
-from tests.support.replica_records import create_members, protect, report_copy, report_vm, run_vm
+from tests.support.sample_cluster import add_vm, node_id
 
-__all__ = ["daemon", "healthy_cluster"]
 pytestmark = pytest.mark.web
 SLOW_ANSWER_S = 0.4
 
 
-@pytest.fixture(scope="module")
-def answers() -> Iterator[dict[str, Any]]:
-    """A lost node with a protected VM and one without any copy, and a lost pool on another node."""
-    with contextlib.closing(Engine()) as engine:
-        create_members(engine)
-        mail, _, paused = run_vm(engine, "mail"), run_vm(engine, "web"), run_vm(engine, "db", node=THIRD)
-        protect(engine, mail)
-        lose(engine)
-        report_copy(engine, mail, SECOND, connection="connecting")
-        add_pool(engine, THIRD, problem="it is not mounted", problem_code="pool-unavailable")
-        report_vm(engine, paused, "paused")
-        plans = foresee_node(engine.reader, FIRST, RecoveryRequest(), engine.now_ms)
-        yield msgspec.json.decode(msgspec.json.encode({"incident": incident_of(engine), "plans": {"items": plans}}))
+@pytest.fixture
+def vm_count() -> int:
+    return 0
+
+
+def cause_incident(daemon: Any) -> None:
+    """Lose a node with a protected VM and one without any copy, and a pool on another node."""
+    mail = add_vm(daemon.engine, 0, "n3", name="mail")
+    add_vm(daemon.engine, 1, "n3", name="web")
+    paused = add_vm(daemon.engine, 2, "n2", name="db")
+    daemon.replicate(mail, "n1")
+    daemon.protect(mail)
+    daemon.set_unreachable("n3")
+    daemon.report_copy(mail, "n1", connection="connecting")
+    add_pool(daemon.engine, node_id("n2"), problem="it is not mounted", problem_code="pool-unavailable")
+    daemon.report(paused, "paused")
 
 
 @pytest.mark.parametrize(
@@ -50,12 +43,10 @@ def answers() -> Iterator[dict[str, Any]]:
     ],
 )
 def test_lost_pool_waiting_failover_and_refused_recovery_are_explained(
-    open_page: Any, answers: dict[str, Any], width: int, scheme: str, locale: str, texts: tuple[str, ...]
+    open_page: Any, daemon: Any, width: int, scheme: str, locale: str, texts: tuple[str, ...]
 ) -> None:
+    cause_incident(daemon)
     page = open_page("#/nodes", width=width, scheme=scheme, locale=locale)
-    page.route("**/v1/incident?*", lambda route: route.fulfill(json=answers["incident"]))
-    page.route("**/v1/nodes/*/recover?*", lambda route: route.fulfill(json=answers["plans"]))
-    page.route("**/v1/nodes/*/recover", lambda route: route.fulfill(json=answers["plans"]))
     page.evaluate("location.hash = '#/incident'")
     expect(page.locator(".entry-line[data-state=down] .advice")).to_contain_text(texts[0])
     violations = check(page, f"incident-pool-{width}")
@@ -65,32 +56,29 @@ def test_lost_pool_waiting_failover_and_refused_recovery_are_explained(
 
 
 @pytest.mark.parametrize("address", ["#/incident", "#/nodes"])
-def test_slow_node_is_asked_less_often(open_page: Any, daemon: Any, answers: dict[str, Any], address: str) -> None:
-    page, times = open_page("#/machines"), []
+def test_slow_node_is_asked_less_often(open_page: Any, daemon: Any, address: str) -> None:
+    page, times = open_page("#/storage"), []
 
     def answer_slowly(route: Any) -> None:
         times.append(time.monotonic())
         time.sleep(SLOW_ANSWER_S)
-        route.fulfill(json=answers["incident"])
+        route.continue_()
 
     limit = 100 if address == "#/incident" else 0
-    page.route("**/v1/incident?*", lambda route: route.fulfill(json=answers["incident"]))
     page.route(f"**/v1/incident?limit={limit}", answer_slowly)
+    cause_incident(daemon)
     page.evaluate("(address) => (location.hash = address)", address)
-    daemon.fake.unreachable = {"n3"}
-    try:
-        while len(times) < 2:
-            page.wait_for_event("response", lambda reply: reply.url.endswith(f"incident?limit={limit}"), timeout=70_000)
-    finally:
-        daemon.fake.unreachable = set()
+    while len(times) < 2:
+        page.wait_for_event("response", lambda reply: reply.url.endswith(f"incident?limit={limit}"), timeout=70_000)
     assert times[1] - times[0] >= 10 * SLOW_ANSWER_S
 
 
-def test_narrow_dialog_cuts_no_vm_off(open_page: Any, answers: dict[str, Any]) -> None:
+def test_narrow_dialog_cuts_no_vm_off(open_page: Any, daemon: Any) -> None:
+    for number in range(3, 7):
+        add_vm(daemon.engine, number, "n3", name=f"web{number}")
+    cause_incident(daemon)
     page = open_page("#/nodes", width=390, locale="tr-TR")
-    page.route("**/v1/incident?*", lambda route: route.fulfill(json=answers["incident"]))
-    plans = {"items": answers["plans"]["items"] * 3}
-    page.route(re.compile(r"/v1/nodes/.*/recover"), lambda route: route.fulfill(json=plans))
     page.evaluate("location.hash = '#/incident'")
     page.locator(".page-notes button.primary").click()
+    expect(page.locator(".recovery-plan [data-way]")).to_have_count(6)
     assert page.locator(".recovery-plan").evaluate("list => list.scrollHeight - list.clientHeight") == 0

@@ -15,17 +15,12 @@ from playwright.sync_api import expect
 from girginosvm.features.monitoring.metrics.requests import LoadHistory
 from tests.support.accessibility import LOOKS, check
 from tests.support.lab.namespaces import wait_until
+from tests.support.panel_sessions import PASSWORD
 
 pytestmark = pytest.mark.web
 WEB = Path(__file__).parents[2] / "assets" / "web"
 NEVER_IDLE = "window.requestIdleCallback = () => {}"
 FAILURE = ".load-failure"
-
-
-@pytest.fixture(scope="module")
-def daemon(run_fake_daemon: Any) -> Any:
-    with run_fake_daemon(20) as thread:
-        yield thread
 
 
 @pytest.fixture
@@ -73,13 +68,15 @@ def test_first_view_stays_below_size_limit(
     open_page: Any, daemon: Any, language: str, address: str, ready: str, absent: str
 ) -> None:
     """Count every file from the sign-in to the drawn page, compressed as a node does it."""
+    for node in ("n2", "n3"):  # an error in an answer would load the translations of all errors
+        daemon.start_api(node)
     page = open_page(signed_in=False, locale=language).context.new_page()
     page.add_init_script(NEVER_IDLE)
     paths: set[str] = set()
     page.on("request", lambda request: paths.add(urlsplit(request.url).path.removeprefix("/")))
     page.goto(daemon.url + address)
-    page.fill("[name=username]", "operator")
-    page.fill("[name=password]", "right")
+    page.fill("[name=username]", "admin@example.org")
+    page.fill("[name=password]", PASSWORD)
     page.keyboard.press("Enter")
     page.wait_for_selector(ready)
 

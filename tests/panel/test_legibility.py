@@ -9,8 +9,8 @@ import pytest
 pytestmark = pytest.mark.web
 
 
-def test_all_tabs_of_a_vm_fit_into_a_wide_window(open_page: Any, daemon: Any) -> None:
-    page = open_page(f"#/machines/{next(iter(daemon.fake.rows['vms']))}", locale="tr-TR")
+def test_all_tabs_of_a_vm_fit_into_a_wide_window(open_page: Any) -> None:
+    page = open_page("#/machines/vm-00000", locale="tr-TR")
     assert page.locator(".vm-page > .tabs").evaluate("tabs => tabs.scrollWidth - tabs.clientWidth") == 0
 
 

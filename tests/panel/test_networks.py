@@ -13,8 +13,8 @@ from playwright.sync_api import Browser, Page, expect
 
 from girginosvm.features.network.firewall.rules import PRESETS
 from tests.support.accessibility import check
-from tests.support.fake_daemon_rows import MARKUP
 from tests.support.node_processes import Node, create_qcow2
+from tests.support.sample_cluster import MARKUP
 
 pytestmark = pytest.mark.web
 

@@ -9,12 +9,17 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
+from girginosvm.features.cluster.operation.commands import FailOperation
+from girginosvm.features.vm.vm.reports import ReportVm
+from tests.support.node_processes import create_qcow2
+from tests.support.sample_cluster import node_id
+from tests.support.sent_requests import SentRequests
+
 pytestmark = pytest.mark.web
 
 
 def test_note_about_action_shows_its_result(open_page: Any, daemon: Any) -> None:
-    page = open_page("#/machines/vm-00101")
-    operation = daemon.fake.rows["operations"]["op-1"]
+    page = open_page("#/machines/vm-00021")
     note = page.locator(".toast")
 
     def reboot() -> None:
@@ -23,40 +28,40 @@ def test_note_about_action_shows_its_result(open_page: Any, daemon: Any) -> None
         expect(note.locator(".shape.work")).to_be_visible()
 
     reboot()
-    done = {**operation, "kind": "vm.reboot", "state": "done", "finished_at": operation["created_at"]}
-    daemon.put("operations", "operation", done)
+    daemon.report("vm-00021", reboots=1)
     expect(note.locator(".shape.ok")).to_be_visible()
-    expect(note).to_have_text("The reboot signal was sent to shop-1.")
+    expect(note).to_have_text("The reboot signal was sent to crm-00021.")
     note.get_by_role("button").click()
-    daemon.put("operations", "operation", operation)
     reboot()
-    problem = {"code": "host-failed", "detail": "the guest agent did not answer"}
-    daemon.put("operations", "operation", {**done, "state": "failed", "problem": problem})
+    problem = {"problem_code": "host-failed", "problem": "the guest agent did not answer"}
+    generations = {"observed_generation": 2, "failed_generation": daemon.generation("vm-00021")}
+    daemon.run(ReportVm(vm="vm-00021", node=node_id("n1"), state="running", reboots=1, **generations, **problem))
     expect(note.locator(".shape.fault")).to_be_visible()
     expect(note).to_contain_text("the guest agent did not answer")
-    daemon.put("operations", "operation", operation)
 
 
-def test_operation_and_event_have_details(open_page: Any) -> None:
+def test_operation_and_event_have_details(open_page: Any, daemon: Any) -> None:
+    running, failed = daemon.create_vm("shop-1"), daemon.fail_creation("shop-2")
+    event = daemon.items(f"/v1/events?filter=kind=vm.created,subject_id={running['vm']}")[0]
     page = open_page("#/operations")
-    page.locator("tr[data-id='op-2']").click()
+    page.locator(f"tr[data-id='{failed['operation']}']").click()
     detail = page.locator("#detail")
     expect(detail.locator(".status-note.fault")).to_contain_text("64 GiB asked, 41 GiB free")
     expect(page.locator(".crumbs [aria-current]")).to_have_text("Create shop-2")
     detail.locator(".facts a").click()
-    page.wait_for_selector("#detail h2:has-text('billing-00002')")
+    page.wait_for_selector("#detail h2:has-text('shop-2')")
     page.locator(".drawer summary").click()
     page.locator(".drawer a", has_text="shop-1").click()
     page.wait_for_selector("#detail h2:has-text('Create shop-1')")
-    expect(detail.locator(".log")).to_contain_text("shop-29")
-    page.goto(page.url.partition("#")[0] + "#/events/ev-7")
+    expect(detail.locator(".log")).to_contain_text(event["text"])
+    page.goto(page.url.partition("#")[0] + f"#/events/{event['id']}")
     expect(detail.locator(".facts")).to_contain_text("vm.created")
     page.goto(page.url.partition("#")[0] + "#/machines/vm-gone")
     expect(page.locator(".crumbs [aria-current]")).not_to_contain_text("vm-gone")
 
 
 def test_upload_continues_on_other_pages(open_page: Any, daemon: Any, tmp_path: Path) -> None:
-    (tmp_path / "Debian 13.qcow2").write_bytes(b"QFI\xfb" + bytes(100))
+    create_qcow2(tmp_path / "Debian 13.qcow2")
     page = open_page("#/images/upload")
     page.set_input_files("#f-file", tmp_path / "Debian 13.qcow2")
     expect(page.locator("#f-name")).to_have_value("Debian-13")
@@ -74,18 +79,19 @@ def test_upload_continues_on_other_pages(open_page: Any, daemon: Any, tmp_path: 
     expect(page.locator(".toast .shape.ok")).to_be_visible()
     expect(page.locator(".drawer summary")).not_to_contain_text("Debian-13")
     assert "#/machines" in page.url
-    assert daemon.fake.uploads[-1][0] == "Debian-13"
+    assert daemon.send("GET", "/v1/images/Debian-13")["state"] == "ready"
 
 
-@pytest.mark.parametrize("address", ["#/machines/vm-00101", "#/operations/op-rebuild"])
-def test_long_work_is_cancelled_from_its_vm_and_from_its_operation(open_page: Any, daemon: Any, address: str) -> None:
-    running = {"id": "op-rebuild", "kind": "vm.rebuild", "state": "running", "subject_id": "vm-00101/task-7"}
-    operation = {**daemon.fake.rows["operations"]["op-1"], **running, "noun": "vm"}
-    daemon.put("operations", "operation", operation)
-    page = open_page(address)
+@pytest.mark.parametrize("address", ["#/machines/vm-00021", "#/operations/{}"])
+def test_long_work_is_cancelled_from_its_vm_and_from_its_operation(
+    open_page: Any, daemon: Any, address: str, sent: SentRequests
+) -> None:
+    daemon.stop_vm("vm-00021")
+    operation = daemon.post("/v1/vms/vm-00021/rebuild", confirm=True)["operation"]
+    page = open_page(address.format(operation))
     button = page.get_by_role("button", name="Cancel operation")
-    with page.expect_request("**/v1/operations/op-rebuild/cancel"):
-        button.click()
+    button.click()
     expect(page.get_by_text("is being cancelled")).to_be_visible()
-    daemon.put("operations", "operation", {**operation, "state": "done", "finished_at": operation["created_at"]})
+    assert sent.last()[1] == f"/v1/operations/{operation}/cancel"
+    daemon.run(FailOperation(operation=operation))
     expect(button).to_be_hidden()

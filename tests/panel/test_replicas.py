@@ -2,70 +2,53 @@
 
 from __future__ import annotations
 
-import json
 import re
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from playwright.sync_api import expect
 
+from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover
 from tests.support.accessibility import LOOKS, UNPACKED_LOOK_PARAMS, check
-from tests.support.fake_daemon_rows import replica_row
-from tests.support.forty_vms import daemon, healthy_cluster
+from tests.support.sample_cluster import node_id
+from tests.support.sent_requests import SentRequests
 
-__all__ = ["daemon", "healthy_cluster"]
 pytestmark = pytest.mark.web
 # These VMs are on n1, n2 and n3.
 ON_N1, ON_N2, ON_N3 = "vm-00000", "vm-00004", "vm-00005"
 MIB = 2**20
 
 
-@pytest.fixture(autouse=True)
-def replicas(daemon: Any) -> Iterator[None]:
-    """Begin without replicated disks."""
-    operations = dict(daemon.fake.rows["operations"])
-    yield
-    daemon.fake.rows["replicas"], daemon.fake.rows["operations"] = {}, operations
-
-
-def replicate(daemon: Any, vm: str, other: str, *, both: Any = None, **changes: Any) -> None:
-    """Give a VM two copies. ``both`` changes both of them, ``changes`` the other one."""
-    row = daemon.fake.rows["vms"][vm]
-    names = {"vm": row["name"], **(both or {})}
-    copies = (
-        replica_row(vm, row["node"], **names),
-        replica_row(vm, other, **{**names, "role": "secondary", **changes}),
-    )
-    for copy in copies:
-        daemon.put("replicas", "replica_found", copy)
-
-
 def line(page: Any, vm: str) -> Any:
     return page.locator(f"tr[data-id='{vm}']")
 
 
-def last_command(daemon: Any) -> tuple[str, str, Any]:
-    method, path, body = daemon.fake.commands[-1]
-    return method, path, json.loads(body)
+def complete_replication(daemon: Any, vm: str, node: str, standby: str) -> None:
+    """Let the nodes carry out a request to replicate the disks."""
+    move = {"vm": vm, "node": node_id(node), "generation": daemon.generation(vm)}
+    daemon.run(CompleteMigration(**move), node)
+    daemon.report(vm)
+    daemon.run(ReportLeftover(**move), node)
+    for each in (node, standby):
+        daemon.report_copy(vm, each)
 
 
 def test_list_has_a_line_for_each_vm_with_those_that_need_attention_first(open_page: Any, daemon: Any) -> None:
-    replicate(daemon, ON_N1, "n2")
-    replicate(daemon, ON_N2, "n1", both={"connection": "off", "changed_bytes": 64 * MIB})
-    replicate(daemon, ON_N3, "n1", disk="inconsistent", synced_percent=45)
+    daemon.replicate(ON_N1, "n2")
+    daemon.replicate(ON_N2, "n1", both={"connection": "off", "changed_bytes": 64 * MIB})
+    daemon.replicate(ON_N3, "n1", disk="inconsistent", synced_percent=45)
     page = open_page("#/replicas")
     expect(page.locator(".replica-state .state")).to_have_text(["Copies differ", "Synchronizing", "In sync"])
     expect(line(page, ON_N3)).to_contain_text("45 %")
-    replicate(daemon, ON_N3, "n1", disk="inconsistent", synced_percent=70)
+    daemon.report_copy(ON_N3, "n1", disk="inconsistent", synced_percent=70)
     expect(line(page, ON_N3)).to_contain_text("70 %")
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
     expect(line(page, ON_N3)).to_contain_text("Node unreachable")
     page.get_by_role("button", name="Disk problems").click()
     expect(page.locator("tr[data-id]")).to_have_count(2)
 
 
-def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: Any) -> None:
+def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: Any, sent: SentRequests) -> None:
     page = open_page(f"#/machines/{ON_N1}/disks")
     page.get_by_role("button", name="Replicate disks…").click()
     dialog = page.get_by_role("alertdialog")
@@ -73,18 +56,18 @@ def test_disks_are_replicated_and_replication_is_ended(open_page: Any, daemon: A
     expect(dialog).to_contain_text("--target n3")
     dialog.get_by_role("button", name="Replicate disks").click()
     expect(dialog).to_have_count(0)
-    assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N1}/replicas", {"target": "n3"})
-    replicate(daemon, ON_N1, "n3")
+    assert sent.last() == ("POST", f"/v1/vms/{ON_N1}/replicas", {"target": "n3"})
+    complete_replication(daemon, ON_N1, "n1", "n3")
     expect(page.locator(".replicas")).to_contain_text("The VM can run on n1 and n3.")
     page.get_by_role("button", name="End replication…").click()
     expect(dialog).to_contain_text("The copy on n3 is deleted.")
     dialog.get_by_role("button", name="End replication").click()
     expect(dialog).to_have_count(0)
-    assert last_command(daemon)[:2] == ("DELETE", f"/v1/vms/{ON_N1}/replicas")
+    assert sent.last()[:2] == ("DELETE", f"/v1/vms/{ON_N1}/replicas")
 
 
 def test_disks_of_a_replicated_vm_can_be_changed(open_page: Any, daemon: Any) -> None:
-    replicate(daemon, ON_N1, "n2")
+    daemon.replicate(ON_N1, "n2")
     page = open_page(f"#/machines/{ON_N1}/disks")
     expect(page.locator(".replicas")).to_be_visible()
     expect(page.get_by_role("button", name=re.compile("^Enlarge"))).to_be_enabled()
@@ -93,21 +76,24 @@ def test_disks_of_a_replicated_vm_can_be_changed(open_page: Any, daemon: Any) ->
 
 def test_vms_being_replicated_are_not_called_in_sync(open_page: Any, daemon: Any) -> None:
     """The new copies are equal, but the VM does not use them yet."""
-    operation = next(iter(daemon.fake.rows["operations"].values()))
-    changes = {"id": "op-copy", "subject_id": ON_N1, "kind": "vm.replicate", "state": "running", "progress": 30}
-    daemon.put("operations", "operation", {**operation, **changes})
-    replicate(daemon, ON_N1, "n2")
+    daemon.post(f"/v1/vms/{ON_N1}/replicas", target="n2")
+    daemon.context.progress[ON_N1] = 30
+    for node in ("n1", "n2"):
+        daemon.report_copy(ON_N1, node)
     page = open_page(f"#/machines/{ON_N1}/disks")
     expect(page.locator(".replicas .status-note")).to_contain_text("Being prepared")
     expect(page.locator(".replicas .status-note")).to_contain_text("30 %")
 
 
-def test_vm_of_failed_host_runs_elsewhere_once_its_name_is_typed(open_page: Any, daemon: Any) -> None:
-    replicate(daemon, ON_N3, "n2")
-    name = daemon.fake.rows["vms"][ON_N3]["name"]
+def test_vm_of_failed_host_runs_elsewhere_once_its_name_is_typed(
+    open_page: Any, daemon: Any, sent: SentRequests
+) -> None:
+    daemon.replicate(ON_N3, "n2")
+    name = "crm-00005"
     page = open_page("#/nodes/n3")
     expect(page.get_by_text("can run on another node")).to_have_count(0)
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
+    daemon.report_copy(ON_N3, "n2", connection="connecting")
     expect(page.locator(".reasons")).to_contain_text("1 of its VMs can run on another node.")
     page.locator(".reasons").get_by_role("link", name="Show in list").click()
     line(page, ON_N3).click()
@@ -119,52 +105,46 @@ def test_vm_of_failed_host_runs_elsewhere_once_its_name_is_typed(open_page: Any,
     dialog.get_by_label(f"Type {name} to confirm that n3 is off").fill(name)
     submit.click()
     expect(dialog).to_have_count(0)
-    assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N3}/replicas/promote", {})
+    assert sent.last() == ("POST", f"/v1/vms/{ON_N3}/replicas/promote", {})
 
 
 @pytest.mark.parametrize(("width", "scheme", "locale"), LOOKS)
 def test_stopped_vm_is_moved_to_its_standby_node(
-    open_page: Any, daemon: Any, width: int, scheme: str, locale: str
+    open_page: Any, daemon: Any, width: int, scheme: str, locale: str, sent: SentRequests
 ) -> None:
-    replicate(daemon, ON_N1, "n2")
-    before = daemon.fake.rows["vms"][ON_N1]
-    before = {key: before[key] for key in ("state", "desired")}
-    daemon.change(ON_N1, state="stopped", desired="off")
-    try:
-        page = open_page(f"#/machines/{ON_N1}", width=width, scheme=scheme, locale=locale)
-        page.locator("#detail [aria-haspopup='menu']").first.click()
-        page.get_by_role("menuitem", name=re.compile("^Migrate…|^Taşı…")).click()
-        dialog = page.get_by_role("alertdialog")
-        expect(dialog).to_contain_text(re.compile("moves to n2|n2 düğümüne taşınır"))
-        assert check(page, f"replicas-handover-dialog-{width}-{scheme}-{locale}") == []
-        with page.expect_request(f"**/v1/vms/{ON_N1}/migrate") as request:
-            dialog.get_by_role("button", name=re.compile("^Migrate |taşı$")).click()
-        assert (request.value.method, request.value.post_data_json) == ("POST", {})
-        expect(dialog).to_have_count(0)
-    finally:
-        daemon.change(ON_N1, **before)
+    daemon.replicate(ON_N1, "n2")
+    daemon.stop_vm(ON_N1)
+    page = open_page(f"#/machines/{ON_N1}", width=width, scheme=scheme, locale=locale)
+    page.locator("#detail [aria-haspopup='menu']").first.click()
+    page.get_by_role("menuitem", name=re.compile("^Migrate…|^Taşı…")).click()
+    dialog = page.get_by_role("alertdialog")
+    expect(dialog).to_contain_text(re.compile("moves to n2|n2 düğümüne taşınır"))
+    assert check(page, f"replicas-handover-dialog-{width}-{scheme}-{locale}") == []
+    dialog.get_by_role("button", name=re.compile("^Migrate |taşı$")).click()
+    expect(dialog).to_have_count(0)
+    assert sent.last() == ("POST", f"/v1/vms/{ON_N1}/migrate", {})
 
 
 def test_node_without_quorum_does_not_offer_to_run_vms_of_others(open_page: Any, daemon: Any) -> None:
     """It reaches no other node, so theirs may well be running."""
-    replicate(daemon, ON_N3, "n1")
-    daemon.fake.unreachable = {"n2", "n3"}
+    daemon.replicate(ON_N3, "n1")
     page = open_page(f"#/machines/{ON_N3}/disks")
+    daemon.set_unreachable("n2", "n3")
     expect(page.locator(".replicas .status-note")).to_contain_text("Unknown")
     expect(page.get_by_role("button", name=re.compile("Run on"))).to_have_count(0)
 
 
 def test_outdated_copy_is_not_offered(open_page: Any, daemon: Any) -> None:
-    replicate(daemon, ON_N3, "n2", disk="outdated", connection="connecting")
-    daemon.fake.unreachable = {"n3"}
+    daemon.replicate(ON_N3, "n2", disk="outdated", connection="connecting")
+    daemon.set_unreachable("n3")
     page = open_page(f"#/machines/{ON_N3}/disks")
     expect(page.locator(".replicas")).to_contain_text("No other copy can be used now.")
     expect(page.get_by_role("button", name=re.compile("Run on"))).to_have_count(0)
 
 
-def test_copy_that_the_vm_uses_cannot_be_overwritten(open_page: Any, daemon: Any) -> None:
-    replicate(daemon, ON_N1, "n2", both={"connection": "off", "changed_bytes": 64 * MIB})
-    name = daemon.fake.rows["vms"][ON_N1]["name"]
+def test_copy_that_the_vm_uses_cannot_be_overwritten(open_page: Any, daemon: Any, sent: SentRequests) -> None:
+    daemon.replicate(ON_N1, "n2", both={"connection": "off", "changed_bytes": 64 * MIB})
+    name = "shop-web-00000"
     page = open_page(f"#/machines/{ON_N1}/disks")
     page.get_by_role("button", name="Choose a copy…").click()
     dialog = page.get_by_role("alertdialog")
@@ -174,17 +154,17 @@ def test_copy_that_the_vm_uses_cannot_be_overwritten(open_page: Any, daemon: Any
     dialog.get_by_label(f"Type {name}").fill(name)
     dialog.get_by_role("button", name="Overwrite copy").click()
     expect(dialog).to_have_count(0)
-    assert last_command(daemon) == ("POST", "/v1/replicas/reconnect", {"vm": ON_N1, "discard": "n2"})
+    assert sent.last() == ("POST", "/v1/replicas/reconnect", {"vm": ON_N1, "discard": "n2"})
 
 
 @pytest.mark.parametrize(("width", "scheme", "locale"), UNPACKED_LOOK_PARAMS)
 def test_pages_and_dialogs_are_accessible(open_page: Any, daemon: Any, width: int, scheme: str, locale: str) -> None:
     look = f"{width}-{scheme}-{locale}"
-    replicate(daemon, ON_N1, "n2", both={"connection": "off", "changed_bytes": 64 * MIB})
-    replicate(daemon, ON_N2, "n1", disk="inconsistent", synced_percent=45)
-    replicate(daemon, ON_N3, "n2")
-    replicate(daemon, "vm-00006", "n2")
-    daemon.fake.unreachable = {"n3"}
+    daemon.replicate(ON_N1, "n2", both={"connection": "off", "changed_bytes": 64 * MIB})
+    daemon.replicate(ON_N2, "n1", disk="inconsistent", synced_percent=45)
+    daemon.replicate(ON_N3, "n2")
+    daemon.replicate("vm-00006", "n2")
+    daemon.set_unreachable("n3")
     page = open_page("#/replicas", width=width, scheme=scheme, locale=locale)
     expect(page.locator("tr .state.fault")).to_have_count(2)
     violations = check(page, f"replicas-{look}")
@@ -198,8 +178,10 @@ def test_pages_and_dialogs_are_accessible(open_page: Any, daemon: Any, width: in
     assert violations == []
 
 
-def test_standby_node_is_changed_and_the_replaced_copy_does_not_count(open_page: Any, daemon: Any) -> None:
-    replicate(daemon, ON_N1, "n2")
+def test_standby_node_is_changed_and_the_replaced_copy_does_not_count(
+    open_page: Any, daemon: Any, sent: SentRequests
+) -> None:
+    daemon.replicate(ON_N1, "n2")
     page = open_page(f"#/machines/{ON_N1}/disks")
     page.get_by_role("button", name="Change standby node…").click()
     dialog = page.get_by_role("alertdialog")
@@ -207,16 +189,16 @@ def test_standby_node_is_changed_and_the_replaced_copy_does_not_count(open_page:
     expect(dialog).to_contain_text("The copy on n2 is deleted only then.")
     dialog.get_by_role("button", name="Make new copy").click()
     expect(dialog).to_have_count(0)
-    assert last_command(daemon) == ("POST", f"/v1/vms/{ON_N1}/replicas", {"target": "n3"})
-    replicate(daemon, ON_N1, "n2", role="replaced", disk="outdated", connection="", synced_percent=0)
-    replicate(daemon, ON_N1, "n3", disk="inconsistent", synced_percent=45)
+    assert sent.last() == ("POST", f"/v1/vms/{ON_N1}/replicas", {"target": "n3"})
+    daemon.report_copy(ON_N1, "n1", peer_disk="inconsistent", synced_percent=45)
+    daemon.report_copy(ON_N1, "n3", disk="inconsistent", synced_percent=45)
     expect(page.locator(".replicas .status-note")).to_contain_text("45 %")
     expect(page.locator(".replicas .lines")).to_contain_text("kept until the new copy is complete")
 
 
-def test_time_until_a_copy_is_replaced_is_set(open_page: Any, daemon: Any) -> None:
-    daemon.fake.failover.armed = True
-    replicate(daemon, ON_N1, "n3")
+def test_time_until_a_copy_is_replaced_is_set(open_page: Any, daemon: Any, sent: SentRequests) -> None:
+    daemon.post("/v1/ha/arm")
+    daemon.replicate(ON_N1, "n3")
     page = open_page("#/replicas")
     page.locator(".failover-header .tabs a[href$='/settings']").click()
     page.get_by_role("button", name="Change replacement time…").click()
@@ -225,4 +207,4 @@ def test_time_until_a_copy_is_replaced_is_set(open_page: Any, daemon: Any) -> No
     expect(dialog).to_contain_text("--replace-after 45m")
     dialog.get_by_role("button", name="Set time").click()
     expect(dialog).to_have_count(0)
-    assert last_command(daemon) == ("POST", "/v1/ha/arm", {"replace_after": "45m"})
+    assert sent.last() == ("POST", "/v1/ha/arm", {"replace_after": "45m"})

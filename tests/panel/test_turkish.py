@@ -9,22 +9,20 @@ import msgspec
 import pytest
 from playwright.sync_api import expect
 
+from girginosvm import __version__
+from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.texts.messages import MESSAGES, Message
-from tests.support.fake_daemon_rows import event_row, operation_row
+from girginosvm.features.registry import REGISTRY
+from girginosvm.features.vm.vm.reports import ReportUnmanagedVms, ReportVm
+from tests.support.sample_cluster import add_user, node_id
 
 pytestmark = pytest.mark.web
 
 
-@pytest.fixture
-def replace_rows(daemon: Any) -> Any:
-    """``replace_rows(kind, rows)`` replaces all rows of a kind until the test ends."""
-    previous = dict(daemon.fake.rows)
-    yield lambda kind, rows: daemon.fake.rows.update({kind: {row["id"]: row for row in rows}})
-    daemon.fake.rows.update(previous)
-
-
-def operation_at_step(number: int, text: str, message: Message | None) -> dict[str, Any]:
-    return {**operation_row(number, "running"), "step": text, "step_said": msgspec.to_builtins(message)}
+def start_operation(daemon: Any, number: int, text: str, message: Message | None) -> None:
+    """Create a VM, whose node reports this step."""
+    vm = daemon.create_vm(f"shop-{number}", node="n1")["vm"]
+    daemon.run(ReportVm(vm=vm, node=node_id("n1"), state="stopped", step=text, step_message=message))
 
 
 def all_messages(kind: str) -> list[Message]:
@@ -36,9 +34,10 @@ def all_messages(kind: str) -> list[Message]:
     ]
 
 
-def test_operation_steps_are_turkish(open_page: Any, replace_rows: Any) -> None:
+def test_operation_steps_are_turkish(open_page: Any, daemon: Any) -> None:
     messages = all_messages("step")
-    replace_rows("operations", (operation_at_step(n, item.text, item) for n, item in enumerate(messages)))
+    for number, item in enumerate(messages):
+        start_operation(daemon, number, item.text, item)
     page = open_page("#/operations", locale="tr-TR")
     page.set_viewport_size({"width": 1440, "height": 3000})  # a list draws only the rows that can be seen
     expect(page.locator("tr[data-id]")).to_have_count(len(messages))
@@ -49,20 +48,29 @@ def test_operation_steps_are_turkish(open_page: Any, replace_rows: Any) -> None:
     assert page.locator("[lang=en]").count() == 0
 
 
-def test_unknown_operation_step_is_shown_in_english(open_page: Any, replace_rows: Any) -> None:
-    newer = Message("step.of-a-newer-release", {"name": "x"})
-    replace_rows(
-        "operations",
-        [operation_at_step(1, "a step of last year", None), operation_at_step(2, "a step of next year", newer)],
-    )
+def test_unknown_operation_step_is_shown_in_english(open_page: Any, daemon: Any) -> None:
+    start_operation(daemon, 1, "a step of last year", None)
+    start_operation(daemon, 2, "a step of next year", None)
+
+    def answer_as_newer_release(route: Any) -> None:
+        answer = route.fetch().json()
+        for operation in answer["items"]:
+            if operation.get("step") == "a step of next year":
+                operation["step_said"] = {"code": "step.of-a-newer-release", "values": {"name": "x"}}
+        route.fulfill(json=answer)
+
     page = open_page("#/operations", locale="tr-TR")
+    page.route("**/v1/operations?*", answer_as_newer_release)
+    page.reload()
     expect(page.locator("td [lang=en]")).to_have_text(["a step of next year", "a step of last year"])
 
 
-def test_feature_level_and_vm_state_reasons_are_turkish(open_page: Any) -> None:
+def test_feature_level_and_vm_state_reasons_are_turkish(open_page: Any, daemon: Any) -> None:
+    daemon.upgrade("n1", "n2")
+    level = REGISTRY.level
     page = open_page("#/cluster", locale="tr-TR")
     expect(page.locator(".facts")).to_contain_text(
-        "özellik düzeyi 2 için beklenenler: n3 (0.1.0 sürümü 1 düzeyini destekliyor)"
+        f"özellik düzeyi {level + 1} için beklenenler: n3 ({__version__} sürümü {level} düzeyini destekliyor)"
     )
     assert "waits for" not in page.inner_text("main")
     page = open_page("#/machines/vm-00009", locale="tr-TR")
@@ -71,10 +79,19 @@ def test_feature_level_and_vm_state_reasons_are_turkish(open_page: Any) -> None:
 
 
 @pytest.mark.parametrize("third", [0, 1, 2])  # the page shows 200 events at first
-def test_events_are_turkish(open_page: Any, replace_rows: Any, third: int) -> None:
+def test_events_are_turkish(open_page: Any, daemon: Any, third: int) -> None:
+    """Causing every event would take all features, so the browser gets the list from the catalogue of messages."""
     messages = all_messages("event")[third::3]
-    replace_rows("events", (event_row(n, item) for n, item in enumerate(messages)))
+    template = daemon.items("/v1/events")[0]
+    events = [
+        template
+        | {"id": f"{n}.0", "index": n, "text": item.text, "text_said": msgspec.to_builtins(item)}
+        | {"kind": ".".join(item.code.split(".")[1:3])}
+        for n, item in enumerate(messages, 1)
+    ]
     page = open_page("#/events", locale="tr-TR")
+    page.route("**/v1/events?*", lambda route: route.fulfill(json={"items": events, "next": ""}))
+    page.reload()
     page.set_viewport_size({"width": 1440, "height": 60 * len(messages)})  # the table builds only visible rows
     expect(page.locator("tr[data-id]")).to_have_count(len(messages))
     text = page.inner_text("main")
@@ -82,28 +99,28 @@ def test_events_are_turkish(open_page: Any, replace_rows: Any, third: int) -> No
     assert page.locator("main [lang=en]").count() == 0
 
 
-def test_values_inside_events_are_turkish(open_page: Any, replace_rows: Any) -> None:
-    messages = [
-        Message("event.vm.running", {"name": "web01", "reason": "booted"}),
-        Message("event.user.created", {"email": "ada", "role": "viewer"}),
-        Message("event.vm.stray.unknown", {"domain": "web01", "node": "n1", "power": "running"}),
-    ]
-    replace_rows("events", (event_row(n, item) for n, item in enumerate(messages)))
-    for address in ("#/overview", "#/machines/vm-00000/history"):
-        page = open_page(address, locale="tr-TR")
-        for text in (
-            "artık çalışıyor (başlatıldı)",
-            "izleyici rolüyle",
-            "n1 düğümünde kümeye ait olmayan web01 sanal makinesi bulundu (çalışıyor)",
-        ):
-            expect(page.locator("main")).to_contain_text(text)
+def test_values_inside_events_are_turkish(open_page: Any, daemon: Any) -> None:
+    daemon.report("vm-00000", "crashed")
+    daemon.report("vm-00000")
+    add_user(daemon.engine, "ada", "viewer")
+    domain = ObservedDomain(id="lost", name="web01", managed=True, power=PowerState.RUNNING)
+    daemon.run(ReportUnmanagedVms(node=node_id("n1"), domains=(domain,)))
+    page = open_page("#/overview", locale="tr-TR")
+    for text in (
+        "artık çalışıyor (başlatıldı)",
+        "izleyici rolüyle",
+        "n1 düğümünde kümeye ait olmayan web01 sanal makinesi bulundu (çalışıyor)",
+    ):
+        expect(page.locator("main")).to_contain_text(text)
+    page.evaluate("location.hash = '#/machines/vm-00000/history'")
+    expect(page.locator("#detail")).to_contain_text("artık çalışıyor (başlatıldı)")
 
 
-def test_error_inside_event_is_turkish(open_page: Any, replace_rows: Any) -> None:
+def test_error_inside_event_is_turkish(open_page: Any, daemon: Any) -> None:
     cause = Message("the image was deleted")
-    replace_rows("events", [event_row(1, Message("event.vm.problem", {"name": "web01", "why": [cause]}))])
+    daemon.report("vm-00000", problem_code="image-missing", problem=cause.text, problem_message=cause)
     page = open_page("#/events", locale="tr-TR")
-    expect(page.locator("tr[data-id]")).to_contain_text("imaj silindi")
+    expect(page.locator("tr[data-id]", has_text="shop-web-00000").first).to_contain_text("imaj silindi")
 
 
 def test_acceleration_reason_and_field_errors_are_turkish(open_page: Any) -> None:
@@ -116,7 +133,8 @@ def test_acceleration_reason_and_field_errors_are_turkish(open_page: Any) -> Non
     expect(page.locator("#e-vcpu")).to_have_text("en çok 512 olmalı, 600 değil")
 
 
-def test_problem_begins_with_turkish_title(open_page: Any) -> None:
+def test_problem_begins_with_turkish_title(open_page: Any, daemon: Any) -> None:
+    daemon.fail_creation("shop-2")
     full = (
         "Depolama havuzunda yeterli boş alan yok: pool default on n1 would pass its reserve: 64 GiB asked, 41 GiB free"
     )

@@ -8,18 +8,21 @@ from typing import Any
 import pytest
 from playwright.sync_api import expect
 
+from girginosvm.core.host.host_types import Acceleration
+from girginosvm.features.cluster.node.commands import CordonNode
 from tests.support.accessibility import UNPACKED_LOOK_PARAMS, check
-from tests.support.forty_vms import daemon, healthy_cluster
+from tests.support.node_records import add_pool
+from tests.support.sample_cluster import node_address, node_id
+from tests.support.sent_requests import SentRequests
 
-__all__ = ["daemon", "healthy_cluster"]
 pytestmark = pytest.mark.web
 
 
 def test_node_list_shows_unreachable_node_at_once(open_page: Any, daemon: Any) -> None:
     page = open_page("#/nodes")
-    expect(page.locator("tr[data-id='node-3']")).to_contain_text("Voting node")
-    daemon.fake.unreachable = {"n3"}
-    expect(page.locator("tr[data-id='node-3']")).to_contain_text("Unreachable")
+    expect(page.locator(f"tr[data-id='{node_id('n3')}']")).to_contain_text("Voting node")
+    daemon.set_unreachable("n3")
+    expect(page.locator(f"tr[data-id='{node_id('n3')}']")).to_contain_text("Unreachable")
     page.goto(page.url.partition("#")[0] + "#/nodes/n3")
     expect(page.locator(".status-note.fault")).to_contain_text("This node is unreachable (for")
 
@@ -32,7 +35,7 @@ def test_vms_of_unreachable_node_are_not_shown_as_running(open_page: Any, daemon
     page = open_page(address)
     vm_element = page.locator("tr[data-id], .branch.vm, .tile, .lines.vm-lines li").filter(has_text="billing-00002")
     expect(vm_element).to_contain_text("Running")
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
     expect(vm_element).to_contain_text("Last known: running")
     expect(vm_element.locator(".shape.unknown")).to_have_count(1)
     if "machines" in address:
@@ -40,7 +43,7 @@ def test_vms_of_unreachable_node_are_not_shown_as_running(open_page: Any, daemon
         page.wait_for_selector("#detail .status-note:has-text('n3 is unreachable')")
         page.go_back()
         expect(vm_element).to_contain_text("Last known: running")
-    daemon.fake.unreachable = set()
+    daemon.set_unreachable()
     expect(vm_element).not_to_contain_text("Last known")
 
 
@@ -49,35 +52,30 @@ def test_vm_that_freezes_without_a_change_of_the_database_is_shown_as_frozen(
     open_page: Any, daemon: Any, width: int, scheme: str, locale: str
 ) -> None:
     running, frozen = ("Çalışıyor", "Donmuş") if locale.startswith("tr") else ("Running", "Frozen")
-    vms = daemon.fake.rows["vms"]
-    vm = next(vm for vm in vms.values() if (vm["node"], vm["state"]) == ("n1", "running"))
-    page = open_page(f"#/machines/{vm['id']}", width=width, scheme=scheme, locale=locale)
+    page = open_page("#/machines/vm-00000", width=width, scheme=scheme, locale=locale)
     expect(page.locator("#detail h1 .badge")).to_have_text(running)
-    problem = {"code": "vm-frozen", "detail": "the VM is frozen"}
-    vms[vm["id"]] = vm | {"state": "frozen", "frozen_since": "2026-05-18T11:27:30.000Z", "problem": problem}
-    daemon.fake.unreachable = {"n2", "n3"}
-    try:
-        expect(page.locator("#detail h1 .badge.fault")).to_have_text(frozen)
-        expect(page.locator("#detail .status-note.fault")).to_contain_text(":27:30")
-        expect(page.locator("#no-quorum .frozen")).to_contain_text(vm["name"])
-        page.locator(".no-quorum summary").click()
-        violations = check(page, f"frozen-{width}-{scheme}")
-    finally:
-        vms[vm["id"]] = vm
-    daemon.fake.unreachable = set()
+    daemon.freeze("vm-00000")
+    daemon.set_unreachable("n2", "n3")
+    expect(page.locator("#detail h1 .badge.fault")).to_have_text(frozen)
+    seconds = daemon.send("GET", "/v1/vms/vm-00000")["frozen_since"][16:19]
+    expect(page.locator("#detail .status-note.fault")).to_contain_text(re.compile(rf"\d:\d\d{seconds}"))
+    expect(page.locator("#no-quorum .frozen")).to_contain_text("shop-web-00000")
+    page.locator(".no-quorum summary").click()
+    violations = check(page, f"frozen-{width}-{scheme}")
+    daemon.set_unreachable()
     expect(page.locator("#detail h1 .badge")).to_have_text(running)
     assert violations == []
 
 
 def test_vms_of_unreachable_node_are_not_counted_as_running(open_page: Any, daemon: Any) -> None:
     """Checks the view of the list, the overview and its legend."""
-    vms = daemon.fake.rows["vms"].values()
+    vms = daemon.items("/v1/vms")
     running_nodes = [vm["node"] for vm in vms if vm["state"] == "running"]
     reachable_count = len(running_nodes) - running_nodes.count("n3")
     page = open_page("#/machines")
     view = page.locator(".views .tab", has_text="Running")
     expect(view).to_contain_text(str(len(running_nodes)))
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
     expect(view).to_contain_text(str(reachable_count))
     view.click()
     expect(page.locator("tr[data-id]").filter(has_text="n3")).to_have_count(0)
@@ -92,7 +90,7 @@ def test_capacity_of_unreachable_node_is_not_counted(open_page: Any, daemon: Any
     page = open_page("#/overview")
     memory = page.locator(".capacity").first
     expect(memory).to_contain_text("of 768 GiB")
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
     expect(memory).to_contain_text("of 512 GiB")
     expect(page.locator(".capacity-note").first).to_have_text("Without unreachable nodes: n3")
     go(page, "#/machines/vm-00002", "#detail .facts")
@@ -100,25 +98,23 @@ def test_capacity_of_unreachable_node_is_not_counted(open_page: Any, daemon: Any
 
 
 def test_pool_counts_only_the_space_of_reachable_nodes(open_page: Any, daemon: Any) -> None:
-    pool = daemon.fake.rows["pools"]["pool-1"]
-    first, second = pool["nodes"]
-    page = open_page("#/storage/pool-1")
-    row = page.locator("tr[data-id='pool-1']")
-    expect(row).to_contain_text(re.compile("Ready.*1 TiB4 TiB"))
-    try:
-        daemon.put("pools", "pool_found", pool | {"nodes": [first, second | {"heard": False}]})
-        expect(row).to_contain_text(re.compile("Warning.*512 GiB2 TiB"))
-        expect(page.locator("#detail .capacity-note").last).to_have_text("Without unreachable nodes: n2")
-        daemon.put("pools", "pool_found", pool | {"nodes": [share | {"heard": False} for share in pool["nodes"]]})
-        expect(row).to_contain_text("Unknown")
-        expect(row).not_to_contain_text("iB")
-    finally:
-        daemon.put("pools", "pool_found", pool)
+    pool = daemon.id_of("pool")
+    page = open_page(f"#/storage/{pool}")
+    row = page.locator(f"tr[data-id='{pool}']")
+    expect(row).to_contain_text(re.compile("Ready.*6 TiB6 TiB"))
+    daemon.set_unreachable("n2")
+    expect(row).to_contain_text(re.compile("Warning.*4 TiB4 TiB"))
+    expect(page.locator("#detail .capacity-note").last).to_have_text("Without unreachable nodes: n2")
+    daemon.post("/v1/pools", name="remote", path="/srv/remote")
+    add_pool(daemon.engine, node_id("n2"), pool="remote")
+    row = page.locator(f"tr[data-id='{daemon.id_of('pool', 'remote')}']")
+    expect(row).to_contain_text("Unknown")
+    expect(row).not_to_contain_text("iB")
 
 
 @pytest.mark.parametrize("locale", [pytest.param("en-US", marks=pytest.mark.soak), "tr-TR"])
 def test_last_known_state_fits(open_page: Any, daemon: Any, locale: str) -> None:
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
     page = open_page("#/machines", width=390, locale=locale)
     state = page.locator("tr[data-id='vm-00002'] .state.unknown")
     expect(state).to_be_visible()
@@ -136,8 +132,8 @@ def test_last_known_state_fits(open_page: Any, daemon: Any, locale: str) -> None
 def test_pages_are_accessible_with_unreachable_nodes(
     open_page: Any, daemon: Any, width: int, scheme: str, locale: str
 ) -> None:
-    fake, appearance = daemon.fake, f"{width}-{scheme}"
-    _set_up_problems(fake)
+    appearance = f"{width}-{scheme}"
+    _set_up_problems(daemon)
     page = open_page("#/nodes/n2", width=width, scheme=scheme, locale=locale)
     violations = _check_node_page(page, appearance)
     for name, address, ready in (
@@ -150,7 +146,7 @@ def test_pages_are_accessible_with_unreachable_nodes(
     ):
         go(page, address, ready)
         violations += check(page, f"{name}-{appearance}")
-    fake.unreachable = {"n2", "n3"}
+    daemon.set_unreachable("n2", "n3")
     page.wait_for_selector(".no-quorum")
     page.keyboard.press("Escape")
     go(page, "#/machines?view=tree", ".branch")
@@ -159,28 +155,23 @@ def test_pages_are_accessible_with_unreachable_nodes(
     page.keyboard.type("vpn-00007")
     page.wait_for_selector("[role=option]")
     violations += check(page, f"palette-alone-{appearance}")
-    fake.is_single_node = fake.witness = True
-    fake.unreachable = set()
-    page = open_page("#/cluster/witness", width=width, scheme=scheme, locale=locale)
-    violations += check(page, f"witness-{appearance}")
     assert violations == []
 
 
-def _set_up_problems(fake: Any) -> None:
+@pytest.mark.parametrize(("vm_count", "node_count", "node_settings"), [(0, 1, {"witness": True})])
+@pytest.mark.parametrize(("width", "scheme", "locale"), UNPACKED_LOOK_PARAMS)
+def test_form_of_a_witness_is_accessible(open_page: Any, width: int, scheme: str, locale: str) -> None:
+    page = open_page("#/cluster/witness", width=width, scheme=scheme, locale=locale)
+    assert check(page, f"witness-{width}-{scheme}") == []
+
+
+def _set_up_problems(daemon: Any) -> None:
     """Make n2 a cordoned center, and n3 a drained, unreachable node in a rack."""
-    nodes = fake.rows["nodes"]
-    nodes["node-2"] = fake.with_cordon(nodes["node-2"], "person", "disks are changed", holds=True)
-    nodes["node-3"] = {**fake.with_cordon(nodes["node-3"], "drain", "", holds=True), "domain": "rack7"}
-    fake.centers["node-2"] = {
-        "node": "node-2",
-        "name": "n2",
-        "state": "serving",
-        "bind": "0.0.0.0:1997",
-        "problem": "",
-        "public_url": "https://center.example.net",
-        "since": "2026-01-01T00:00:00Z",
-    }
-    fake.unreachable = {"n3"}
+    daemon.engine.run(CordonNode(node=node_id("n2")), reason="disks are changed")
+    daemon.post("/v1/membership/drain", node="n3")
+    daemon.post("/v1/nodes/n3/domain", domain="rack7")
+    daemon.make_center("n2")
+    daemon.set_unreachable("n3")
 
 
 def _check_node_page(page: Any, appearance: str) -> list[str]:
@@ -207,7 +198,7 @@ def test_lost_connection_links_other_panels_and_shows_nothing_healthy(open_page:
     expect(page.locator("h1 .badge")).to_have_text("Error")
     daemon.cut(True)
     expect(page.locator(".disconnected .link")).to_have_text(["n2", "n3"])
-    expect(page.locator(".disconnected .link").first).to_have_attribute("href", "https://192.0.2.12:1996")
+    expect(page.locator(".disconnected .link").first).to_have_attribute("href", f"https://{node_address('n2')}")
     expect(page.locator("h1 .badge")).to_have_text("No connection")
     expect(page.locator(".head .description")).to_contain_text("The data shown is out of date")
     daemon.cut(False)
@@ -215,7 +206,7 @@ def test_lost_connection_links_other_panels_and_shows_nothing_healthy(open_page:
 
 
 def test_cluster_page_and_top_bar_show_same_status_and_cause(open_page: Any, daemon: Any) -> None:
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
     page = open_page("#/cluster")
     for badge in (page.locator("h1 .badge"), page.locator(".top .cluster")):
         expect(badge).to_have_class(re.compile(r"\bfault\b"))
@@ -225,8 +216,9 @@ def test_cluster_page_and_top_bar_show_same_status_and_cause(open_page: Any, dae
 
 def test_vms_are_unknown_while_connection_is_lost(open_page: Any, daemon: Any) -> None:
     """The other nodes were unreachable before, so the banner offers none of their panels."""
-    daemon.fake.unreachable = {"n2", "n3"}
     page = open_page("#/overview")
+    daemon.set_unreachable("n2", "n3")
+    page.wait_for_selector(".no-quorum")
     expect(page.locator(".node-list li").first.locator(".vm-square.run").first).to_be_visible()
     daemon.cut(True)
     expect(page.locator(".head .secondary")).to_have_text("0 of 40 VMs running, 40 unknown")
@@ -255,8 +247,7 @@ def test_form_loads_when_connection_returns(open_page: Any, daemon: Any) -> None
 
 
 def test_emulating_node_needs_attention(open_page: Any, daemon: Any) -> None:
-    nodes = daemon.fake.rows["nodes"]
-    nodes["node-2"] = {**nodes["node-2"], "acceleration": "tcg"}
+    daemon.change_host("n2", acceleration=Acceleration.TCG)
     page = open_page("#/overview")
     expect(page.locator(".attention-list")).to_contain_text("n2 has no KVM")
 
@@ -271,7 +262,7 @@ def test_command_line_in_dialog_follows_its_fields(open_page: Any) -> None:
 
 
 def test_action_waiting_for_node_is_shown_and_cancelled(open_page: Any, daemon: Any) -> None:
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
     page = open_page("#/machines/vm-00002")
     detail = page.locator("#detail")
     detail.get_by_role("button", name="Shut down").first.click()
@@ -279,20 +270,24 @@ def test_action_waiting_for_node_is_shown_and_cancelled(open_page: Any, daemon: 
         "n3 is unreachable. The request waits until the node is reachable again."
     )
     page.keyboard.press("Escape")
-    pending = {"request": "shutdown", "since": None, "waits_for": "n3", "expires_at": "2099-01-01T10:15:00Z"}
-    daemon.change("vm-00002", pending=pending)
+    daemon.post("/v1/vms/vm-00002/stop", graceful=True)
     expect(detail.locator(".status-note")).to_contain_text("Shutdown pending: n3 is unreachable")
     expect(detail.locator(".badge")).to_contain_text("Last known: running")
     expect(detail.get_by_role("button", name="Cancel request")).to_be_visible()
 
 
 @pytest.mark.parametrize(("state", "tooltip"), [("running", "keeps running"), ("stopped", "stays off")])
-def test_waiting_deletion_can_be_cancelled(open_page: Any, daemon: Any, state: str, tooltip: str) -> None:
-    daemon.fake.unreachable = {"n3"}
+def test_waiting_deletion_can_be_cancelled(
+    open_page: Any, daemon: Any, state: str, tooltip: str, sent: SentRequests
+) -> None:
+    if state == "stopped":
+        daemon.stop_vm("vm-00002")
+    daemon.set_unreachable("n3")
     page = open_page("#/machines/vm-00002")
-    daemon.change("vm-00002", state=state, pending={"request": "destroy", "since": None, "waits_for": "n3"})
+    daemon.send("DELETE", "/v1/vms/vm-00002", {"force": True})
     button = page.locator("#detail").get_by_role("button", name="Cancel request")
     expect(button).to_have_attribute("title", re.compile(tooltip))
     verb = {"running": "start", "stopped": "stop"}[state]
     with page.expect_request(f"**/v1/vms/vm-00002/{verb}"):
         button.click()
+    assert sent.last()[1] == f"/v1/vms/vm-00002/{verb}"

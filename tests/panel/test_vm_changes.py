@@ -375,7 +375,7 @@ def test_adopted_vm_has_no_buttons_for_devices_and_snapshots(page: Page, node: N
 
 
 def test_viewer_gets_no_console_selection_or_buttons(open_page: Any) -> None:
-    page = open_page("#/machines/vm-00093/disks", user="viewer")
+    page = open_page("#/machines/vm-00037/disks", user="viewer")
     expect(page.get_by_role("heading", name="Disk 0")).to_be_visible()
     expect(page.get_by_role("link", name="Console")).to_have_count(0)
     expect(page.locator(".k-select, #detail [data-write]")).to_have_count(0)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -13,15 +12,6 @@ from tests.support.accessibility import LOOK_PARAMS, check
 pytestmark = pytest.mark.web
 ROWS = "tr[data-id]"
 CUT = "elements => elements.filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.textContent)"
-
-
-@pytest.fixture(scope="module")
-def daemon(run_fake_daemon: Any) -> Iterator[Any]:
-    with run_fake_daemon(40) as thread:
-        for n, vm in enumerate(thread.fake.rows["vms"].values()):
-            vm["tags"] = [["prod", "web"], ["test"], []][n % 3]
-            vm |= {"external_id": f"bill-{n}", "plan": "small" * (n < 2), "networks": ["default", f"vlan{n % 2}"]}
-        yield thread
 
 
 def measure(page: Page, cpu_percent: dict[str, int]) -> None:
@@ -62,7 +52,10 @@ def test_load_sorts_the_rows_but_moves_none_under_the_pointer(open_page: Any) ->
     expect(page.locator("tr.active")).to_have_attribute("data-id", active)
 
 
-def test_filters_are_combined_and_kept_in_the_address(open_page: Any) -> None:
+def test_filters_are_combined_and_kept_in_the_address(open_page: Any, daemon: Any) -> None:
+    daemon.post("/v1/networks", name="vlan1", bridge="br-vlan1")
+    for number in range(1, 40, 2):
+        daemon.post(f"/v1/vms/vm-{number:05}/nics", network="vlan1")
     page = open_page()
     choose(page, "Tag", "web")
     choose(page, "Other filters", "Network")
@@ -117,18 +110,13 @@ def test_menu_of_a_row_fits_its_state_and_opens_by_key(open_page: Any) -> None:
 
 @pytest.mark.parametrize("look", LOOK_PARAMS)
 def test_no_state_of_a_tile_and_no_text_of_an_event_is_cut(open_page: Any, daemon: Any, look: Any) -> None:
-    event = next(iter(daemon.fake.rows["events"].values())) | {"text_said": None, "kind": "other"}
-    for n in range(150):
-        daemon.fake.rows["events"][f"long-{n}"] = event | {
-            "id": f"long-{n}",
-            "index": n,
-            "text": "word " * (n % 70 + 1),
-        }
+    for n in range(150):  # each new problem is an event
+        daemon.report("vm-00015", "stopped", problem_code="start-failed", problem="word " * (n % 70 + 1))
     page = open_page("#/machines?view=grid&node=n3", width=look[0], scheme=look[1], locale=look[2])
-    daemon.fake.unreachable = {"n3"}
+    daemon.set_unreachable("n3")
     page.wait_for_selector(".tile.unknown")
     assert page.locator(".tile .state .clip").evaluate_all(CUT) == []
-    daemon.fake.unreachable = set()
+    daemon.set_unreachable()
     page.evaluate("location.hash = '#/events'")
     page.get_by_role("grid").focus()
     page.keyboard.press("End")

@@ -2,21 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from playwright.sync_api import expect
 
+from tests.support.sample_cluster import add_vm, node_id
+
 pytestmark = pytest.mark.web
 VIEWS = {"table": "tr[data-id='{}']", "tree": "[data-line='vm {}']", "grid": "[data-cell='vm {}']"}
 
 
-@pytest.fixture(scope="module")
-def daemon(run_fake_daemon: Any) -> Iterator[Any]:
-    """1,000 VMs on 30 nodes in eight racks."""
-    with run_fake_daemon(1000, 30) as thread:
-        yield thread
+@pytest.fixture
+def vm_count() -> int:
+    return 1000
+
+
+@pytest.fixture
+def node_count() -> int:
+    """The nodes are in eight racks."""
+    return 30
+
+
+def node_line(name: str) -> str:
+    return f"[data-line='node {node_id(name)}']"
 
 
 def active_text(page: Any) -> str:
@@ -36,25 +45,24 @@ def test_every_layout_follows_new_changed_and_removed_vm(open_page: Any, daemon:
     page = open_page(f"#/machines?view={view}&q=crm-0006")
     element = page.locator(VIEWS[view].format("vm-00061"))
     expect(element).to_contain_text("Running")
-    daemon.change("vm-00061", state="crashed")
+    daemon.report("vm-00061", "crashed")
     expect(element).to_contain_text("Crashed")
-    daemon.change("vm-00061", state="running")
+    daemon.report("vm-00061")
     expect(element).to_contain_text("Running")
-    new_vm = {**daemon.fake.rows["vms"]["vm-00061"], "id": "vm-fresh", "name": "crm-00069", "node": "n30"}
-    daemon.put("vms", "vm", new_vm)
-    expect(page.locator(VIEWS[view].format("vm-fresh"))).to_contain_text("crm-00069")
-    daemon.drop("vms", "vm", "vm-fresh")
-    expect(page.locator(VIEWS[view].format("vm-fresh"))).to_have_count(0)
+    new_vm = add_vm(daemon.engine, 1008, "n30", name="crm-00060")
+    expect(page.locator(VIEWS[view].format(new_vm))).to_contain_text("crm-00060")
+    daemon.delete_vm(new_vm)
+    expect(page.locator(VIEWS[view].format(new_vm))).to_have_count(0)
 
 
 def test_change_is_highlighted_once_in_tree_and_grid(open_page: Any, daemon: Any) -> None:
     for view, changed in (("tree", ".branch.changed"), ("grid", ".tile.changed")):
         page = open_page(f"#/machines?view={view}&q=crm-0006")
         page.wait_for_selector(VIEWS[view].format("vm-00061"))
-        daemon.change("vm-00061", state="paused")
+        daemon.report("vm-00061", "paused")
         expect(page.locator(changed)).to_contain_text("Paused")
         expect(page.locator(changed)).to_have_count(0)
-        daemon.change("vm-00061", state="running")
+        daemon.report("vm-00061")
         expect(page.locator(changed)).to_contain_text("Running")
 
 
@@ -97,7 +105,7 @@ def test_tree_is_operated_by_keyboard(open_page: Any) -> None:
     page = open_focused_tree(open_page)
     assert press(page) == "rack1"
     assert press(page, "ArrowDown") == "n1"
-    n1 = page.locator("[data-line='node node-1']")
+    n1 = page.locator(node_line("n1"))
     expect(n1).to_have_attribute("aria-expanded", "false")
     assert press(page, "ArrowRight") == "n1"  # expands
     expect(n1).to_have_attribute("aria-expanded", "true")
@@ -115,11 +123,11 @@ def test_tree_is_operated_by_keyboard(open_page: Any) -> None:
     assert press(page, "j", "j") == "n5"
     assert press(page, "k", "Home") == "rack1"
     assert press(page, "End") == "n30"
-    expect(page.locator("[data-line='node node-30']")).to_be_in_viewport()
+    expect(page.locator(node_line("n30"))).to_be_in_viewport()
     assert press(page, "Home") == "rack1"
     expect(page.locator("[data-line='domain rack1']")).to_have_attribute("aria-expanded", "false")
     assert press(page, " ", "ArrowDown", "ArrowDown", "*") == "n2"  # expands all nodes of the rack, and stays visible
-    expect(page.locator("[data-line='node node-2']")).to_be_in_viewport()
+    expect(page.locator(node_line("n2"))).to_be_in_viewport()
     assert press(page, "ArrowUp") == "shop-web-00960"
 
 
@@ -189,47 +197,39 @@ def test_order_is_chosen_and_reversed_in_menu(open_page: Any) -> None:
     page.wait_for_selector("th[aria-sort=descending] >> text=Memory")
 
 
-def test_tree_and_grid_show_node_tags(open_page: Any, daemon: Any) -> None:
-    fake, nodes = daemon.fake, dict(daemon.fake.rows["nodes"])
-    try:
-        for view in ("tree", "grid"):
-            page = open_page(f"#/machines?view={view}")
-            element = ".branch.node" if view == "tree" else ".tile-head"
-            node_element = page.locator(element, has_text="n2").first
-            expect(page.locator(element).first).to_contain_text("Leader")
-            daemon.put("nodes", "node_cordon", fake.with_cordon(nodes["node-2"], "person", "disks", holds=True))
-            expect(node_element).to_contain_text("Cordoned")
-            daemon.put("nodes", "node_cordon", fake.with_cordon(nodes["node-2"], "drain", "", holds=True))
-            expect(node_element).to_contain_text("Preparing shutdown")
-            fake.drained = {"node-2"}
-            daemon.put("nodes", "node", {**fake.with_cordon(nodes["node-2"], "drain", "", holds=True), "vms": 0})
-            expect(node_element).to_contain_text("Ready for shutdown")
-            fake.drained = set()
-            daemon.put("nodes", "node", {**nodes["node-2"], "state": "silent"})
-            expect(node_element).to_contain_text("No report")
-            daemon.put("nodes", "node", nodes["node-2"])
-            fake.unreachable = {"n2"}
-            expect(node_element).to_contain_text("Unreachable")
-            expect(node_element).to_contain_text("of 34 were running")
-            fake.unreachable = set()
-            expect(node_element).to_contain_text("Up")
-    finally:
-        fake.rows["nodes"], fake.unreachable, fake.drained = nodes, set(), set()
+@pytest.mark.parametrize(("view", "element"), [("tree", ".branch.node"), ("grid", ".tile-head")])
+def test_tree_and_grid_show_node_tags(open_page: Any, daemon: Any, view: str, element: str) -> None:
+    page = open_page(f"#/machines?view={view}")
+    node_element = page.locator(element, has_text="n2").first
+    expect(page.locator(element).first).to_contain_text("Leader")
+    daemon.post("/v1/nodes/n2/cordon")
+    expect(node_element).to_contain_text("Cordoned")
+    daemon.post("/v1/nodes/n2/uncordon")
+    daemon.miss_heartbeats("n2")
+    expect(node_element).to_contain_text("No report")
+    daemon.send_heartbeats()
+    daemon.set_unreachable("n2")
+    expect(node_element).to_contain_text("Unreachable")
+    expect(node_element).to_contain_text("of 34 were running")
+    daemon.set_unreachable()
+    expect(node_element).to_contain_text("Up")
+    daemon.post("/v1/membership/drain", node="n2")
+    expect(node_element).to_contain_text("Preparing shutdown")
+    for vm in daemon.items("/v1/vms?filter=node=n2"):
+        daemon.delete_vm(vm["id"])
+    expect(node_element).to_contain_text("Ready for shutdown")
 
 
 def test_tree_without_failure_domains_begins_with_nodes(open_page: Any, daemon: Any) -> None:
-    nodes = dict(daemon.fake.rows["nodes"])
-    daemon.fake.rows["nodes"] = {key: {**node, "domain": ""} for key, node in nodes.items()}
-    try:
-        page = open_page("#/machines?view=tree")
-        first = page.locator(".branch").first
-        expect(first).to_contain_text("n1")
-        assert first.get_attribute("aria-level") == "1"
-        daemon.put("nodes", "node_domain", {**nodes["node-1"], "domain": "cellar"})
-        expect(page.locator(".branch").first).to_contain_text("cellar")
-        expect(page.locator(".branch.domain").last).to_contain_text("No failure domain")
-    finally:
-        daemon.fake.rows["nodes"] = nodes
+    for node in daemon.hosts:
+        daemon.post(f"/v1/nodes/{node}/domain", domain="")
+    page = open_page("#/machines?view=tree")
+    first = page.locator(".branch").first
+    expect(first).to_contain_text("n1")
+    assert first.get_attribute("aria-level") == "1"
+    daemon.post("/v1/nodes/n1/domain", domain="cellar")
+    expect(page.locator(".branch").first).to_contain_text("cellar")
+    expect(page.locator(".branch.domain").last).to_contain_text("No failure domain")
 
 
 def visible_names(page: Any) -> list[str]:
@@ -244,10 +244,9 @@ def test_tree_and_grid_keep_order_under_pointer(open_page: Any, daemon: Any, vie
     element.hover()
     before, names = element.bounding_box(), visible_names(page)
     for vm in ("vm-00901", "vm-00301"):
-        daemon.change(vm, state="crashed")
+        daemon.report(vm, "crashed")
     expect(element).to_contain_text("Crashed")
-    new_vm = {**daemon.fake.rows["vms"]["vm-00061"], "id": "vm-fresh", "name": "crm-00000", "node": "n1"}
-    daemon.put("vms", "vm", new_vm)
+    add_vm(daemon.engine, 1008, "n1", name="crm-00000")
     expect(page.locator(".branch.node, .tile-head").filter(has_text="n1").first).to_contain_text("1 found")
     page.wait_for_timeout(300)
     after = element.bounding_box()
@@ -258,9 +257,6 @@ def test_tree_and_grid_keep_order_under_pointer(open_page: Any, daemon: Any, vie
     page.mouse.move(2, 2)
     expect(page.locator(".branch.vm, .tile").first).to_contain_text("crm-00000")
     expect(page.locator(".branch.vm, .tile").nth(1)).to_contain_text("crm-00301")
-    daemon.drop("vms", "vm", "vm-fresh")
-    for vm in ("vm-00901", "vm-00301"):
-        daemon.change(vm, state="running")
 
 
 def test_thousand_vms_need_few_elements_and_scroll_smoothly(open_page: Any) -> None:

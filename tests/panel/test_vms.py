@@ -10,6 +10,9 @@ from playwright.sync_api import expect
 
 from tests.support.accessibility import LOOKS, check
 from tests.support.lab.namespaces import wait_until
+from tests.support.node_records import add_pool
+from tests.support.panel_sessions import PASSWORD
+from tests.support.sample_cluster import IMAGE, add_user, node_id
 
 pytestmark = pytest.mark.web
 READY = "tr[data-id], .branch, .tile, .form fieldset, .capacity, .facts, .serial, .log"
@@ -30,14 +33,14 @@ PAGES = {
     "nodes": "#/nodes",
     "node": "#/nodes/n1",
     "images": "#/images",
-    "image": "#/images/im-1",
+    "image": f"#/images/{IMAGE}",
     "pull": "#/images/new",
     "upload": "#/images/upload",
     "network": "#/network",
-    "net": "#/network/net-1",
+    "net": "#/network/{network}",
     "network-new": "#/network/new",
     "storage": "#/storage",
-    "pool": "#/storage/pool-1",
+    "pool": "#/storage/{pool}",
     "kept": "#/storage/kept",
     "storage-new": "#/storage/new",
     "cluster": "#/cluster",
@@ -49,31 +52,43 @@ PAGES = {
 }
 
 
+@pytest.fixture
+def vm_count() -> int:
+    return 160
+
+
+def grow_to_10_000_vms(daemon: Any) -> None:
+    """Unmanaged VMs are rows of the same list, and a node reports a thousand of them in one command."""
+    daemon.add_unmanaged_vms("n2", *(f"old-{number:05}" for number in range(160, 10_000)))
+
+
 def names(page: Any, max_names: int = 5) -> list[str]:
     return list(page.locator("tr[data-id] .k-name").all_inner_texts()[:max_names])
 
 
-def test_wrong_password_is_reported_and_right_one_signs_in(open_page: Any) -> None:
+def test_wrong_password_is_reported_and_right_one_signs_in(open_page: Any, daemon: Any) -> None:
+    add_user(daemon.engine, "new", "admin", must_change=True)
     page = open_page(signed_in=False)
     expect(page.locator(".first-sign-in")).to_contain_text("Sign in as admin@local.")
-    page.fill("[name=username]", "operator")
+    page.fill("[name=username]", "new@example.org")
     page.fill("[name=password]", "wrong")
     page.keyboard.press("Enter")
-    page.get_by_role("alert").get_by_text("the name or the password is wrong").wait_for()
-    page.fill("[name=password]", "given")
+    expect(page.get_by_role("alert")).to_contain_text("wrong e-mail address or password")
+    page.fill("[name=password]", PASSWORD)
     page.keyboard.press("Enter")
     page.locator("[name=new-password]").wait_for()
     expect(page.get_by_role("alert")).to_be_hidden()
     expect(page.locator("[name=password]")).not_to_have_attribute("aria-invalid", "true")
     page.reload()
-    page.fill("[name=username]", "operator")
-    page.fill("[name=password]", "right")
+    page.fill("[name=username]", "admin@example.org")
+    page.fill("[name=password]", PASSWORD)
     page.keyboard.press("Enter")
     page.wait_for_selector(".cluster.fault")
     assert page.evaluate("document.cookie") == ""
 
 
-def test_ten_thousand_vms_need_few_elements(open_page: Any, page_errors: list[str]) -> None:
+def test_ten_thousand_vms_need_few_elements(open_page: Any, page_errors: list[str], daemon: Any) -> None:
+    grow_to_10_000_vms(daemon)
     page = open_page()
     expect(page.get_by_role("grid")).to_have_attribute("aria-rowcount", "10001")
     assert page.locator("tr[data-id]").count() < 80
@@ -167,11 +182,10 @@ def test_menu_of_narrow_window_closes_by_tap_beside_it(open_page: Any) -> None:
 
 def test_start_is_disabled_while_vm_starts(open_page: Any, daemon: Any) -> None:
     page = open_page("#/machines/vm-00077")
-    daemon.change("vm-00077", state="starting")
+    daemon.report("vm-00077", "stopped", reason="destroyed")
     expect(page.locator("#detail .btn.primary")).to_be_disabled()
-    daemon.change("vm-00077", state="stopped")
+    daemon.report("vm-00077", "stopped", reason="shutdown")
     expect(page.locator("#detail .btn.primary")).to_be_enabled()
-    daemon.change("vm-00077", state="running")
 
 
 def test_change_in_daemon_is_shown_and_highlighted_once(open_page: Any, daemon: Any) -> None:
@@ -180,29 +194,25 @@ def test_change_in_daemon_is_shown_and_highlighted_once(open_page: Any, daemon: 
     expect(page.locator("tr[data-id]")).to_have_count(1)
     page.wait_for_selector(".cluster.fault")
     row = page.locator("tr[data-id='vm-00077']")
-    daemon.change("vm-00077", state="crashed")
+    daemon.report("vm-00077", "crashed")
     expect(page.locator("tr.changed")).to_contain_text("Crashed")
     expect(page.locator("tr.changed")).to_have_count(0)
     page.fill(".filter-field input", "crm-000")
-    daemon.change("vm-00061", state="crashed")
+    daemon.report("vm-00061", "crashed")
     expect(page.locator("tr.changed[data-id='vm-00061']")).to_be_visible()
     assert "changed" not in (row.get_attribute("class") or "")  # although it was built again
-    for vm in ("vm-00061", "vm-00077"):
-        daemon.change(vm, state="running")
 
 
-def test_serial_output_is_live_and_without_control_sequences(open_page: Any) -> None:
+def test_serial_output_is_live_and_without_control_sequences(open_page: Any, daemon: Any) -> None:
+    daemon.write_serial_log("vm-00003")
     page = open_page("#/machines/vm-00003/serial")
     page.wait_for_selector(".serial:has-text('Started sshd')")
     assert "\x1b" not in page.locator(".serial").inner_text()
     assert "[  OK  ] Started sshd" in page.locator(".serial").inner_text()
-
-    def refuse(route: Any) -> None:
-        route.fulfill(status=502, json={"detail": "node n2 did not answer"})
-
-    page.route("**/serial?*", refuse)
     page.goto(page.url.partition("#")[0] + "#/machines/vm-00004/serial")
-    expect(page.locator(".serial")).to_have_attribute("data-empty", "node n2 did not answer")
+    expect(page.locator(".serial")).to_have_attribute(
+        "data-empty", re.compile("node n2, which has the VM, is unreachable")
+    )
 
 
 def test_names_with_markup_are_shown_as_text(open_page: Any, page_errors: list[str]) -> None:
@@ -219,15 +229,16 @@ def test_attention_items_show_reason_and_link(open_page: Any, daemon: Any) -> No
     page = open_page("#/overview")
     assert page.locator(".attention-list li").first.locator(".shape.fault").count() == 1
     assert "2 GiB free, the disk needs 8 GiB more" in page.locator(".attention-list").inner_text()
-    problem = {"problem": "no such directory"}
-    healthy = {**daemon.fake.rows["pools"]["pool-1"], "id": "pool-9", "name": "scratch"}
-    pool = {**healthy, **problem, "nodes": [node | problem for node in healthy["nodes"]]}
-    daemon.put("pools", "pool", healthy)
+    daemon.post("/v1/pools", name="scratch", path="/srv/scratch")
+    row = f"tr[data-id='{daemon.id_of('pool', 'scratch')}']"
+    for node in daemon.hosts:
+        add_pool(daemon.engine, node_id(node), pool="scratch")
     page.goto(page.url.partition("#")[0] + "#/storage")
-    page.wait_for_selector("tr[data-id='pool-9']")
-    daemon.put("pools", "pool", pool)
+    page.wait_for_selector(row)
+    for node in daemon.hosts:
+        add_pool(daemon.engine, node_id(node), pool="scratch", problem="no such directory")
     page.wait_for_selector("tr.changed >> text=Failed")
-    page.locator("tr[data-id='pool-9']").click()
+    page.locator(row).click()
     page.wait_for_selector("#detail .status-note.fault:has-text('no such directory')")
 
 
@@ -237,32 +248,40 @@ def test_rows_keep_their_place_under_pointer(open_page: Any, daemon: Any) -> Non
     page.locator("tr[data-id='vm-00007']").hover()
     before = page.locator("tr[data-id]").evaluate_all("rows => rows.map((row) => row.dataset.id)")
     assert len(before) > 5
-    daemon.change("vm-00007", state="crashed")
+    daemon.report("vm-00007", "crashed")
     page.wait_for_selector("tr[data-id='vm-00007'] >> text=Crashed")
     assert page.locator("tr[data-id]").evaluate_all("rows => rows.map((row) => row.dataset.id)") == before
     page.mouse.move(2, 2)
     # Not wait_for_function: it evaluates a string in the page, which the content security policy forbids.
     expect(page.locator("tr[data-id]").first).to_have_attribute("data-id", "vm-00007", timeout=30_000)
-    daemon.change("vm-00007", state="running")
 
 
 def test_change_during_loading_of_a_long_list_is_not_lost(open_page: Any, daemon: Any) -> None:
     """The first part of the list is older than the change, and the last part arrives after it."""
+    grow_to_10_000_vms(daemon)
     page = open_page("#/machines?q=vpn-000")
     row = page.locator("tr[data-id='vm-00007']")
     expect(row).to_contain_text("Running")
+    page.wait_for_selector(".views .tab:has-text('10,000')")
     last_parts: list[Any] = []
-    page.route(re.compile(r"/v1/vms\?.*cursor=9000"), lambda route: last_parts.append(route))  # noqa: PLW0108
+
+    def hold_last_part(route: Any) -> None:
+        answer = route.fetch()
+        if answer.json()["next"]:
+            route.fulfill(response=answer)
+        else:
+            last_parts.append((route, answer.json()))
+
+    page.route(re.compile(r"/v1/vms\?.*cursor="), hold_last_part)
     page.evaluate("import('/store.js').then((store) => store.reloadSoon('vms'))")
     wait_until(lambda: page.wait_for_timeout(20) or last_parts, 30, "the request for the last part")
-    daemon.change("vm-00007", state="crashed")
-    try:
-        expect(row).to_contain_text("Crashed")
-        last_parts[0].fulfill(json={"items": [daemon.fake.rows["vms"]["vm-00007"] | {"id": "vm-last"}], "next": ""})
-        page.wait_for_selector("tr[data-id='vm-last']")
-        expect(row).to_contain_text("Crashed")
-    finally:
-        daemon.change("vm-00007", state="running")
+    daemon.report("vm-00007", "crashed")
+    expect(row).to_contain_text("Crashed")
+    route, part = last_parts[0]
+    part["items"][-1] |= {"id": "vm-last", "name": "vpn-000-last"}  # shows when the page has used this part
+    route.fulfill(json=part)
+    page.wait_for_selector("tr[data-id='vm-last']")
+    expect(row).to_contain_text("Crashed")
 
 
 def test_vm_is_created_by_keyboard_with_visible_focus(open_page: Any, daemon: Any) -> None:
@@ -297,11 +316,12 @@ def test_vm_is_created_by_keyboard_with_visible_focus(open_page: Any, daemon: An
     assert page.evaluate("document.activeElement.getAttribute('role')") == "grid"
 
 
-def test_palette_finds_actions_on_vms(open_page: Any) -> None:
+def test_palette_finds_actions_on_vms(open_page: Any, daemon: Any) -> None:
+    daemon.write_serial_log("vm-00021")
     page = open_page()
     page.keyboard.press("Control+k")
-    page.get_by_role("combobox", name="Search").fill("serial crm-00077")
-    page.get_by_role("option", name="Serial log crm-00077").wait_for()
+    page.get_by_role("combobox", name="Search").fill("serial crm-00021")
+    page.get_by_role("option", name="Serial log crm-00021").wait_for()
     page.keyboard.press("Enter")
     expect(page.locator(".serial")).to_contain_text("Started sshd")
 
@@ -345,12 +365,23 @@ def test_lost_stream_shows_age_of_data_until_reconnected(open_page: Any, daemon:
 
 
 @pytest.mark.parametrize(("width", "scheme", "locale"), LOOKS)
-def test_every_page_is_accessible(open_page: Any, page_errors: list[str], width: int, scheme: str, locale: str) -> None:
+def test_every_page_is_accessible(
+    open_page: Any, page_errors: list[str], width: int, scheme: str, locale: str, daemon: Any
+) -> None:
+    for node in ("n2", "n3"):
+        daemon.start_api(node)
+    daemon.write_serial_log("vm-00003")
+    daemon.delete_vm("vm-00159", purge=False)
+    daemon.create_vm("shop-1")
+    daemon.fail_creation("shop-2")
+    daemon.post("/v1/tokens", name="billing", role="operator")
     page = open_page(signed_in=False, width=width, scheme=scheme, locale=locale)
     violations = check(page, f"signin-{width}-{scheme}")
     page = open_page(width=width, scheme=scheme, locale=locale)
     for name, address in PAGES.items():
-        page.goto(page.url.partition("#")[0] + address)
+        page.goto(
+            page.url.partition("#")[0] + address.format(network=daemon.id_of("network"), pool=daemon.id_of("pool"))
+        )
         page.evaluate("new Promise(requestAnimationFrame)")  # until then, the previous page may still be shown
         page.wait_for_selector(f".main :is({READY})")
         violations += check(page, f"{name}-{width}-{scheme}")

@@ -107,7 +107,7 @@ def test_palette_offers_no_longer_name_in_place_of_the_typed_one(open_panel):
 
 def test_palette_offers_migration_in_a_cluster(open_page):
     page = open_page()
-    search(page, "migrate", "-00")
+    search(page, "migrate crm", "crm-00")
     expect(page.locator("dialog[open] pre").first).to_contain_text("girginosvm vm migrate")
 
 

@@ -172,7 +172,7 @@ def test_restore_test_shows_its_result(open_panel: Any, node: BackupNode) -> Non
 
 def test_running_backup_shows_rate_and_time_left(open_page: Any, daemon: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     vm = "vm-00003"
-    settings = DestinationSettings(kind="directory", path="/mnt/backups")
+    settings = DestinationSettings(kind="local", path="/mnt/backups")
     daemon.run(StoreDestination(name="nas", settings=settings))
     operation = daemon.run(RunVmBackup(vm=vm))["operation"]
     transfers = {operation: Transfer(2**30, 2**32, 50 * 2**20, 61)}

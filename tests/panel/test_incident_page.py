@@ -30,6 +30,7 @@ def cause_incident(daemon: Any) -> None:
     daemon.replicate(mail, "n1")
     daemon.protect(mail)
     daemon.set_unreachable("n3")
+    daemon.context.open_probes = None  # its host answers no probe
     daemon.report_copy(mail, "n1", connection="connecting")
     add_pool(daemon.engine, node_id("n2"), problem="it is not mounted", problem_code="pool-unavailable")
     daemon.report(paused, "paused")

@@ -145,6 +145,6 @@ def test_problem_begins_with_turkish_title(open_page: Any, daemon: Any) -> None:
     page = open_page("#/machines/new", locale="tr-TR")
     page.fill("[name=name]", "shop-db-00001")
     page.locator("button[type=submit]").click()
-    expect(page.locator("#e-name")).to_contain_text("Projede bu adda bir sanal makine var: project default")
+    expect(page.locator("#e-name")).to_contain_text("Projede bu adda bir sanal makine var: default projesinde")
     page = open_page("#/operations")
     expect(page.locator("td .bad")).to_have_text(full.partition(": ")[2])

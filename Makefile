@@ -20,6 +20,8 @@ TESTS_target := tests/drivers tests/e2e tests/integration
 
 STAGE := build/stage.sh
 MAKEFLAGS += --no-print-directory
+# CI systems set it to the branch of Git. The simulations would run only their branch of that name.
+unexport BRANCH
 
 # What each level runs. `unit` needs nothing; `host` root, libvirt, QEMU and Chromium; `lab` boots guests.
 # tests/conftest.py marks as `always` what is not left to `make soak`.
@@ -74,13 +76,11 @@ prerequisites:
 	@$(STAGE) tools $(MAKE) -s tools
 	@$(PY) -m tests.support.lab.prerequisites $(LEVEL)
 
-# What uses only one core runs beside the tests.
+# What uses only one core runs beside the tests. The tests of the executable need the target system.
 stages-on-machine: prerequisites
 	@[ -z "$(CHANGED)" ] || $(PY) -m tests.support.soak.changed "$(CHANGED)" .cache/changed-tests
 	@$(STAGE) linter $(MAKE) -s lint
-	@$(MAKE) -s -j2 $(if $(filter unit all,$(LEVEL)),stage-types) $(if $(filter build,$(LEVEL)),,stage-machine)
-	@# The executable has its tests in the target system.
-	@[ "$(LEVEL)" != build ] || $(MAKE) -s test-target
+	@$(MAKE) -s -j2 $(if $(filter unit all,$(LEVEL)),stage-types) $(if $(filter build,$(LEVEL)),test-target,stage-machine)
 
 stage-types:
 	@$(STAGE) "types and import rules" $(MAKE) -s types imports
@@ -89,6 +89,7 @@ stage-machine:
 	@[ -n "$(CHANGED)" ] && [ ! -s .cache/changed-tests ] || $(STAGE) tests $(MAKE) -s test-on-machine
 
 stages-on-target: prerequisites
+	@[ "$(LEVEL)" != unit ] || { echo "LEVEL=unit: the target system has no such tests; run make test" >&2; exit 2; }
 	@$(MAKE) -s -j2 $(if $(filter build all,$(LEVEL)),stage-compile) stage-target
 
 stage-compile:

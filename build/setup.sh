@@ -55,6 +55,7 @@ ready() {
 if ready; then exit 0; fi
 [ "$(id -u)" = 0 ] || { say "needs root to install packages; run the same command as root once"; exit 1; }
 mkdir -p .cache
+rm -f .cache/setup-*.stamp # an interrupted run must not count as complete
 
 packages_debian() {
     # virtiofsd is a part of QEMU only in Debian 12.
@@ -76,8 +77,6 @@ packages_debian() {
     # A machine just started often updates itself: its lock is waited for (seconds).
     DEBIAN_FRONTEND=noninteractive apt-get -qq -y --no-install-recommends -o DPkg::Lock::Timeout=300 \
         install $missing >/dev/null
-    # Its package would let it listen on all addresses from the next boot on.
-    case "$missing" in *prometheus*) rm -f /etc/systemd/system/multi-user.target.wants/prometheus.service ;; esac
     undo_precautions
 }
 
@@ -97,6 +96,8 @@ take_precautions() {
 undo_precautions() {
     [ ! -e $man_switch.girginosvm ] || mv $man_switch.girginosvm $man_switch
     if grep -qsxF "$mark" "$policy"; then rm "$policy"; fi
+    # Its package would let Prometheus listen on all addresses from the next boot on.
+    case "$missing" in *prometheus*) rm -f /etc/systemd/system/multi-user.target.wants/prometheus.service ;; esac
 }
 
 # Not run: written for AlmaLinux 10, and not tried yet. libvirt-devel is looked for in CRB, debootstrap and

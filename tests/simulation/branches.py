@@ -90,7 +90,11 @@ class Branches(Generic[Case]):
         if name not in self._waiting:
             return False
         del self._waiting[name]
-        return name == self._last or self._fork(name, directory)
+        try:
+            return name == self._last or self._fork(name, directory)
+        except OSError as error:  # the caller can be code of the product, which would handle it
+            self._tracebacks[name] = _format(error)
+            raise
 
     def _fork(self, name: str, directory: Path) -> bool:
         loop, files = asyncio.get_running_loop(), _SavedFiles(directory)

@@ -1,4 +1,4 @@
-"""`make soak`: runs the tests that `make test` leaves out, file by file. See docs/development/contributing.md.
+"""`make soak`: runs the tests that `.ci/run` leaves out, file by file. See docs/development/contributing.md.
 
 `make record` runs the files of `make test` in the same way, only to record what they use.
 """
@@ -91,7 +91,7 @@ def soak(root: Path, work: Path, only: str, jobs: int, deadline_s: float, *, is_
         forget_removed_files(root, set(paths), set())
     else:
         if not (files := find_files(checkout.directory, chosen)):
-            raise SoakError(f"make test runs all tests of ONLY={only}, so there is nothing to do")
+            raise SoakError(f".ci/run runs all tests of ONLY={only}, so there is nothing to do")
         forget_removed_files(root, set(paths), set(chosen) - {file.path for file in files})
         results = read_results(root / RESULTS)
         files = order_files(files, results, due_soak_files(root, repository).has_changed)

@@ -33,7 +33,9 @@ def find_files(directory: Path, paths: Sequence[str], *, is_quick: bool = False)
         return []
     with tempfile.NamedTemporaryFile("r") as output:
         part = "quick" if is_quick else "soak"
-        _run(directory, sys.executable, "-m", "tests.support.soak.listing", output.name, part, *paths)
+        # SEEDS would change which tests are marked `soak`.
+        listing = ("env", "-u", "SEEDS", sys.executable, "-m", "tests.support.soak.listing")
+        _run(directory, *listing, output.name, part, *paths)
         return [SoakFile(path, tuple(systems), alone) for path, systems, alone in json.load(output)]
 
 
@@ -71,5 +73,5 @@ class Checkout:
 def _run(directory: Path, *command: str) -> str:
     done = subprocess.run(command, cwd=directory, env=ENVIRONMENT, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise SoakError(f"{' '.join(command[:4])} has failed:\n{(done.stdout + done.stderr)[-3000:]}")
+        raise SoakError(f"{' '.join(command[:6])} has failed:\n{(done.stdout + done.stderr)[-3000:]}")
     return done.stdout

@@ -1,4 +1,4 @@
-"""Finds the modules that use the declarations of another module: its constants, and its classes without methods.
+"""Finds the modules that use the declarations of another module: its constants, enums, and classes without methods.
 
 A test can depend on a declaration although no function of the declaring module runs.
 """
@@ -15,6 +15,10 @@ _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 def _has_function(node: ast.AST) -> bool:
     return any(isinstance(each, _FUNCTIONS) for each in ast.walk(node))
+
+
+def _is_enum(node: ast.ClassDef) -> bool:
+    return any(ast.unparse(base).endswith(("Enum", "Flag")) for base in node.bases)
 
 
 def _names_used(tree: ast.Module) -> Iterator[str]:
@@ -47,7 +51,7 @@ class Declarations:
         module = path.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
         declared = set()
         for node in self._parse(path).body:
-            if isinstance(node, ast.ClassDef) and not _has_function(node):
+            if isinstance(node, ast.ClassDef) and (_is_enum(node) or not _has_function(node)):
                 declared.add(f"{module}.{node.name}")
             elif isinstance(node, ast.Assign | ast.AnnAssign):
                 names = (each for each in ast.walk(node) if isinstance(each, ast.Name))

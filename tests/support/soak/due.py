@@ -12,11 +12,12 @@ from tests.support.soak.repository import Repository
 from tests.support.soak.results import RESULTS
 
 # The beginnings of paths whose use no record shows, each with the beginning of the files of tests that they concern.
-_INSTALLED_FROM = {
+_UNRECORDED_FOR = {
     "requirements/": "tests/",
     "build/setup.sh": "tests/",
     "build/web/": "tests/panel/",
     "tests/panel/package": "tests/panel/",
+    "girginosvm/": "tests/architecture/",  # they read routes, fields and tables from the registry
 }
 # The modules of hosts in which the use of some files is not recorded, each with the beginnings of those paths. Hosts
 # with systemd run a copy of the checkout, and emulated hosts run scripts of the lab through an overlay.
@@ -26,7 +27,9 @@ _UNRECORDED_IN = {
     "tests/support/lab/booted_host.py": _ALL_CODE,
     "tests/support/lab/kernel_host.py": ("tests/support/lab/",),
 }
-# These files choose tests, and change the result of none.
+# A test that uses these compares declarations of the product, such as its routes, without a call of their modules.
+_GOLDEN = ("tests/golden/", "girginosvm/cli/generate_command_table.py")
+# These files choose tests and change the result of none. So they do not concern a file of which all tests run.
 _LISTS = (LIST, RECORDS, RESULTS, "tests/simulation/quick_run.toml")
 
 
@@ -48,14 +51,16 @@ class DueFiles:
         """Return whether one of the changed paths concerns a file. Everything concerns a file without a record."""
         if file not in self._records or file in changed:
             return True
-        record, changed = self._records[file], [path for path in changed if path not in _LISTS]
+        record = self._records[file]
+        changed = [path for path in changed if not (record.is_whole and path in _LISTS)]
         used = record.expand()
 
         def is_used(path: str) -> bool:
             return path in used or f"{folder_of(path)}*" in used
 
-        unrecorded = [source for source, tests in _INSTALLED_FROM.items() if file.startswith(tests)]
+        unrecorded = [source for source, tests in _UNRECORDED_FOR.items() if file.startswith(tests)]
         unrecorded += [source for host, sources in _UNRECORDED_IN.items() if is_used(host) for source in sources]
+        unrecorded += ["girginosvm/"] if any(path.startswith(_GOLDEN) for path in used) else []
         if any(is_used(path) or path.startswith(tuple(unrecorded)) for path in changed):
             return True
         folders = {folder_of(path) for path in used}

@@ -14,7 +14,7 @@ _SPARE_LOAD = 0.25
 
 
 class SoakFile(NamedTuple):
-    """A file with tests that `make test` leaves out.
+    """A file with tests that `.ci/run` leaves out.
 
     ``systems`` says where it runs: on the ``machine``, in the ``target`` system, or in both.
     """

@@ -15,7 +15,7 @@ FUNCTION = "def work(): ...\n"
 FILES = {
     "girginosvm/vm/commands.py": (
         "from girginosvm.core import limits\nfrom girginosvm.core.rows import Row\n"
-        "from girginosvm.core.unused import work\n"
+        "from girginosvm.core.unused import work\nfrom girginosvm.core.states import State\n"
         "def apply(): return limits.MAX\n"
     ),
     "girginosvm/vm/queries.py": FUNCTION,
@@ -24,6 +24,8 @@ FILES = {
     "girginosvm/core/limits.py": "MAX = 1\n" + FUNCTION,
     "girginosvm/core/rows.py": "class Row:\n    name: str\n" + FUNCTION,
     "girginosvm/core/unused.py": "MAX = 1\n" + FUNCTION,
+    "girginosvm/core/states.py": "class State(enum.StrEnum):\n    " + FUNCTION,
+    "tests/golden/openapi.json": "",
     "assets/web/app.js": "",
     "docs/page.md": "",
     "requirements/dev.txt": "",
@@ -66,6 +68,7 @@ def due_files(root, *further, commit=None):
         pytest.param("girginosvm/backup/schema.py", False, id="module without functions elsewhere"),
         pytest.param("girginosvm/core/limits.py", True, id="constant that is used"),
         pytest.param("girginosvm/core/rows.py", True, id="class without methods that is used"),
+        pytest.param("girginosvm/core/states.py", True, id="enum that is used"),
         pytest.param("girginosvm/core/unused.py", False, id="function that is only imported"),
         pytest.param("girginosvm/vm/new.py", True, id="new module beside it"),
         pytest.param("girginosvm/vm/new/deeper/module.py", True, id="new package below it"),
@@ -89,8 +92,14 @@ def test_each_change_concerns_a_file_without_a_record(root):
     assert due_files(root).has_changed("tests/e2e/test_b.py")
 
 
-def test_all_code_concerns_a_host_that_runs_a_copy_of_the_checkout(root):
-    due = due_files(root, "tests/support/lab/systemd_host.py")
+def test_list_of_tests_concerns_a_record_of_only_the_quick_tests(root):
+    record = Record(git(root, "rev-parse", "HEAD"), False, group_paths(USED, FILES))
+    assert DueFiles(Repository(root), {TEST: record}).is_concerned(TEST, ["tests/always.toml"])
+
+
+@pytest.mark.parametrize("used", ["tests/support/lab/systemd_host.py", "tests/golden/openapi.json"])
+def test_all_code_concerns_a_host_that_runs_a_copy_and_a_comparison_of_declarations(root, used):
+    due = due_files(root, used)
     assert [due.is_concerned(TEST, [path]) for path in ("girginosvm/vm/queries.py", "docs/page.md")] == [True, False]
 
 

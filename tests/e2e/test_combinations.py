@@ -6,12 +6,13 @@ So one VM goes through all changes, and each test continues where the one before
 
 import pytest
 
-from girginosvm.core.parsing.units import GIB
+from girginosvm.core.parsing.units import MIB
 from tests.support.lab import kernel_cluster
 from tests.support.lab.drbd_nodes import PatientNode
 from tests.support.lab.guest_image import build_cached
 from tests.support.lab.kernel_cluster import GUEST, KernelCluster, build_guest
 from tests.support.lab.kernel_host import DATA_DISKS
+from tests.support.lab.patient_release import SMALL_GIB
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak, pytest.mark.alone]
 
@@ -62,9 +63,9 @@ class MarkedVm:
     def markers(self, vm="web"):
         return [int(dump.split()[1], 16) for dump in self.each_disk("-rU", "-c", f"read -v {MARKER_OFFSET} 1", vm=vm)]
 
-    def used_percent(self, size_bytes):
+    def used_bytes(self, size_bytes):
         options = ("--noheadings", "-odata_percent", f"--select=size={size_bytes}b")
-        return float(self.cluster.nodes["h1"].host.run("lvs", *options).stdout)
+        return float(self.cluster.nodes["h1"].host.run("lvs", *options).stdout) / 100 * size_bytes
 
     def snapshots(self):
         return {row["name"]: row["nodes"] for row in self.cluster.api.call("GET", f"{self.path}/snapshots")["items"]}
@@ -72,8 +73,8 @@ class MarkedVm:
 
 @pytest.fixture(scope="module")
 def vm():
-    with KernelCluster(PatientNode) as cluster, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(kernel_cluster, "_TIMEOUT_S", 900)  # `ha prepare` writes 3 GiB through DRBD
+    with KernelCluster(PatientNode, has_small_disks=True) as cluster, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(kernel_cluster, "_TIMEOUT_S", 900)  # `ha prepare` writes both disks through DRBD
         yield MarkedVm(cluster)
 
 
@@ -101,11 +102,11 @@ def test_revert_keeps_a_thin_disk_thin_and_in_its_new_size(vm):
     vm.do("snapshots", name="thin")
     vm.do("disks/resize", number=1, size_gb=2)
     vm.do("stop", force=True)
-    used_percent = vm.used_percent(2 * GIB)
+    used_bytes = vm.used_bytes(2 * SMALL_GIB)
     vm.mark(2)
     vm.do("snapshots/thin/revert")
     assert vm.markers() == [1, 1]
-    assert vm.used_percent(2 * GIB) == used_percent < 0.1
+    assert vm.used_bytes(2 * SMALL_GIB) == used_bytes < 2 * MIB
 
 
 def test_both_nodes_get_the_snapshot_of_a_replicated_vm(vm):

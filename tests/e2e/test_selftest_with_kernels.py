@@ -39,7 +39,10 @@ class NodeWithoutUefi(PatientNode):
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[KernelCluster]:
     """A cluster with both kinds of LVM pools, whose acceptance test has begun. Each test waits for its part of it."""
-    with KernelCluster(NodeWithoutUefi) as cluster, patch.object(kernel_cluster, "_TIMEOUT_S", 1200):
+    with (
+        KernelCluster(NodeWithoutUefi, has_small_disks=True) as cluster,
+        patch.object(kernel_cluster, "_TIMEOUT_S", 1200),
+    ):
         for node in cluster.nodes.values():
             node.host.run("sh", "-ec", POOLS, timeout=240)
         cluster.api.call("POST", "/v1/pools", {"name": "thin", "volume_group": "vg1", "thin_pool": "tp0"})
@@ -50,7 +53,7 @@ def cluster() -> Iterator[KernelCluster]:
                 lambda found: sum(bool(each["capacity_bytes"]) for each in found["nodes"]) == 2,
                 pool,
             )
-        cluster.api.call("DELETE", "/v1/pools/default")  # each pool takes 13 minutes here
+        cluster.api.call("DELETE", "/v1/pools/default")  # each pool takes minutes here
         cluster.api.call("POST", PATH, {})
         yield cluster
 

@@ -15,7 +15,6 @@ from girginosvm.hypervisor.firmware.state_files import read_image
 from girginosvm.hypervisor.firmware.variable_store import read_variables
 from girginosvm.state import sqlite
 from girginosvm.state.reader import Reader
-from tests.support.lab import kernel_cluster
 from tests.support.lab.boot_entry_guest import boot_entry_disk, boot_numbers, write_small_firmware
 from tests.support.lab.drbd_nodes import DrbdNode
 from tests.support.lab.kernel_cluster import KernelCluster
@@ -28,7 +27,7 @@ OLD_MACHINE_TYPE = "pc-q35-7.2"
 
 @pytest.fixture
 def cluster() -> Iterator[KernelCluster]:
-    with KernelCluster() as cluster:
+    with KernelCluster(has_small_disks=True) as cluster:
         yield cluster
 
 
@@ -60,9 +59,7 @@ def has_reported_variables(node: DrbdNode) -> bool:
 
 
 @pytest.mark.parametrize("has_tpm", [False, True], ids=["warm", "tpm"])
-def test_guest_keeps_its_firmware_state_through_failovers_and_drills(
-    cluster: KernelCluster, has_tpm: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_guest_keeps_its_firmware_state_through_failovers_and_drills(cluster: KernelCluster, has_tpm: bool) -> None:
     first, second = cluster.nodes.values()
     small = second.root / "firmware"
     write_small_firmware(small)
@@ -118,7 +115,6 @@ def test_guest_keeps_its_firmware_state_through_failovers_and_drills(
     fail_over(second, first, boot=3)
     assert [path.suffix for path in variable_files(first)] == [".fd"]
 
-    monkeypatch.setattr(kernel_cluster, "_TIMEOUT_S", 600)  # the comparison of 1 GiB takes three minutes
     for depth in ("check", "switch", "compare"):
         cluster.run(f"/v1/vms/{vm}/drills", depth=depth)
     events = cluster.api.call("GET", "/v1/events?filter=kind=vm.drill-passed")["items"]

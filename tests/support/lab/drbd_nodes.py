@@ -117,6 +117,11 @@ class EmulatedNode(DrbdNode):
         values = (QEMU_CONF, self.host.address, self.host.name, self.source, *fork_client.COMMAND, self.module)
         self.host.run("env", *self.variables(), "sh", "-ec", self.start_script, "sh", *values)
 
+    def is_ready(self) -> bool:
+        """Callers repeat this question at once, and each start of curl takes the only processor from the node."""
+        self.host.run("sleep", "2")
+        return super().is_ready()
+
 
 class PatientNode(EmulatedNode):
     """Its agent waits longer for pools and standby nodes."""

@@ -1,11 +1,14 @@
 """A retained disk is attached and an adopted VM is converted, with a real daemon on a fake host."""
 
+import pytest
 from playwright.sync_api import Page, expect
 
 from tests.panel import test_vm_changes
 from tests.panel.test_vm_changes import button, create_vm, run, submit, visit
 from tests.support.crash_cases import add_unmanaged_domain
 from tests.support.node_processes import Node
+
+pytestmark = pytest.mark.web
 
 pytestmark = test_vm_changes.pytestmark
 node, signed_in_page, page = test_vm_changes.node, test_vm_changes.signed_in_page, test_vm_changes.page

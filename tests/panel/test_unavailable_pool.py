@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from playwright.sync_api import expect
 
 from tests.support.node_records import add_pool
 from tests.support.sample_cluster import node_id
 from tests.support.sent_requests import SentRequests
+
+pytestmark = pytest.mark.web
 
 PROBLEM = (
     "/srv/fast is not mounted, or has been emptied; mount it, or, if the disk was replaced, run: "

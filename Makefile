@@ -24,13 +24,14 @@ MAKEFLAGS += --no-print-directory
 unexport BRANCH
 
 # What each level runs. `unit` needs nothing; `host` root, libvirt, QEMU and Chromium; `lab` boots guests.
-# tests/conftest.py marks as `always` what is not left to `make soak`.
+# tests/conftest.py marks as `always` what is not left to `make soak`. A change also gets the guards that could run here.
+CHOSEN = $(if $(CHANGED),machine and (always or guard),always)
 NEEDS_NOTHING := not host and not lab and not web and not build
-MARK_unit := always and $(NEEDS_NOTHING)
-MARK_host := always and (host or web) and not lab
-MARK_lab := always and lab
-MARK_build := always and build
-MARK_all := always
+MARK_unit = $(CHOSEN) and $(NEEDS_NOTHING)
+MARK_host = $(CHOSEN) and (host or web) and not lab
+MARK_lab = $(CHOSEN) and lab
+MARK_build = $(CHOSEN) and build
+MARK_all = $(CHOSEN)
 
 .PHONY: help setup tools check lint types imports unit test test-target record compile demo demo-kill demo-look demo-back demo-down demo-failover demo-ceph golden pictures exe rpm bundle releases bench soak lock sim
 
@@ -69,7 +70,7 @@ test: ## checks and tests on this machine; CHANGED=1 only those that your change
 	@$(STAGE) "make test" $(MAKE) -s stages-on-machine
 
 test-target: ## what .ci/run adds to make test: the tests in the target system, with the compiled executable
-	@$(STAGE) "make test-target" $(MAKE) -s stages-on-target
+	@$(STAGE) "make test-target" $(MAKE) -s stages-on-target CHANGED=
 
 prerequisites:
 	@case "$(LEVEL)" in unit|host|lab|build|all) ;; *) echo "LEVEL=$(LEVEL): unit, host, lab, build or all" >&2; exit 2;; esac
@@ -89,7 +90,6 @@ stage-machine:
 	@[ -n "$(CHANGED)" ] && [ ! -s .cache/changed-tests ] || $(STAGE) tests $(MAKE) -s test-on-machine
 
 stages-on-target: prerequisites
-	@[ "$(LEVEL)" != unit ] || { echo "LEVEL=unit: the target system has no such tests; run make test" >&2; exit 2; }
 	@$(MAKE) -s -j2 $(if $(filter build all,$(LEVEL)),stage-compile) stage-target
 
 stage-compile:

@@ -38,8 +38,10 @@ TARGET_TESTS = (
     "tests/e2e/",
     *(f"tests/integration/test_{name}.py" for name in ("diagnosis_scripts", "installer", "rpm")),
 )
-# These run on the machine itself as well, where the demo runs. They give `make test` a real VM and a cluster.
+# These run on the machine itself as well, where the demo runs. Those of e2e give `make test` a real VM and a cluster.
 MACHINE_TESTS = ("tests/drivers/test_domains.py", "tests/e2e/test_vm.py", "tests/e2e/test_cluster.py")
+# The guards in tests/integration belong in both systems, too, except those of these files: only the machine has slapd.
+TESTS_WITH_LDAP = ("tests/integration/test_directory_recipes.py", "tests/integration/test_identity_providers.py")
 
 FAILED_TESTS = Path(__file__).parents[1] / ".cache/failed-tests"
 MAX_REPEATED = 5
@@ -150,14 +152,16 @@ def pytest_collection() -> Generator[None, object, object]:
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Mark where a test runs (in the target system, on the machine, or in both), and whether it always runs there."""
     is_for_target = item.nodeid.startswith(TARGET_TESTS) and not mark_names(item).isdisjoint((*LEVELS, "soak"))
-    if is_for_target:
+    is_guard = section_of(item.nodeid, mark_names(item)) == "guards"
+    is_on_nodes = item.nodeid.startswith("tests/integration/") and not item.nodeid.startswith(TESTS_WITH_LDAP)
+    if is_for_target or (is_guard and is_on_nodes and "host" not in mark_names(item)):
         item.add_marker("target")
     if not is_for_target or item.nodeid.startswith(MACHINE_TESTS):
         item.add_marker("machine")
     marks = mark_names(item)
     if runs_always(item.nodeid, marks, "target" if IN_TARGET_SYSTEM else "machine"):
         item.add_marker("always")
-    if section_of(item.nodeid, marks) == "guards":
+    if is_guard:
         item.add_marker("guard")
 
 

@@ -39,8 +39,11 @@ def unused_entries(path: str, tests: Mapping[str, Set[str]]) -> list[str]:
 
 
 def runs_always(nodeid: str, marks: Set[str], system: str) -> bool:
-    """Return whether a test always runs in a system: by `make test` on the machine, or by `make test-target`."""
-    if system not in marks:
+    """Return whether a test always runs in a system: by `make test` on the machine, or by `make test-target`.
+
+    Of the tests that belong in both systems, `make test` has only those from end to end.
+    """
+    if system not in marks or (system == "machine" and "target" in marks and not nodeid.startswith("tests/e2e/")):
         return False
     is_fast = nodeid.startswith(_FAST_FOLDERS) or not (marks & _REAL_MARKS or nodeid.startswith(_REAL_FOLDERS))
     return (is_fast and "soak" not in marks) or bool(section_of(nodeid, marks))

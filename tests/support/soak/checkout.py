@@ -40,12 +40,12 @@ def find_files(directory: Path, paths: Sequence[str], *, is_quick: bool = False)
 
 
 def pytest_command(file: SoakFile, system: str, *, is_quick: bool) -> list[str]:
-    """Return the command that runs the tests of a file that belong in this system: all, or those of `make test`.
+    """Return the command that runs the tests of a file that belong in this system: all, or those for a change.
 
     The tests of a simulation are independent, so one that has the machine to itself uses all cores.
     """
     workers = ("-n", "logical") if file.runs_alone and file.path.startswith("tests/simulation/") else ()
-    marks = "always" if is_quick else system
+    marks = "machine and (always or guard)" if is_quick else system
     return [*_PYTHON[system], "-m", "pytest", file.path, "-m", marks, "--durations=5", *workers]
 
 

@@ -1,6 +1,7 @@
 """Collects tests, and writes the files that take turns as JSON: ``listing.py OUTPUT PART PATH...``.
 
-The part ``soak`` has the files with tests that only `make soak` runs. The part ``quick`` has those of `make test`.
+The part ``soak`` has the files with tests that only `make soak` runs. The part ``quick`` has those of
+`make test CHANGED=1`.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.selection import SYSTEMS, is_left_to_soak, runs_always
+from tests.support.selection import SYSTEMS, is_left_to_soak
 
 
 class Listing:
@@ -31,7 +32,7 @@ class Listing:
         for item in session.items:
             path, marks = item.nodeid.partition("::")[0], {mark.name for mark in item.iter_markers()}
             if self._is_quick:
-                self.systems[path] |= {"machine"} if runs_always(item.nodeid, marks, "machine") else set()
+                self.systems[path] |= {"machine"} & marks if marks & {"always", "guard"} else set()
                 continue
             self.systems[path] |= {system for system in SYSTEMS if is_left_to_soak(item.nodeid, marks, system)}
             if "alone" in marks:

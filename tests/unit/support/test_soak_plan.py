@@ -27,6 +27,7 @@ def file(name, *, alone=False):
         ("e2e/test_listed.py::test", "target lab", ["target"], []),
         ("e2e/test_listed.py::test", "target lab soak", [], ["target"]),
         ("e2e/test_listed.py::test", "machine target lab", ["machine", "target"], []),
+        ("integration/test_listed.py::test", "machine target", ["target"], ["machine"]),
         ("e2e/test_a.py::test", "machine target lab", [], ["machine", "target"]),
         ("e2e/test_a.py::test_listed[one]", "target lab", ["target"], []),
         ("e2e/test_a.py::test_listed[two]", "target lab soak", [], ["target"]),
@@ -34,7 +35,12 @@ def file(name, *, alone=False):
     ],
 )
 def test_each_test_runs_in_each_of_its_systems_either_always_or_in_turn(monkeypatch, test, marks, always, soak):
-    entries = ("e2e/test_listed.py", "e2e/test_a.py::test_listed", "e2e/test_a.py::test[listed]")
+    entries = (
+        "e2e/test_listed.py",
+        "integration/test_listed.py",
+        "e2e/test_a.py::test_listed",
+        "e2e/test_a.py::test[listed]",
+    )
     monkeypatch.setattr(selection, "listed_tests", lambda: {f"tests/{entry}": "main" for entry in entries})
     case = (f"tests/{test}", set(marks.split()))
     assert [system for system in selection.SYSTEMS if selection.runs_always(*case, system)] == always

@@ -2,6 +2,7 @@
 VENV ?= .venv
 PY := $(VENV)/bin/python
 LEVEL ?= all
+override CHANGED := $(filter-out 0 no,$(CHANGED))
 # Test processes at a time. Many tests wait for processes, disks and timers, so there are more than there are cores.
 JOBS ?= $(shell echo $$(($$(nproc) + 2)))
 # Tests start thousands of processes; without this each of them would compile the modules again.

@@ -21,6 +21,7 @@ print_stages() {
 }
 
 indent=${STAGES_INDENT:-} order=${EPOCHREALTIME//[!0-9]/} began=$EPOCHSECONDS
+trap : INT # Ctrl-C ends the command, and the stage is listed as failed
 STAGES_INDENT="$indent  " "$@"
 code=$?
 printf '%s\t%-34s %8d %8d%s\n' "$order" "$indent$name" $((began - STAGES_BEGAN)) $((EPOCHSECONDS - began)) \

@@ -14,6 +14,7 @@ import signal
 import sys
 import time
 from collections.abc import Mapping, Sequence, Set
+from datetime import timedelta
 from pathlib import Path
 
 from tests.support.soak.checkout import Checkout, find_files
@@ -46,13 +47,19 @@ def print_due_files(root: Path, paths: Sequence[str]) -> None:
         name = os.path.relpath(root / path, root)
         matching = {each for each in known if name in (".", each) or each.startswith(f"{name}/")}
         if not matching:
-            raise SoakError(f"{path} is not a file or folder of this repository. Give a path from its root")
+            raise SoakError(
+                f"{path} is not a file or folder of this repository. Give a path from the repository's root"
+            )
         changed |= matching
     due, results = due_soak_files(root, repository), read_results(root / RESULTS)
     concerned = [file for file in repository.test_files() if due.is_concerned(file, changed)]
     without_result = find_files(root, [file for file in concerned if file not in results])
-    for file in sorted({*(file for file in concerned if file in results), *(file.path for file in without_result)}):
-        print(file)
+    files = sorted({*(file for file in concerned if file in results), *(file.path for file in without_result)})
+    print(*(f"{file}\n" for file in files), sep="", end="", flush=True)
+    if unrecorded := sum(not due.has_record(file) for file in files):
+        print(
+            f"{unrecorded} of these {len(files)} files are due after any change: they have no record.", file=sys.stderr
+        )
 
 
 def describe_round(files: Sequence[SoakFile], results: Mapping[str, Result], due: DueFiles) -> list[str]:
@@ -67,8 +74,10 @@ def describe_round(files: Sequence[SoakFile], results: Mapping[str, Result], due
     if len(known) < len(files):
         lines[-1] += f"; {len(files) - len(known)} have never run"
     due_count = sum(file.path not in passes or due.has_changed(file.path) for file in files)
-    hours = sum(result.seconds for result in known.values()) / 3600
-    return [*lines, f"{due_count} of {len(files)} files are due; the last runs of all files sum to {hours:.1f} hours"]
+    unrecorded = sum(not due.has_record(file.path) for file in files)
+    total = timedelta(seconds=sum(result.seconds for result in known.values()))
+    lines.append(f"{due_count} of {len(files)} files are due, and {unrecorded} have no record")
+    return [*lines, f"the last runs of the files sum to {total}"]
 
 
 def forget_removed_files(root: Path, test_files: Set[str], without_soak_tests: Set[str]) -> None:
@@ -139,7 +148,9 @@ def main() -> int:
                 raise SoakError("it already runs in this checkout. Wait for its end, or interrupt it") from None
             return soak(root, work, options.only, jobs, time.monotonic() + seconds, is_quick=options.quick)
     except SoakError as error:
-        print(f"make soak: {error}", file=sys.stderr)
+        print(
+            f"{'--due' if options.due else 'make record' if options.quick else 'make soak'}: {error}", file=sys.stderr
+        )
         return 2
     except KeyboardInterrupt:
         return INTERRUPTED

@@ -28,7 +28,7 @@ def write_concerned_files(root: Path, since: str, output: Path) -> None:
     unrecorded = sum(file not in records for file in concerned)
     print(
         f"Changed paths since {base[:12]}: {len(changed)}. They concern {len(concerned) - unrecorded} of {len(files)} "
-        f"files of tests; {unrecorded} further files have no record."
+        f"files of tests.\n{unrecorded} further files are chosen because they have no record. {output} lists all."
     )
 
 

@@ -42,6 +42,9 @@ class DueFiles:
         declarations = Declarations(repository.root, repository.paths())
         self._has_functions, self._users_of = cache(declarations.has_functions), cache(declarations.users_of)
 
+    def has_record(self, file: str) -> bool:
+        return file in self._records
+
     def has_changed(self, file: str) -> bool:
         """Return whether anything that concerns a file has changed since its record, or is not known."""
         changed = self._repository.changes_since(self._records[file].commit) if file in self._records else None

@@ -118,6 +118,7 @@ def test_no_state_of_a_tile_and_no_text_of_an_event_is_cut(open_page: Any, daemo
     assert page.locator(".tile .state .clip").evaluate_all(CUT) == []
     daemon.set_unreachable()
     page.evaluate("location.hash = '#/events'")
+    expect(page.get_by_role("grid")).to_contain_text("word word")  # the key does nothing before the rows are there
     page.get_by_role("grid").focus()
     page.keyboard.press("End")
     expect(page.locator("tr.active")).to_be_in_viewport(ratio=0.9)

@@ -34,10 +34,12 @@ def run(*argv: str) -> None:
 def mount_private_directories(state: Path, *, use_kvm: bool) -> None:
     """Mount /proc, /sys, /dev/shm, /run and libvirt's directories for this host only.
 
-    /sys has no control groups, so libvirt does not use them and leaves none behind.
+    No control groups stay mounted, so libvirt does not use them and leaves none behind. It would also find those below
+    /machine, where the target system has the root directory of the computer that runs the tests.
     """
     run("mount", "-t", "proc", "proc", "/proc")
-    run("umount", "--recursive", "--lazy", "/sys")  # only in this namespace
+    for mount_point in filter(os.path.ismount, ("/sys", "/machine/sys")):
+        run("umount", "--recursive", "--lazy", mount_point)  # only in this namespace
     run("mount", "-t", "sysfs", "sysfs", "/sys")
     run("mount", "-t", "tmpfs", "tmpfs", "/dev/shm")
     for source, target in PRIVATE_DIRECTORIES.items():

@@ -1,29 +1,23 @@
-"""Operations that concern a whole pool: rights, health, capacity and notes."""
+"""Operations that concern a whole pool: rights, state, capacity and notes."""
 
 from __future__ import annotations
 
 import contextlib
 import errno
 from ctypes import c_size_t
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PoolFacts
 from girginosvm.core.storage.shared import SharedPoolState
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.hypervisor.shared_storage.ceph import causes
+from girginosvm.hypervisor.shared_storage.ceph import causes, health
 from girginosvm.hypervisor.shared_storage.ceph.librados import call
 from girginosvm.hypervisor.shared_storage.ceph.session import Session, operation
 
 _NOTES: Final = "girginosvm.notes"
 _ABSENT: Final = "girginosvm.absent"
 _ERASURE_CODED: Final = 3
-_DELAYING_CHECKS: Final = frozenset({"PG_AVAILABILITY", "SLOW_OPS"})
-_HEALTH: Final[dict[str, Literal["ok", "warning", "error"]]] = {
-    "HEALTH_OK": "ok",
-    "HEALTH_WARN": "warning",
-    "HEALTH_ERR": "error",
-}
 
 
 @operation
@@ -57,14 +51,13 @@ def require_suitable(ceph: Session) -> None:
 def state(ceph: Session) -> SharedPoolState:
     """Ask the monitors."""
     flags = _pool_details(ceph)["flags_names"].split(",")
-    health = ceph.command("health")
-    messages = (check["summary"]["message"] for check in health["checks"].values() if not check.get("muted"))
+    found = health.of_pools(ceph, (ceph.pool,))
     return SharedPoolState(
         identity=ceph.fsid,
-        health=_HEALTH.get(health["status"], "unknown"),
-        health_detail="; ".join(messages)[:500],
+        health=found.health,
+        health_detail=found.detail,
         is_full="full" in flags,
-        is_delaying=not _DELAYING_CHECKS.isdisjoint(health["checks"]) or "pausewr" in str(health["checks"]),
+        is_delaying=found.is_delaying,
     )
 
 

@@ -7,7 +7,7 @@ from girginosvm.features.administration.batch.recoveries import RecoverNode
 from girginosvm.features.backup.recovery.commands import RecoverVm
 from girginosvm.features.backup.vm_backup.commands import RunVmBackup
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
-from girginosvm.features.cluster.node.commands import ReportReachability
+from girginosvm.features.cluster.node.commands import ConfirmNode, ReportReachability
 from girginosvm.features.storage.pool.commands import ReportPool
 from girginosvm.features.vm.migration.former_host.reports import ReportOldGuest
 from girginosvm.features.vm.vm.tasks import ReportTask
@@ -56,3 +56,5 @@ def record_recoveries(log: LogRecorder) -> None:
     assert log.run(RecoverNode(node=SPARE, target=NODE, live=False))["accepted"] == 1
     end_recovery(log.engine, vm, NODE)
     cluster.delete_vm(vm)
+    if log.engine.reader.level >= 5:
+        log.run(ConfirmNode(node=NODE))

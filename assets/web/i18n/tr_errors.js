@@ -1952,6 +1952,7 @@ export default {
   "cannot delete {path}: VM {users} uses it": "{path} silinemiyor: {users} sanal makinesi kullanıyor",
   "{path} is already in the list of retained disks": "{path} zaten saklanan diskler listesinde",
   "several nodes have a retained disk {value}; use the ID: {names}": "{value} saklanan diski birden çok düğümde var; kimliğini kullanın: {names}",
+  "this node may not know the newest requests: {reason}": "bu düğüm en son istekleri almamış olabilir: {reason}",
   "no disk is deleted while libvirt does not describe {unknown}": "libvirt {unknown} hakkında bilgi vermediği sürece hiçbir disk silinmez",
   "cannot delete {path}: the unmanaged VM {user} uses it": "{path} silinemiyor: yönetilmeyen {user} sanal makinesi kullanıyor",
   "there is no storage pool {pool}": "{pool} depolama havuzu yok",

@@ -11,7 +11,7 @@ SENT_BY_NODES = {
     "ReportAcceptance",
     *("ReportFirewalls", "ReportAnnouncement"),
     *("ReportTargetReady", "CompleteMigration", "EndMigration", "ReportLeftover", "MoveVmAway", "BringVmBack"),
-    "ReportKeptCopy",
+    *("ReportKeptCopy", "ConfirmNode"),
     *("AskStandbyForSnapshot", "ReportStandbySnapshot"),
     *("ReportReplica", "ReportReplicaRemoved", "ReportProtected", "ReportUnprotected", "DecideFailover"),
     "ReportNetworkOpen",

@@ -126,10 +126,33 @@ class ReportRelease(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, str]:
         require_own_node(tx, self.node)
         reject_stale_report(tx, self.node, "release", self.sequence)
-        if tx.one("SELECT 1 FROM member_gone WHERE id = ?", (self.node,)):
-            raise Forbidden("member-gone", phrase("node {node} was removed from this cluster", node=self.node))
+        _require_not_removed(tx, self.node)
         record_release(tx, self.node, self.release, self.level)
         return {"node": self.node}
+
+
+@action(
+    "POST /v1/nodes/confirm",
+    permission="node.report",
+    summary="Confirm that a node has all earlier entries of the log",
+    audit="confirm the database of node {node}",
+    response=dict[str, str],
+    levels=(5,),
+)
+class ConfirmNode(Command, frozen=True, kw_only=True):
+    """Changes nothing. A node sends it before it starts a guest, opens an address or destroys data."""
+
+    node: Annotated[str, field("Member ID of the node.", max_length=64)]
+
+    def apply(self, tx: Tx) -> dict[str, str]:
+        require_own_node(tx, self.node)
+        _require_not_removed(tx, self.node)
+        return {"node": self.node}
+
+
+def _require_not_removed(tx: Tx, node: str) -> None:
+    if tx.one("SELECT 1 FROM member_gone WHERE id = ?", (node,)):
+        raise Forbidden("member-gone", phrase("node {node} was removed from this cluster", node=node))
 
 
 Node = Annotated[NameOrId, field("Node.", resource="node")]

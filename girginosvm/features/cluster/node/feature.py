@@ -23,6 +23,7 @@ MANIFEST: Final = Feature(
         queries.ShowHealth,
         commands.ReportNode,
         commands.ReportRelease,
+        commands.ConfirmNode,
         commands.CordonNode,
         commands.UncordonNode,
         commands.BeginMaintenance,

@@ -17,6 +17,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.system.storage_threads import real_path
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.large_inputs import compute
 from girginosvm.features.shared.watches import own_vms
@@ -24,7 +25,6 @@ from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.storage.pool.acceptance import MAX_LOST, ReportAcceptance
 from girginosvm.features.storage.pool.bookings import Bookings, load_bookings
 from girginosvm.features.storage.pool.commands import ReportDisk, ReportPool
-from girginosvm.features.storage.pool.expiry import ExpireDisks
 from girginosvm.features.storage.pool.local_pools import LocalPool, load_pools, vms_only_here
 from girginosvm.features.storage.pool.records import RetainedDisk, find_pool, find_retained_disk, user_of_disk
 from girginosvm.features.storage.shared_pool import service as shared_pools
@@ -163,7 +163,7 @@ class StorageReconciler:
             )
         else:
             try:
-                if row.is_shared and not await self._is_still_wanted(row):
+                if not await read_after_own_entry(self._context, partial(self._is_due, row)):
                     return
                 await self._context.host.volumes.remove(path)
             except HostError as error:
@@ -182,15 +182,13 @@ class StorageReconciler:
             )
         )
 
-    async def _is_still_wanted(self, row: RetainedDisk) -> bool:
-        """Ask the log whether a shared disk is still to be deleted. A node that is behind may have missed that a VM on
-        another one has got it. Raises HostError while this node does not reach the pool."""
-        context = self._context
-        await context.propose(ExpireDisks(node=context.node))  # returns when this node has all earlier entries
+    def _is_due(self, row: RetainedDisk, reader: Reader) -> bool:
+        """Return whether a disk is still to be deleted. Raises HostError while this node does not reach its shared
+        pool."""
         sql = "SELECT problem FROM pool_found WHERE pool = ? AND node = ?"
-        if problem := await context.read(lambda db: db.value(sql, (row.pool, context.node))):
+        if row.is_shared and (problem := reader.value(sql, (row.pool, self._context.node))):
             raise HostError("pool-unavailable", problem)
-        return await context.read(lambda db: find_retained_disk(db, row.id) == row and not _has_to_wait(db, row))
+        return find_retained_disk(reader, row.id) == row and not _has_to_wait(reader, row)
 
     def _is_repeated(self, row: RetainedDisk, error: HostError) -> bool:
         """Return whether a deletion that has failed is tried again, if no user waits for it."""

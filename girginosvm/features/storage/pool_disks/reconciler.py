@@ -10,6 +10,7 @@ from typing import Final
 from girginosvm.core.errors import HostError, InUse
 from girginosvm.core.host.pool_types import PoolHistory
 from girginosvm.core.storage.pool_disks import DiskOrder, path_of
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.storage.pool.local_pools import load_pools
@@ -44,10 +45,8 @@ class PoolDisksReconciler:
 
     async def _work(self) -> None:
         context = self._context
-        # This report changes nothing, and returns when this node has all earlier entries. So a node that was off does
-        # not write to disks for a request that was withdrawn meanwhile.
-        await context.propose(ReportDiskWork(operation="", node=context.node))
-        work = await context.read(self._next_work)
+        # A node that was off must not write to disks for a request that was withdrawn meanwhile.
+        work = await read_after_own_entry(context, self._next_work)
         if work is None:
             return
         vm_disks = await disks_of_vms(context)  # the work waits while libvirt does not answer, as it may after a boot

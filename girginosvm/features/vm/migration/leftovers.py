@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.settled_domain import settled_domain
 from girginosvm.features.storage.pool.records import is_shared_path
@@ -19,7 +20,6 @@ from girginosvm.features.vm.migration.reports import ReportLeftover
 from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host import serial_log
 from girginosvm.features.vm.vm.on_host.address_waits import wait_until_unanswered
-from girginosvm.features.vm.vm.on_host.disk_access import catch_up
 from girginosvm.features.vm.vm.on_host.load_desired import desired_generation, desired_vm
 from girginosvm.features.vm.vm.on_host.takeover_files import keep_takeover_files
 from girginosvm.features.vm.vm.records import LeftoverKind
@@ -69,16 +69,11 @@ async def delete_leftover(context: NodeContext, row: Leftover) -> None:
     elif _may_be_needed(row):
         await _require_present_disks(context, vm)
     if not is_kept:
-        if any(map(is_shared_path, _paths(row))) and not await _is_still_due(context, row):
+        # While this node was away, a disk may have been retained, or given to a VM.
+        if _paths(row) and row not in await read_after_own_entry(context, partial(due_leftovers, node=context.node)):
             return
         await _remove_unused_volumes(context, vm, _paths(row))
     await context.propose(ReportLeftover(vm=vm, node=context.node, generation=row.generation, kept=is_kept))
-
-
-async def _is_still_due(context: NodeContext, row: Leftover) -> bool:
-    """Ask the log. While this node was away, a shared disk may have been retained, and given to a VM."""
-    await catch_up(context)
-    return row in await context.read(partial(due_leftovers, node=context.node))
 
 
 async def _remove_unused_volumes(context: NodeContext, vm: str, paths: list[str]) -> None:

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
 
-from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Unavailable
 from girginosvm.core.storage.disks import DiskAbilities
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.replication.replica import readiness
 from girginosvm.features.replication.shared_disks import start_checks
-from girginosvm.features.replication.shared_disks.commands import RecordClients
 from girginosvm.features.replication.shared_disks.records import awaited_clients
 from girginosvm.features.shared.context import NodeContext
 
@@ -81,14 +79,3 @@ def disk_access(context: NodeContext, vm: str, disks: Collection[DiskAbilities])
     if fences := {kind_of(disk.path).fence for disk in disks} - {"none"}:
         return _SharedAccess(context, vm, is_recorded="lock" not in fences)
     return _ReplicaAccess(context, vm) if any(disk.is_replicated for disk in disks) else DiskAccess()
-
-
-async def catch_up(context: NodeContext) -> None:
-    """Return when this node has applied every entry that the log has now. Raises Unavailable ``start-unsure``.
-
-    Without that, an old database would let it create or delete a shared disk of a VM that runs elsewhere by now.
-    """
-    try:
-        await context.propose(RecordClients(node=context.node))
-    except (NoQuorum, OutcomeUnknown, Unavailable) as error:
-        raise Unavailable("start-unsure", error.cause, retry_after_s=10) from error

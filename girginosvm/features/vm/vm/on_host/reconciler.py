@@ -24,6 +24,7 @@ from girginosvm.core.host.hung_domains import NOT_RESPONDING, is_hung
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.kvm import kvm_status
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.replication.protection.own_takeovers import own_takeovers
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import Changes, own_vms
@@ -34,7 +35,6 @@ from girginosvm.features.vm.start_order.waits import waits
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
 from girginosvm.features.vm.vm.on_host import task_plan, unmanaged
-from girginosvm.features.vm.vm.on_host.disk_access import catch_up
 from girginosvm.features.vm.vm.on_host.host_state import HostState, observe_host, pools_in_use
 from girginosvm.features.vm.vm.on_host.load_desired import is_current, readable_vms, vms_to_leave_alone
 from girginosvm.features.vm.vm.on_host.report_diff import build_report, has_changed
@@ -431,10 +431,9 @@ class VmReconciler:
                 if isinstance(step, plans.Start) and not await self._may_start(vm, domain):
                     return
                 if isinstance(step, _NEEDS_CLAIM) and any(is_shared_path(disk.path) for disk in vm.volumes):
-                    if not isinstance(step, plans.Start):  # a start has an entry of its own
-                        await catch_up(self._context)
-                        if not await self._is_current(vm):
-                            return
+                    still_current = partial(is_current, context=self._context, vm=vm)
+                    if not (isinstance(step, plans.Start) or await read_after_own_entry(self._context, still_current)):
+                        return
                     await self._context.read(partial(require_claimed_for, vm=vm.id))
                 self._context.log.info("vm.step", vm=vm.name, generation=vm.generation, step=repr(step)[:200])
                 await self._run_step(vm, step)

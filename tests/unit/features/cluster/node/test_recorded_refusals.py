@@ -48,7 +48,7 @@ from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
 from girginosvm.features.backup.vm_restore.replication import ReplicateRestoredVm
 from girginosvm.features.cluster.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.cluster.membership.commands import ReportMember
-from girginosvm.features.cluster.node.commands import ReportNode, ReportRelease
+from girginosvm.features.cluster.node.commands import ConfirmNode, ReportNode, ReportRelease
 from girginosvm.features.cluster.processor.commands import ReportProcessor
 from girginosvm.features.ha.drill.commands import BeginComparison, MoveForDrill, ReportDrill
 from girginosvm.features.ha.failover.failed_starts import MoveAfterFailedStart
@@ -210,6 +210,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "StartAcmeOrder": lambda: StartAcmeOrder(node=NODE),
     "ReportChallengePort": lambda: ReportChallengePort(node=NODE, order=1),
     "ImportDisk": lambda: ImportDisk(node=NODE, path="/p/d", pool="", size_bytes=1, image="", vm_name="v", at_ms=1),
+    "ConfirmNode": lambda: ConfirmNode(node=NODE),
     "ExpireDisks": lambda: ExpireDisks(node=NODE),
     "ReportDisk": lambda: ReportDisk(disk="d", node=NODE),
     "ReportNetwork": lambda: ReportNetwork(network="n", node=NODE),

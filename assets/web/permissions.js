@@ -55,6 +55,7 @@ const ADMIN_ACTIONS = [
   "backup.restore",
   "alert.configure",
   "checklist.change",
+  "safeguard.change",
   "channel.read",
   "channel.change",
   "channel.test",

@@ -1470,7 +1470,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist dismiss alerts --why "Prometheus alerts us"',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'key-rotation', 'network', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'network', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1486,7 +1486,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist restore alerts',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'key-rotation', 'network', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'network', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -5678,6 +5678,38 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'positionals': [],
         'examples': [],
         'fields': [],
+    },
+    {
+        'name': 'safeguard list',
+        'method': 'GET',
+        'path': '/v1/safeguards',
+        'kind': 'query',
+        'summary': 'List the stricter rules, and whether they are on',
+        'doc': 'A safeguard is on in a new cluster. In an upgraded cluster it is off until an administrator switches it on.',
+        'positionals': [],
+        'examples': [
+            'girginosvm safeguard list',
+            'girginosvm safeguard list -f json',
+        ],
+        'fields': [],
+    },
+    {
+        'name': 'safeguard set',
+        'method': 'PATCH',
+        'path': '/v1/safeguards/{safeguard}',
+        'kind': 'command',
+        'summary': 'Switch a stricter rule on or off',
+        'doc': 'It holds for the whole cluster. The checklist has a line for each safeguard that is off.',
+        'positionals': ['safeguard'],
+        'examples': [
+            'girginosvm safeguard set join-level --enabled',
+            'girginosvm safeguard set join-level --no-enabled',
+        ],
+        'fields': [
+            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['join-level'], 'required': True},
+            {'name': 'enabled', 'help': 'Whether the rule holds.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
+        ],
+        'idempotent': True,
     },
     {
         'name': 'schedule add',

@@ -122,6 +122,7 @@ FEATURES: Final = (
     "vm.passthrough.feature",
     "vm.placement_rule.feature",
     "access.passkey.feature",
+    "cluster.safeguard.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

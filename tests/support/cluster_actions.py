@@ -24,7 +24,7 @@ CLUSTER_ACTIONS = {
     "cluster": """
         BeginMaintenance CordonNode DrainMember EndMaintenance FailOperation ForeseeLeaving ForeseeRemoval
         ListCpuModels ListNodes ListNumaNodes OrderLead ResetDefaultCpuModel SetDefaultCpuModel SetDomain SetNodeTags
-        ShowDefaultCpuModel ShowMembership ShowNode ShowNodeProcessor UncordonNode UndrainMember
+        ListSafeguards ShowDefaultCpuModel ShowMembership ShowNode ShowNodeProcessor UncordonNode UndrainMember
     """,
     "ha": """
         DrillFailover DrillOutage EndHold ExplainFailover FailBack ListDecisions ListFlaps ListGuestProbes ListOutages

@@ -458,6 +458,7 @@ export default {
   "token.forever": "never expires",
   "settings.you": "Your account",
   "settings.modules": "Modules",
+  "settings.safeguards": "Safeguards",
   "settings.people": "Users",
   "settings.tokens": "API tokens",
   "user.must-change": "must change password",

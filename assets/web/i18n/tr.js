@@ -458,6 +458,7 @@ export default {
   "token.forever": "süresiz",
   "settings.you": "Hesabınız",
   "settings.modules": "Modüller",
+  "settings.safeguards": "Güvenlik önlemleri",
   "settings.people": "Kullanıcılar",
   "settings.tokens": "API token'ları",
   "user.must-change": "parolasını değiştirmeli",

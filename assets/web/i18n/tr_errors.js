@@ -86,6 +86,7 @@ export default {
   "girginosvm drbd status shows both copies; to keep the one that the VM uses and overwrite the other: girginosvm drbd recover {vm} --discard {standby}": "girginosvm drbd status iki kopyayı da gösterir; sanal makinenin kullandığını tutup diğerinin üzerine yazmak için: girginosvm drbd recover {vm} --discard {standby}",
   "give one of --rule, --vm, --node, --alert and --all, or --rule with --vm or --node": "--rule, --vm, --node, --alert ve --all seçeneklerinden birini verin; --rule, --vm ya da --node ile birlikte de verilebilir",
   "a line of the checklist is dismissed only with a reason": "kontrol listesindeki bir madde ancak gerekçeyle yok sayılabilir",
+  "say whether the safeguard is switched on or off": "güvenlik önleminin açılacağını mı, kapatılacağını mı belirtin",
   "it is not protected": "korunmuyor",
   "look for the cause on {node}: girginosvm doctor logs": "nedenini {node} üzerinde arayın: girginosvm doctor logs",
   "make one now, and see the reason if that fails: girginosvm backup run": "şimdi bir yedek alın; başarısız olursa nedeni gösterilir: girginosvm backup run",

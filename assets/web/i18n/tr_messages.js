@@ -1070,6 +1070,8 @@ export default {
   "says.event.alert.silence-ended": "alarmların ({what}) susturulması sonlandırıldı",
   "says.event.checklist.dismissed": "kontrol listesindeki {line} maddesi yok sayıldı",
   "says.event.checklist.restored": "kontrol listesindeki {line} maddesi geri alındı",
+  "says.event.safeguard.on": "{name} güvenlik önlemi açıldı",
+  "says.event.safeguard.off": "{name} güvenlik önlemi kapatıldı",
   "says.event.alert.rule-changed": "{rule} alarm kuralı değiştirildi: {changes}",
   "says.event.placement-rule.created": "{name} yerleşim kuralı oluşturuldu",
   "says.event.placement-rule.changed": "{name} yerleşim kuralı değiştirildi",

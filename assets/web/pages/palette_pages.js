@@ -19,6 +19,7 @@ const TABS = [
   ["settings/ssh-keys", "settings.ssh-keys", "ssh key"],
   ["settings/sign-in", "settings.sign-in", "login ldap openid oidc sso second factor"],
   ["settings/modules", "settings.modules", "licences licenses"],
+  ["settings/safeguards", "settings.safeguards", "stricter rules"],
   ["settings", "settings.you", "password sessions second factor totp"],
   ["alerts/silences", "alerts.tab.silences", ""],
   ["alerts/rules", "alerts.tab.rules", ""],

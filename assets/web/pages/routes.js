@@ -46,6 +46,7 @@ const customer = lazyPage("customers/customers.js", "customerPage");
 const offers = lazyPage("customers/offers.js", "offersPage");
 const reverseNames = lazyPage("customers/reverse_names.js", "reverseNamesPage");
 const modules = lazyPage("module/modules.js", "modulesPage");
+const safeguards = lazyPage("safeguard/safeguards.js", "safeguardsPage");
 const projects = lazyPage("customers/projects.js", "projectsPage");
 const portal = lazyPage("customers/portal.js", "portalPage");
 const mail = lazyPage("customers/mail.js", "mailPage");
@@ -94,7 +95,7 @@ const BACKUP_PAGES = {
 
 const ACROSS_VMS = { snapshots: allSnapshots, schedules: allSchedules };
 const ALERT_PAGES = { silences, rules, channels };
-const SETTINGS_PAGES = { users, tokens, access: grants, "ssh-keys": sshKeys, modules, "sign-in": signInSettings };
+const SETTINGS_PAGES = { users, tokens, access: grants, "ssh-keys": sshKeys, safeguards, modules, "sign-in": signInSettings };
 
 const RACK_PAGES = { site, devices, cables };
 

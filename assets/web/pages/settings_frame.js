@@ -7,7 +7,16 @@ import { mayOpenForm } from "../permissions.js";
 
 await loadTexts("admin");
 
-const PERMISSIONS = { "": "", users: "user.read", tokens: "token.read", access: "access.read", "ssh-keys": "", "sign-in": "", modules: "" };
+const PERMISSIONS = {
+  "": "",
+  users: "user.read",
+  tokens: "token.read",
+  access: "access.read",
+  "ssh-keys": "",
+  "sign-in": "",
+  safeguards: "",
+  modules: "",
+};
 const TEXTS = {
   "": "settings.general",
   users: "settings.people",
@@ -15,6 +24,7 @@ const TEXTS = {
   access: "settings.access",
   "ssh-keys": "settings.ssh-keys",
   "sign-in": "settings.sign-in",
+  safeguards: "settings.safeguards",
   modules: "settings.modules",
 };
 const { page } = tabbedPages("settings", PERMISSIONS, (tab) => t(TEXTS[tab]));

@@ -79,6 +79,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "fw group list": ("name", "vms", "enforced", "id"),
     "module list": ("name", "state", "expires", "nodes", "problem", "description"),
     "module audit": ("at", "text", "actor", "why"),
+    "safeguard list": ("name", "state", "rule"),
     "offer list": ("kind", "name", "customer"),
     "offer ports list": ("first_port", "last_port", "per_vm", "address", "customer"),
     "net forward list": ("name", "vm", "project", "network", "address", "vm_port", "state", "made_by"),

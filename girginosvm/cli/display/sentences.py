@@ -283,6 +283,7 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "alert silence": "New alerts[ of the rule {rule}][ about {object_name}] are not sent until {until}.",
     "checklist dismiss": "The line {line} is dismissed. To bring it back: girginosvm checklist restore {line}",
     "checklist restore": "The line {line} counts again.",
+    "safeguard set": "The safeguard {safeguard} is {state}.",
     "alert silence end": "The silence has ended.",
     "backup destination add": "The destination {name} was created at {location}.",
     "backup destination rm": "The destination {destination} was removed. Its files stay.",

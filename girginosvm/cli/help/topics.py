@@ -18,7 +18,7 @@ TOPICS: Final[dict[str, tuple[str, ...]]] = {
     "High availability": ("ha", "drbd"),
     "Users and sign-in": ("user", "access", "token", "auth", "whoami"),
     "Customers": ("customer", "project", "quota", "usage", "offer", "portal"),
-    "Troubleshooting": ("incident", "doctor", "checklist", "quorum", "health", "explain", "run-script"),
+    "Troubleshooting": ("incident", "doctor", "checklist", "safeguard", "quorum", "health", "explain", "run-script"),
     "Racks and modules": ("dcim", "module"),
     "Shell": ("completion",),
 }

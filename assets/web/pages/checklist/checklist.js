@@ -23,7 +23,7 @@ const OWN_TABLES = new Set(
   `checklist_dismissal destination scan_result backup_policy center_backup backup_key backup_key_hold backup_key_rule
   restore_test restore_test_status cluster_restore rehearsal deletion_rules alert_channel alert_rule alert_silence member
   node_away module module_key ha_policy ha_vm replica_set replica_found user second_factor selftest_run strict_contracts
-  default_quota`.split(/\s+/),
+  default_quota safeguard safeguard_default`.split(/\s+/),
 );
 // These count only while there is no VM.
 const FIRST_STEP_TABLES = new Set(["image", "network", "network_problem", "vm"]);
@@ -85,6 +85,7 @@ const DIALOG_STEPS = {
   "confirm-keys-first": "recoverykey.change",
   "make-contracts-strict": "portal.change",
   "set-default-quota": "portal.change",
+  "switch-on-safeguard": "safeguard.change",
 };
 
 const isOpen = (line) => OPEN_STATES.includes(line.state);
@@ -124,7 +125,7 @@ function dismissButton(line) {
 
 function row(line, isNext) {
   const { name, state, dismissal } = line;
-  const href = addressOf(PAGES[name]);
+  const href = addressOf(line.step === "switch-on-safeguard" ? ["settings/safeguards"] : PAGES[name]);
   return h(
     "li",
     { "data-line": name, "data-state": state },

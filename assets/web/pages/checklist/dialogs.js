@@ -47,6 +47,7 @@ export const STEPS = {
   "confirm-keys-first": switchOn("SetKeyRotation", "keys", { confirm_first: true }),
   "make-contracts-strict": switchOn("ChangePortal", "contracts", { strict_contracts: true }),
   "set-default-quota": async () => (await load("usage/quota")).editDefaultQuota(),
+  "switch-on-safeguard": async (name) => (await load("safeguard/safeguards")).switchSafeguard({ name }, true),
 };
 
 /** Ask why the line `line` is dismissed. */

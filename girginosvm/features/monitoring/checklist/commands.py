@@ -9,6 +9,7 @@ from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.safeguard.catalogue import SAFEGUARDS
 from girginosvm.features.monitoring.checklist.responses import LineName
 from girginosvm.state.tx import Tx
 
@@ -22,7 +23,7 @@ _Line = Annotated[LineName, field("The line, as `checklist show` names it.")]
     summary="Dismiss a line of the checklist, with a reason",
     audit="dismiss line {line} of the checklist",
     response=dict[str, str],
-    levels=(4,),
+    levels=(4, 5),
     examples=('girginosvm checklist dismiss alerts --why "Prometheus alerts us"',),
 )
 class DismissChecklistLine(Command, frozen=True, kw_only=True):
@@ -30,6 +31,9 @@ class DismissChecklistLine(Command, frozen=True, kw_only=True):
     the header `X-Why`. Alerts and the other checks of `doctor` stay as they are."""
 
     line: _Line
+
+    def needs_version(self) -> int:
+        return 2 if self.line in SAFEGUARDS else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         if not (reason := tx.reason.strip()):
@@ -49,13 +53,16 @@ class DismissChecklistLine(Command, frozen=True, kw_only=True):
     summary="Bring a dismissed line of the checklist back",
     audit="bring line {line} of the checklist back",
     response=dict[str, str],
-    levels=(4,),
+    levels=(4, 5),
     examples=("girginosvm checklist restore alerts",),
 )
 class RestoreChecklistLine(Command, frozen=True, kw_only=True):
     """A line that is not dismissed stays as it is."""
 
     line: _Line
+
+    def needs_version(self) -> int:
+        return 2 if self.line in SAFEGUARDS else 1
 
     def apply(self, tx: Tx) -> dict[str, str]:
         tx.execute("DELETE FROM checklist_dismissal WHERE line = ?", (self.line,))

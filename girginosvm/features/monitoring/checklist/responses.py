@@ -6,6 +6,8 @@ from typing import Literal
 
 import msgspec
 
+from girginosvm.features.cluster.safeguard.catalogue import SafeguardName
+
 LineName = Literal[
     "image",
     "network",
@@ -22,6 +24,7 @@ LineName = Literal[
     "key-rotation",
     "strict-contracts",
     "default-quota",
+    SafeguardName,
 ]
 LineState = Literal["ok", "open", "running", "unknown", "not-applicable", "dismissed"]
 

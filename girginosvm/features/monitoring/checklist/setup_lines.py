@@ -8,6 +8,7 @@ from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.features.backup.deleted.records import load_rules
 from girginosvm.features.backup.destination.records import confirms_first, current_key
 from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
+from girginosvm.features.cluster.safeguard.service import available_safeguards, is_safeguard_on
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine
 from girginosvm.features.monitoring.checklist.texts import line
 from girginosvm.state.reader import Reader
@@ -63,4 +64,5 @@ def rules_that_are_off(reader: Reader) -> list[ChecklistLine]:
             lines.append(line("strict-contracts", "open", "strict-contracts.off", "make-contracts-strict"))
         if not reader.one("SELECT 1 FROM default_quota LIMIT 1"):
             lines.append(line("default-quota", "open", "default-quota.off", "set-default-quota"))
-    return lines
+    off = [name for name in available_safeguards(reader) if not is_safeguard_on(reader, name)]
+    return lines + [line(name, "open", f"{name}.off", "switch-on-safeguard", name) for name in off]

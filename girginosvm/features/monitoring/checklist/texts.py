@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.features.cluster.safeguard.catalogue import SAFEGUARDS
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine, LineName, LineState
 
 TEXTS: Final = {
@@ -77,6 +78,7 @@ TEXTS: Final = {
     "key-rotation.off": "a rotated key is used before anyone has confirmed a copy of it",
     "strict-contracts.off": "contracts are not strict, so the snapshots of one tenant's VM can book a whole pool",
     "default-quota.off": "new customers get no quota",
+    **{f"{name}.off": safeguard.risk for name, safeguard in SAFEGUARDS.items()},
 }
 COMMANDS: Final = {
     "add-image": "girginosvm image pull almalinux-10",
@@ -110,6 +112,7 @@ COMMANDS: Final = {
     "confirm-keys-first": "girginosvm backup key set --confirm-first",
     "make-contracts-strict": "girginosvm portal set --strict-contracts",
     "set-default-quota": "girginosvm quota default set --vms 25 --vcpu 128 --memory 512GiB",
+    "switch-on-safeguard": "girginosvm safeguard set {subject} --enabled",
 }
 
 

@@ -1,0 +1,30 @@
+"""All safeguards. ``docs/development/contributing.md`` has the steps to add one."""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+import msgspec
+
+SafeguardName = Literal["join-level",]
+
+
+class Safeguard(msgspec.Struct, frozen=True, kw_only=True):
+    """A stricter rule. ``rule`` says what holds while it is on, and ``risk`` what can happen while it is off.
+
+    ``level`` is the feature level that has brought it. It is on in the clusters that were created with that level or a
+    later one.
+    """
+
+    level: int
+    rule: str
+    risk: str
+
+
+SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
+    "join-level": Safeguard(
+        level=5,
+        rule="a host with VMs does not join a cluster that has a lower feature level than the host",
+        risk="VMs can lose settings when their host joins a cluster with a lower feature level",
+    ),
+}

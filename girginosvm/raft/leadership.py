@@ -27,6 +27,7 @@ class Leadership:
         self._leader_term = 0  # the term in which this node leads, 0 while it does not
         self._transferred_by = ""  # the last leader that told this node to campaign
         self.transferred_from = ""  # while this node leads: the leader that transferred leadership to it
+        self.refusals: dict[str, str] = {}  # why each peer's last request for a pre-vote was refused; "" if it was not
 
     def tick(self, now_ms: int) -> list[Outgoing]:
         """Ask for pre-votes or campaign when the election timeout has passed. Step down if the disk has stalled."""
@@ -38,22 +39,26 @@ class Leadership:
             return []
         if now_ms < self._timer.deadline_ms or parts.member not in core.voters:
             return []
-        if not self._may_campaign(now_ms):
+        if self.campaign_obstacle(now_ms):
             self._timer.postpone(now_ms)
             return []
         return self._carry_out(self._timer.tick(now_ms, only_voter=len(core.voters) == 1))
 
-    def _may_campaign(self, now_ms: int) -> bool:
+    def campaign_obstacle(self, now_ms: int) -> str:
+        """Why this node does not campaign now, even without a leader; "" if it may."""
         parts, apply_loop = self._parts, self._parts.apply_loop
+        if parts.member not in parts.core.voters:
+            return "it has no vote"
         if apply_loop.is_installing:
-            return False
+            return "it is installing a snapshot"
         if parts.flush_progress.is_stalled(now_ms, parts.timeouts.min_election_ms):
-            return False
+            return "a write to its Raft log has not ended"
         if apply_loop.needs_snapshot and parts.log.last_index < parts.log.first_index:
-            return False  # without any entry it does not know the log time
-        if not apply_loop.halt_reason:
-            return True
-        return len(parts.core.voters) > 1 and parts.peer_activity.leaderless_ms(now_ms) >= HALTED_CAMPAIGN_DELAY_MS
+            return "it waits for a snapshot"  # without any entry it does not know the log time
+        has_waited = parts.peer_activity.leaderless_ms(now_ms) >= HALTED_CAMPAIGN_DELAY_MS
+        if apply_loop.halt_reason and not (len(parts.core.voters) > 1 and has_waited):
+            return "it cannot apply entries"
+        return ""
 
     def _carry_out(self, decision: Decision) -> list[Outgoing]:
         parts, core = self._parts, self._parts.core
@@ -70,9 +75,12 @@ class Leadership:
         """Answer a node that asks whether this one would vote for it. No answer means no."""
         parts, core = self._parts, self._parts.core
         if request.term <= core.term:
+            self.refusals[peer] = "its term is behind"
             return [(peer, messages.HigherTerm())]
         candidate_entry_id = EntryId(request.last_index, request.last_term)
-        if core.is_leader or self._timer.vote_reject_reason(now_ms, parts.log.last_entry_id, candidate_entry_id):
+        refusal = self._timer.vote_reject_reason(now_ms, parts.log.last_entry_id, candidate_entry_id)
+        self.refusals[peer] = "this node leads" if core.is_leader else refusal
+        if self.refusals[peer]:
             return []
         if peer > parts.member:
             self._timer.yield_to_candidate(now_ms)

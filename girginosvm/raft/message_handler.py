@@ -52,6 +52,11 @@ class MessageHandler:
                 else:
                     self._on_message(peer, frame, now_ms)
 
+    def votes_received(self) -> list[str]:
+        """The other members that have voted for this node in the present term."""
+        term, voters = self._votes_received
+        return sorted(voters) if term == self._parts.core.term else []
+
     def _on_connected(self, peer: str) -> None:
         parts, core = self._parts, self._parts.core
         parts.outbox.on_connection_change(peer)

@@ -29,6 +29,7 @@ from girginosvm.raft.consensus.core import RaftCore, Timeouts
 from girginosvm.raft.consensus.proposals import Proposal, ResultCallback
 from girginosvm.raft.consensus.read_index import ReadCallback
 from girginosvm.raft.consensus.silence_requests import SilenceCallback
+from girginosvm.raft.leaderless_log import LeaderlessLog
 from girginosvm.raft.leadership import Leadership
 from girginosvm.raft.log.journal import Journal
 from girginosvm.raft.log.journal_writer import JournalWriter
@@ -84,6 +85,7 @@ class RawNode:
         )
         self._leadership = Leadership(parts)
         self._message_handler = MessageHandler(parts, self._leadership)
+        self._leaderless_log = LeaderlessLog(parts, self._leadership, self._message_handler)
         self.member, self.timeouts, self.log = parts.member, parts.timeouts, parts.log
         self.proposals, self.election = parts.proposals, parts.election
         self.flush_progress, self.peer_activity = parts.flush_progress, parts.peer_activity
@@ -266,6 +268,7 @@ class RawNode:
             send_due_ms = parts.core.serve_observers(now_ms)
             if parts.core.is_leader:
                 self.peer_activity.on_leader_contact(now_ms)
+            self._leaderless_log.tick(now_ms)
         except LogConflict as error:
             self.stop(str(error))
         except OSError as error:  # from `flush_progress`: the transport handles its own errors

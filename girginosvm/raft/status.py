@@ -106,6 +106,7 @@ class PeerActivity:
     def __init__(self, now_ms: int) -> None:
         self._started_ms = now_ms
         self._last_message_ms: dict[str, int] = {}
+        self._earlier_message_ms: dict[str, int] = {}  # the same from before this node last became the leader
         self._leader_contact_ms: int | None = None
         self._last_leader = ""
         self._predecessor_ms: dict[str, int] = {}  # when the last message of the leader before this one came
@@ -118,6 +119,7 @@ class PeerActivity:
         """Measure silence from now on: before, the other members sent messages to the old leader only."""
         self._started_ms = now_ms
         self._predecessor_ms = {peer: ms for peer, ms in self._last_message_ms.items() if peer == self._last_leader}
+        self._earlier_message_ms |= self._last_message_ms
         self._last_message_ms.clear()
 
     def on_leader_contact(self, now_ms: int, leader: str = "") -> None:
@@ -138,6 +140,10 @@ class PeerActivity:
         return {
             member: max(0, now_ms - self._last_message_ms.get(member, self._started_ms)) for member in sorted(members)
         }
+
+    def last_heard_ms(self, now_ms: int) -> dict[str, int]:
+        """Time since the last message of each peer that has sent one since the start of this process."""
+        return {peer: now_ms - at_ms for peer, at_ms in (self._earlier_message_ms | self._last_message_ms).items()}
 
     def unheard(self, members: Iterable[str]) -> tuple[str, ...]:
         """Those of these members from which no message has come. Their silence may be longer than `silent_ms` says."""

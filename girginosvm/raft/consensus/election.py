@@ -55,6 +55,11 @@ class ElectionTimer:
         self.rank = 0
         self.deadline_ms = now_ms + self._random_timeout()
 
+    @property
+    def pre_votes(self) -> list[str]:
+        """The other members that have granted a pre-vote in the present round, or in the one before this election."""
+        return sorted(self._pre_votes)
+
     def on_leader_message(self, now_ms: int) -> None:
         """A message came from the leader of the current term."""
         self._leader_message_ms = now_ms

@@ -181,6 +181,12 @@ CAUSES: Final = (
         patterns=((Writer.SERVICE, r"raft\.(?:stalled|flush-hangs): "),),
     ),
     Cause(
+        code="no-leader",
+        is_critical=False,
+        next="girginosvm quorum",
+        patterns=((Writer.SERVICE, r"raft\.no-leader: "),),
+    ),
+    Cause(
         code="selinux-denied",
         is_critical=False,
         next="ausearch --message AVC --start today",

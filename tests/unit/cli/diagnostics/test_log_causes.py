@@ -121,6 +121,7 @@ LINES = {
     "halted": ((SERVICE, "raft.halted: the disk is full"),),
     "backup-damaged": ((EVENT, "vm.backup-damaged: "),),
     "disk-stalled": ((SERVICE, "raft.flush-hangs: "),),
+    "no-leader": ((SERVICE, "raft.no-leader: this node has had no leader for 10 s"),),
     "selinux-denied": ((AUDIT, AVC),),
     "clock-jumped": (
         (CHRONY, "System clock was stepped by 60954.902717 seconds"),

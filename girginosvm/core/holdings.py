@@ -146,7 +146,14 @@ class Holding(msgspec.Struct, frozen=True):
     # ``give_way(tx, vm, kind)`` ends work that must not delay a request to start, stop, delete or move the VM.
     give_way: Callable[[Any, str, str], object] | None = None
     # ``host_return(tx, former, node)`` keeps rows with their host when that joins again, as a node with another ID.
+    # The host has proved that it was the member ``former``. Use it for what is on that machine, or runs there.
     host_return: Callable[[Any, str, str], object] | None = None
+    # ``same_name(tx, former, node)`` gives rows to the node that replaces a lost one of the same name. That may be
+    # other hardware, so use it only for what an administrator has set.
+    same_name: Callable[[Any, str, str], object] | None = None
+    # ``orders(tx)`` withdraws what the rows would have destroyed later. It runs after a restore of the center and after
+    # a recovery of the cluster: their database may lack the entry with which a user has taken such an order back.
+    orders: Callable[[Any], object] | None = None
     # After a restore of the center, the rules for ``vm`` and ``node`` apply to all VMs and nodes. This one replaces
     # them: ``Delete`` takes all rows or those of its ``where``, ``Call`` gets an empty ID, and the rows that ``Keep``
     # has for a node are settings, which its host gets back when it joins.

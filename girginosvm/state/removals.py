@@ -95,6 +95,21 @@ def follow_host(tx: Tx, former: str, node: str) -> None:
             holding.host_return(tx, former, node)
 
 
+def follow_name(tx: Tx, former: str, node: str) -> None:
+    """Give the settings that other features have for a lost node to the node that replaces it under the same name."""
+    for holding in tx.holdings:
+        if holding.same_name is not None and tx.has_table(holding.table):
+            holding.same_name(tx, former, node)
+    if not knows_hosts_by_identity(tx):
+        follow_host(tx, former, node)
+
+
+@since(level=5, before=lambda _: False)
+def knows_hosts_by_identity(db: Reader | Tx) -> bool:
+    """Return whether a host that returns names its former member ID. At lower levels its name is taken for proof."""
+    return True
+
+
 def applies(db: Reader | Tx, table: str, level: int) -> bool:
     """Whether the cluster has reached the level of a rule, and the one that creates its table."""
     return db.level >= level and db.has_table(table)

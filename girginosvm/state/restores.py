@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from girginosvm.core.holdings import Call, Delete, Holding, Keep
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def forget_hosts(tx: Tx, nodes: Sequence[str]) -> None:
@@ -32,6 +33,14 @@ def forget_hosts(tx: Tx, nodes: Sequence[str]) -> None:
                 removals.apply_rule(tx, holding.table, rule, "node", node)
 
 
+@since(level=5)
+def withdraw_orders(tx: Tx) -> None:
+    """Withdraw each order to destroy data. A database that lacks later entries has facts, but can give no orders."""
+    for holding in tx.holdings:
+        if holding.orders is not None:
+            holding.orders(tx)
+
+
 def _apply_to_all_vms(tx: Tx, holding: Holding) -> None:
     for rule in holding.rules("vm"):
         if isinstance(rule, Delete) and not rule.where:
@@ -47,8 +56,8 @@ def _vms_with_rows(tx: Tx, table: str) -> Iterator[str]:
 
 
 def move_settings(tx: Tx, former: str, node: str) -> None:
-    """Give the settings that the backup has for a host to the node as which that host has returned."""
-    removals.follow_host(tx, former, node)
+    """Give the settings that the backup has for a lost node to the node that replaces it under the same name."""
+    removals.follow_name(tx, former, node)
     for holding in tx.holdings:
         if isinstance(holding.restore, Keep) and any(isinstance(rule, Delete) for rule in holding.rules("node")):
             tx.execute(f"UPDATE {holding.table} SET node = ? WHERE node = ?", (node, former))

@@ -693,6 +693,7 @@ export default {
   "says.event.vm.unsuspended": "{name} sanal makinesi askıdan çıkarıldı",
   "says.event.vm.resume-failed": "{name} sanal makinesi askıdan çıkarıldıktan sonra başlatılamadı: {why}",
   "says.event.disk.expired": "saklanan {path} diskinin saklama süresi doldu",
+  "says.event.disk.deletions-withdrawn": "silinecek olan saklanan diskler korunuyor, çünkü bu veritabanının son kaydından sonra bir sanal makineye takılmış olabilirler: {count}",
   "says.event.disk.deleted": "{name} sanal makinesinden saklanan {path} silindi",
   "says.event.network.added": "{bridge} köprüsünde {name} ağı oluşturuldu",
   "says.event.network.changed": "{name} ağı değiştirildi",

@@ -27,6 +27,7 @@ from girginosvm.http.backend import Caller, Result
 from girginosvm.http.certificates import tls
 from girginosvm.raft.ipc.client import RaftClient
 from girginosvm.state.reader import Reader
+from girginosvm.state.removals import knows_hosts_by_identity
 
 
 class AdmissionHandler:
@@ -109,7 +110,13 @@ class AdmissionHandler:
             if request.brought.vms and is_rehearsal(reader):
                 return rows, ("that cluster is a rehearsal, so only hosts without VMs can join it",)
             return rows, join_conflicts.find_conflicts(
-                reader, request.name, request.address, request.brought, release=request.release, level=request.level
+                reader,
+                request.name,
+                request.address,
+                request.brought,
+                release=request.release,
+                level=request.level,
+                former=request.former,
             )
 
         rows, conflicts = await self._query_database(find_conflicts)
@@ -127,6 +134,7 @@ class AdmissionHandler:
                 brought=request.brought,
                 release=request.release,
                 level=request.level,
+                former=request.former,
             ),
             Actor("node", "membership", request.name, Role.ADMIN, caller.address),
         )
@@ -155,6 +163,7 @@ class AdmissionHandler:
             conflicts=conflicts,
             restored_at_ms=await self._query_database(restored_at_ms),
             encrypted=(await self._query_database(load_setting)).phase != "off",
+            takes_former=await self._query_database(knows_hosts_by_identity),
         )
 
     def _sign(self, request: requests.RequestJoin, cluster: str) -> bytes:

@@ -153,6 +153,9 @@ class JoinHandler:
         context = client.pinned_context(await _fetch_ca(request.center, token_fingerprint))
         admission = await self._admission_request(request.token, addresses)
         answer = await _request_admission(request.center, admission, context)
+        if answer.takes_former and answer.cluster == addresses.cluster:
+            admission = msgspec.structs.replace(admission, former=addresses.member)
+            answer = await _request_admission(request.center, admission, context)
         # A node that has lost its cluster can neither finish its work nor change its VMs, so it brings it along.
         conflicts = (*answer.conflicts, *(await self._own_conflicts(addresses.member) if is_alone else ()))
         if obstacle := await self._query_database(lambda reader: rehearsal_obstacle(reader, addresses.member)):

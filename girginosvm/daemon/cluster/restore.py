@@ -195,6 +195,7 @@ class RestoreService:
             backup=Path(request.file).name[:_MAX_NAME_LENGTH],
             backup_at_ms=archive.manifest.created_at_ms,
             backup_index=cluster.position.index,
+            former=self._context.node,
         )
         origin = RecordOrigin(line_s=cluster.line_s, rehearsal=request.rehearsal)
         files = {

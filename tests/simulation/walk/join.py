@@ -34,6 +34,11 @@ def detach(node):
 
 async def join(world, node, cluster, exported, *, imports=1):
     """Let a detached node join under a new ID. Raises the problem with which the cluster refuses it."""
+    await arrive(world, node, cluster, await admit(world, node, cluster, exported), exported, imports=imports)
+
+
+async def admit(world, node, cluster, exported):
+    """Let the cluster admit a detached node, and return its new ID."""
     member, token_hash = world.new_id(), world.random_bytes(32).hex()
     await cluster.report("RecordJoinToken", token_hash=token_hash)
     await cluster.report(
@@ -43,8 +48,9 @@ async def join(world, node, cluster, exported, *, imports=1):
         brought=exported.inventory,
         release=__version__,
         level=REGISTRY.level,
+        former=node.id,
     )
-    await arrive(world, node, cluster, member, exported, imports=imports)
+    return member
 
 
 async def arrive(world, node, cluster, member, exported, *, imports=1):

@@ -7,8 +7,10 @@ from typing import NamedTuple
 
 from girginosvm.core.log_entries import Entry
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.cluster.membership.removal import RemoveMember
 from tests.simulation.walk import join
 from tests.simulation.walk.cluster import Cluster
+from tests.simulation.walk.pool_requests import ask
 
 
 class Backup(NamedTuple):
@@ -45,7 +47,13 @@ async def restore(run, backup, node, exported):
     run.cluster = cluster
     run.audit._checked_index[cluster] = backup.entries[-1].index
     first = RestoreCluster(
-        member=member, name=node.name, restore=world.new_id(), backup="b", backup_at_ms=1, backup_index=1
+        member=member,
+        name=node.name,
+        restore=world.new_id(),
+        backup="b",
+        backup_at_ms=1,
+        backup_index=1,
+        former=node.id,
     )
     engine.ahead_ms = world.monotonic_ms()
     request = run.audit.new_request("RecordRecovery")  # like that, it ends the work of others
@@ -53,3 +61,25 @@ async def restore(run, backup, node, exported):
     addresses = {"address": "192.0.2.250:1995", "api": "192.0.2.250:1996"}
     await cluster.report("DescribeMember", member=cluster.witness, name="new-witness", witness=True, **addresses)
     await join.arrive(world, node, cluster, member, exported)
+
+
+async def install_host(run, name):
+    """Return other hardware, freshly installed under this name and ready to join, with what its database has."""
+    spare = await Cluster.create(run.world, node_count=1)
+    (node,) = spare.nodes
+    await run.do("wait", seconds=5)
+    exported, node.name = join.detach(node), name
+    spare.close()
+    return node, exported
+
+
+async def restore_without_h2(run, archive, pool):
+    """Take the steps of disaster-recovery.md up to the claim. h2 is off for good, and the storage has survived."""
+    hosts = lose_cluster(run)
+    hosts["h2"][0].lose_power()
+    await restore(run, archive, *hosts["h1"])
+    await run.do("wait", seconds=20)
+    run.cluster.engine.run(RemoveMember(member=hosts["h2"][0].id, lost=True))
+    await run.do("wait", seconds=130)
+    await ask(run, "ClaimPool", pool)
+    await run.do("wait", seconds=20)

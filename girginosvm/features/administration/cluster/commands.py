@@ -21,6 +21,7 @@ from girginosvm.features.shared.update_turns import holds_level
 from girginosvm.features.storage.pool.commands import AddPool
 from girginosvm.features.storage.shared_pool import service as shared_pools
 from girginosvm.features.vm.migration.node_removal import end_migrations_of
+from girginosvm.state import restores
 from girginosvm.state.schema_changes import SchemaStep
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -169,6 +170,7 @@ class RecordRecovery(Command, frozen=True, kw_only=True):
             _end_work_of(tx, member)
         disarm_after_recovery(tx)
         shared_pools.unclaim(tx)
+        restores.withdraw_orders(tx)
         incarnation = tx.start_new_incarnation()
         values: dict[str, str | int | list[Message]] = {
             "names": _join_names(self.gone),

@@ -18,7 +18,8 @@ from girginosvm.features.cluster.membership.join_tokens import TokenHash
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.restore_pause import restored_at_ms
 from girginosvm.features.storage.image import service as images
-from girginosvm.state import restores
+from girginosvm.features.vm.expected_vm import service as expected
+from girginosvm.state import removals, restores
 from girginosvm.state.tx import Tx
 
 
@@ -28,7 +29,7 @@ from girginosvm.state.tx import Tx
     summary="Admit a node that has a join token",
     audit="admit node {name} to the cluster",
     response=Answer,
-    levels=(1, 2),
+    levels=(1, 2, 5),
 )
 class AdmitMember(Command, frozen=True, kw_only=True):
     """A node proposes this after it has checked the token. Of two nodes with the same token, only one is admitted."""
@@ -44,6 +45,7 @@ class AdmitMember(Command, frozen=True, kw_only=True):
     )
     release: Release = ""
     level: Level = 1
+    former: Annotated[str, field("Member ID that its host had before.", max_length=64, since=3)] = ""
 
     def apply(self, tx: Tx) -> Answer:
         membership.check_token(tx, self.token_hash, self.member, tx.log_time_ms)
@@ -59,12 +61,18 @@ class AdmitMember(Command, frozen=True, kw_only=True):
                     name=self.name,
                 ),
             )
-        conflicts = find_conflicts(tx, self.name, self.address, self.brought, release=self.release, level=self.level)
+        conflicts = find_conflicts(
+            tx, self.name, self.address, self.brought, release=self.release, level=self.level, former=self.former
+        )
         if conflicts:
             raise Conflict("join-conflicts", "; ".join(conflicts[:20]))
         lost_id = membership.lost_node_named(tx, self.name)
         abandoned_id = membership.abandoned_join(tx, self.name, self.address)
-        for former_id in filter(None, (lost_id, abandoned_id)):  # the operators' settings for the host still apply
+        if own_id := membership.hand_identity_on(tx, self.former, self.member):
+            removals.follow_host(tx, own_id, self.member)
+        if lost_id and membership.is_other_host(tx, self.former, lost_id):
+            expected.forget_node_name(tx, self.name, lost_id)
+        for former_id in filter(None, (lost_id, abandoned_id)):  # the operators' settings for the name still apply
             if restored_at_ms(tx):
                 restores.move_settings(tx, former_id, self.member)
             nodes.move_settings_to(tx, former_id, self.member)

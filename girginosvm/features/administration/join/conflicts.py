@@ -11,7 +11,7 @@ import msgspec
 
 from girginosvm.features.administration.join import legacy
 from girginosvm.features.cluster.membership.responses import ImportedNetwork, ImportedPool, ImportedVm, NodeInventory
-from girginosvm.features.cluster.membership.service import abandoned_join, lost_node_named
+from girginosvm.features.cluster.membership.service import abandoned_join, is_other_host, lost_node_named
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.overlaps import SHARED_BRIDGES_LEVEL, find_import_conflict
 from girginosvm.features.network.network.records import AddressSpace, Network, network_named, networks_on_bridge
@@ -23,11 +23,12 @@ from girginosvm.state.versions import since
 
 
 def find_conflicts(
-    db: Reader | Tx, name: str, address: str, inventory: NodeInventory, *, release: str, level: int
+    db: Reader | Tx, name: str, address: str, inventory: NodeInventory, *, release: str, level: int, former: str = ""
 ) -> tuple[str, ...]:
     """Why the node cannot join as it is, one text for each reason.
 
     A host that was declared lost replaces its former node if it brings all VMs that the cluster has on that one.
+    ``former`` is the member ID that the host had before. Another former member has older disks of those VMs.
     """
     conflicts = []
     if level < db.level:
@@ -36,7 +37,8 @@ def find_conflicts(
             f"{db.level}; upgrade the node first"
         )
     lost_id = lost_node_named(db, name)
-    conflicts += _find_node_conflicts(db, name, address, lost_id, {vm.id for vm in inventory.vms})
+    own_vms = set() if is_other_host(db, former, lost_id) else {vm.id for vm in inventory.vms}
+    conflicts += _find_node_conflicts(db, name, address, lost_id, own_vms)
     network_names = {
         network.name: cluster_network_name(db, network.name, network.kind, network.bridge, network.cidr)
         for network in inventory.networks

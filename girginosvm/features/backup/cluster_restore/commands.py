@@ -15,7 +15,7 @@ from girginosvm.features.replication.replica.service import free_minor
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected
-from girginosvm.state import restores
+from girginosvm.state import removals, restores
 from girginosvm.state.tx import Tx
 
 # So many replicated disks may have been added since the backup.
@@ -28,7 +28,7 @@ _MINOR_MARGIN: Final = 2000
     summary="Record that the center was restored from a backup",
     audit="restore the cluster from {backup}",
     response=dict[str, bool],
-    levels=(3,),
+    levels=(3, 5),
 )
 class RestoreCluster(Command, frozen=True, kw_only=True):
     """The backup decides on users and settings, and the hosts decide on VMs. So all VMs become expected ones, all other
@@ -40,6 +40,7 @@ class RestoreCluster(Command, frozen=True, kw_only=True):
     backup: Annotated[str, field("Name of the backup.", max_length=255)]
     backup_at_ms: Annotated[int, field("When the backup was made.", ge=0)]
     backup_index: Annotated[int, field("Index of the last log entry in the backup.", ge=0)]
+    former: Annotated[str, field("Member ID that the host of that node had before.", max_length=64, since=2)] = ""
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.member)
@@ -54,6 +55,7 @@ class RestoreCluster(Command, frozen=True, kw_only=True):
         old_nodes = tx.column("SELECT id FROM node WHERE id <> ? ORDER BY id", (self.member,))
         restores.forget_hosts(tx, old_nodes)
         self._lose_members(tx, old_nodes)
+        restores.withdraw_orders(tx)
         tx.execute(
             "INSERT OR REPLACE INTO cluster_restore VALUES (1, ?, ?, ?, ?, ?, 0, ?)",
             (self.restore, tx.index, self.backup, self.backup_at_ms, tx.log_time_ms, first_minor),
@@ -69,6 +71,10 @@ class RestoreCluster(Command, frozen=True, kw_only=True):
         for member in (*members, *old_nodes):
             membership.mark_lost(tx, member, {member: nodes.node_name(tx, member)})
             nodes.mark_unreachable(tx, member)
-        if former := membership.lost_node_named(tx, self.name):
-            restores.move_settings(tx, former, self.member)
-            nodes.delete_node(tx, former)
+        if membership.membership_of(tx, self.former) == "gone":
+            removals.follow_host(tx, self.former, self.member)
+        if lost := membership.lost_node_named(tx, self.name):
+            if membership.is_other_host(tx, self.former, lost):
+                expected.forget_node_name(tx, self.name, lost)
+            restores.move_settings(tx, lost, self.member)
+            nodes.delete_node(tx, lost)

@@ -11,11 +11,14 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore import lines
 from girginosvm.features.backup.destination.records import all_destinations
 from girginosvm.features.backup.destination.service import make_read_only
+from girginosvm.features.replication.shared_disks.service import disown_clients
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.vm.expected_vm import lost_settings
+from girginosvm.state import restores
 from girginosvm.state.records import Database
 from girginosvm.state.saved_settings import Settings
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 @action(
@@ -34,11 +37,19 @@ class RecordOrigin(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         lines.record_ancestor(tx, self.line_s)
+        _catch_up_with_level(tx)
         if self.rehearsal and tx.execute("INSERT OR IGNORE INTO rehearsal VALUES (1)"):
             for destination in all_destinations(tx):
                 make_read_only(tx, destination.id)
             tx.event("cluster.rehearsal", "cluster", "", event_text("cluster.rehearsal"))
         return {"recorded": True}
+
+
+@since(level=5)
+def _catch_up_with_level(tx: Tx) -> None:
+    """Do what the first entry has left undone if it had the lower feature level of an older archive."""
+    restores.withdraw_orders(tx)
+    disown_clients(tx, tx.node)
 
 
 @action(

@@ -40,6 +40,7 @@ MANIFEST: Final = Feature(
                 where="key = ?1",
             ),
             restore=Call(service.inherit),
+            orders=service.inherit,
             backup=LEFT_OUT,
             customer_change=Keep(),
         ),

@@ -26,7 +26,7 @@ class DeletedRow(Record, frozen=True, kw_only=True):
     repository: str
     taken_at_ms: int
     purge_at_ms: int
-    is_inherited: bool  # it was deleted before the center was restored
+    is_inherited: bool  # it was deleted before the center was restored, or the cluster recovered
     location: str  # of its destination when its time began
     listed_row: str
 

@@ -120,8 +120,8 @@ def follow_host(tx: Tx, destination: str, former: str, node: str) -> None:
     )
 
 
-def inherit(tx: Tx, _: str) -> None:
-    """Purge nothing that was deleted before a restore of the center: those deletions may have been the disaster.
+def inherit(tx: Tx, _: str = "") -> None:
+    """Purge nothing that was deleted before a restore or a recovery: a user may have taken those deletions back.
 
     A scan returns the backups of VMs that it still finds to their list.
     """

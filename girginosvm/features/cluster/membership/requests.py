@@ -95,7 +95,7 @@ class CheckMembership(AgentRequest, frozen=True, kw_only=True):
     public=True,
     name="AskAdmission",
 )
-class RequestJoin(AgentRequest, frozen=True, kw_only=True):
+class RequestJoin(AgentRequest, frozen=True, kw_only=True, omit_defaults=True):
     """A node that joins sends this. The join token authenticates it."""
 
     max_bytes_with_token: ClassVar[int] = 4 * 1024 * 1024
@@ -113,6 +113,7 @@ class RequestJoin(AgentRequest, frozen=True, kw_only=True):
     )
     release: Release = ""
     level: Level = 1
+    former: Annotated[str, field("Member ID that the host has had so far.", max_length=64)] = ""
 
 
 @action(

@@ -115,7 +115,8 @@ class Peer(msgspec.Struct, frozen=True):
 
 class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """What an admitted node needs: keys, certificate and members. A dry run has ``cluster``, ``nodes``,
-    ``conflicts``, the time at which the center was last restored, or 0, and whether the nodes use WireGuard."""
+    ``conflicts``, the time at which the center was last restored, or 0, and whether the nodes use WireGuard.
+    ``takes_former``: the request may have the field ``former``, which older releases refuse."""
 
     cluster: str
     nodes: int
@@ -127,6 +128,7 @@ class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
     members: tuple[Peer, ...] = ()
     restored_at_ms: int = 0
     encrypted: bool = False
+    takes_former: bool = False
 
 
 class JoinResult(msgspec.Struct, frozen=True, kw_only=True):

@@ -55,4 +55,10 @@ CREATE TABLE member_trust (
     SchemaChange(6, "ALTER TABLE member_gone ADD COLUMN lead TEXT NOT NULL DEFAULT '';\n"),
     # The voters of Raft's configuration, as the leader has last reported them.
     SchemaChange(7, "CREATE TABLE member_vote (member TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;\n", level=3),
+    # The member as which the host of a removed one was last admitted.
+    SchemaChange(
+        8,
+        "CREATE TABLE member_successor (former TEXT PRIMARY KEY, member TEXT NOT NULL) STRICT, WITHOUT ROWID;\n",
+        level=5,
+    ),
 )

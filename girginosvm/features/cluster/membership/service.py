@@ -258,6 +258,25 @@ def lost_node_named(db: Database, name: str) -> str:
     return db.value("SELECT id FROM node JOIN member_gone USING (id) WHERE node.name = ?", (name,)) or ""
 
 
+def is_other_host(db: Database, former: str, lost: str) -> bool:
+    """Return whether a host that was the member ``former`` is known not to be the host of the node ``lost``."""
+    return former != lost and find_former_member(db, former) is not None
+
+
+def hand_identity_on(tx: Tx, former: str, member: str) -> str:
+    """Record that the host of a removed member joins as ``member``. Returns the ID that its rows have, if any.
+
+    That is the ID of an earlier admission if the host has never started under it.
+    """
+    if find_former_member(tx, former) is None:
+        return ""
+    last: str | None = tx.value("SELECT member FROM member_successor WHERE former = ?", (former,))
+    if last and not tx.one("SELECT 1 FROM member WHERE id = ? AND state = 'joining'", (last,)):
+        return ""  # another host has been that member since: one of both has a copy of the other's system disk
+    tx.execute("INSERT OR REPLACE INTO member_successor VALUES (?, ?)", (former, member))
+    return last or former
+
+
 def check_addresses(*addresses: str) -> None:
     """Raise Invalid ``body-invalid`` unless all addresses are IP:port, since every member connects to them."""
     for address in addresses:

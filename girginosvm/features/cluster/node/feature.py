@@ -50,7 +50,7 @@ MANIFEST: Final = Feature(
         Holding("node_load", node=Delete(level=3)),
         Holding("node_cordon", node=Delete()),
         Holding("node_domain", node=Delete(), restore=Keep()),
-        Holding("node_tag", node=Delete(), restore=Keep(), host_return=tags.follow_host),
+        Holding("node_tag", node=Delete(), restore=Keep(), same_name=tags.follow_name),
         Holding("node_away", node=Delete()),
         Holding("node_without_kvm", node=Delete()),
         Holding("node_capability", node=Delete()),

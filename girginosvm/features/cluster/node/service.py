@@ -233,11 +233,11 @@ def mark_unreachable(tx: Tx, node: str) -> None:
 
 
 def move_settings_to(tx: Tx, old_node: str, new_node: str) -> None:
-    """Move the settings of a host that returns with a new id: its failure domain, cordon and maintenance."""
+    """Give a node the settings of the lost one with its name: its failure domain, cordon and maintenance."""
     tx.execute("UPDATE node_domain SET node = ? WHERE node = ?", (new_node, old_node))
     sql = "UPDATE node_cordon SET node = ? WHERE node = ? AND holder IN ('person', 'maintenance')"
     tx.execute(sql, (new_node, old_node))
-    removals.follow_host(tx, old_node, new_node)
+    removals.follow_name(tx, old_node, new_node)
 
 
 def has_own_data(db: Reader | Tx, node: str) -> bool:

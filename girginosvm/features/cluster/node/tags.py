@@ -55,6 +55,6 @@ def store_tags(tx: Tx, node: str, tags: Sequence[str]) -> None:
         tx.insert("node_tag", node=node, tag=tag)
 
 
-def follow_host(tx: Tx, former: str, node: str) -> None:
+def follow_name(tx: Tx, former: str, node: str) -> None:
     """Give the tags of a host to the node as which it has returned."""
     tx.execute("UPDATE OR REPLACE node_tag SET node = ? WHERE node = ?", (node, former))

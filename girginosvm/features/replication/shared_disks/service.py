@@ -16,8 +16,10 @@ from girginosvm.features.storage.shared_pool.service import fence_obstacle
 from girginosvm.state.records import Database
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _IN_CLAIMED_POOLS: Final = "node = ? AND pool IN (SELECT pool FROM shared_pool WHERE is_claimed)"
+_UNKNOWN_HOST: Final = "lost"  # in place of the ID of a node
 
 
 def fence_node_clients(tx: Tx, vm: str, node: str) -> None:
@@ -58,9 +60,16 @@ def unfenced_lost_nodes(db: Database) -> list[str]:
     """Return the nodes with open clients that have not returned between a restore or recovery and a pool's claim."""
     node, lost, clients = "", [], f"SELECT 1 FROM disk_client WHERE +state = 'open' AND {_IN_CLAIMED_POOLS} LIMIT 1"
     while node := db.value("SELECT min(node) FROM disk_client WHERE node > ?", (node,)):
-        if not db.one("SELECT 1 FROM node WHERE id = ?", (node,)) and db.one(clients, (node,)):
+        is_known = db.one("SELECT 1 FROM node WHERE id = ?", (node,)) or _is_joining(db, node)
+        if not is_known and db.one(clients, (node,)):
             lost.append(node)
     return lost
+
+
+@since(level=5, before=lambda *_: False)
+def _is_joining(db: Database, node: str) -> bool:
+    """A host that returns has its clients from its admission on, and its row as a node only with its first report."""
+    return db.one("SELECT 1 FROM member WHERE id = ?", (node,)) is not None
 
 
 def fence_lost_nodes(tx: Tx) -> None:
@@ -91,6 +100,11 @@ def store_brought_client(tx: Tx, row: Row) -> None:
 def return_to_host(tx: Tx, former: str, node: str) -> None:
     """Give the clients of a host to its new node, which can see their end."""
     tx.execute("UPDATE disk_client SET node = ? WHERE node = ?", (node, former))
+
+
+def disown_clients(tx: Tx, node: str) -> None:
+    """Treat the clients that a node has got from an archive as those of a lost host. Its own guests bring theirs."""
+    tx.execute("UPDATE disk_client SET node = ? WHERE node = ?", (_UNKNOWN_HOST, node))
 
 
 def set_standby(tx: Tx, vm: VmView, standby: str) -> None:

@@ -67,6 +67,21 @@ def _record_origin(tx: Tx, disk: str, vm: str) -> None:
         tx.insert("disk_origin", disk=disk, external_id=external_id)
 
 
+def withdraw_deletions(tx: Tx) -> None:
+    """Keep the retained disks that were to be deleted later, or by a lost node. A VM may have got one of them since."""
+    count = tx.execute(
+        "UPDATE disk_kept SET purge_at_ms = 0, deleting = 0 "
+        "WHERE purge_at_ms > 0 AND NOT deleting OR deleting AND node NOT IN (SELECT id FROM member)"
+    )
+    if count:
+        tx.event("disk.deletions-withdrawn", "cluster", "", event_text("disk.deletions-withdrawn", count=count))
+
+
+def withdraw_delays(tx: Tx) -> None:
+    """Let the disks stay that deleted VMs have yet to leave. A user may have taken such a deletion back."""
+    tx.execute("UPDATE vm_deletion SET purge_at_ms = 0 WHERE purge_at_ms > 0")
+
+
 @since(level=3, before=legacy.no_expired_disks)
 def expired_disks(db: Database, node: str, now_ms: int) -> dict[str, str]:
     """Return the paths of up to 100 retained disks whose time is over, by ID.

@@ -46,7 +46,15 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("vm_deletion", vm=Keep(), project=Delete(), restore=Delete(), backup=LEFT_OUT, customer_change=Keep()),
+        Holding(
+            "vm_deletion",
+            vm=Keep(),
+            project=Delete(),
+            restore=Delete(),
+            orders=expiry.withdraw_delays,
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
         Holding("pool_found", node=Delete(), pool=Delete()),
         Holding("pool_acceptance", node=Delete(), pool=Call(acceptance.cancel_acceptance, level=3)),
         Holding("pool_load", node=Delete(), pool=Delete(level=3)),
@@ -58,6 +66,7 @@ MANIFEST: Final = Feature(
                 phrase("these retained disks are linked clones of it"), hint=_RETAINED_DISKS_HINT, named_by="path"
             ),
             project=Block(phrase("it has these retained disks"), hint=_RETAINED_DISKS_HINT, named_by="path"),
+            orders=expiry.withdraw_deletions,
         ),
     ),
     schema_names={
@@ -76,6 +85,8 @@ MANIFEST: Final = Feature(
         "pool.removed": "storage pool {name} was removed; its directory or volume group was not deleted",
         "disk.forgotten": "{path}, retained from VM {name}, is no longer tracked; it was not deleted",
         "disk.expired": "the time for keeping the retained disk {path} is over",
+        "disk.deletions-withdrawn": "retained disks that were to be deleted stay, since a VM may have got them after "
+        "the last entry of this database: {count}",
         "disk.deleted": "{path}, retained from VM {name}, was deleted",
     },
 )

@@ -78,6 +78,6 @@ class SetPoolOvercommit(Command, frozen=True, kw_only=True):
         return Overcommit(pool.name, self.percent)
 
 
-def follow_host(tx: Tx, former: str, node: str) -> None:
+def follow_name(tx: Tx, former: str, node: str) -> None:
     """Keep the setting of a host that joins again as another node, since its VMs come back with it."""
     tx.execute("UPDATE OR REPLACE node_overcommit SET node = ? WHERE node = ?", (node, former))

@@ -11,7 +11,7 @@ MANIFEST: Final = Feature(
     actions=(overcommit_commands.SetMemoryOvercommit, overcommit_commands.SetPoolOvercommit),
     schema=overcommit_schema.CHANGES,
     holdings=(
-        Holding("node_overcommit", node=Delete(), restore=Keep(), host_return=overcommit_commands.follow_host),
+        Holding("node_overcommit", node=Delete(), restore=Keep(), same_name=overcommit_commands.follow_name),
         Holding("pool_overcommit", pool=Delete()),
     ),
     # Too much of it ends or pauses the VMs of all customers.

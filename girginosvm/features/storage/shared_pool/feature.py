@@ -38,7 +38,6 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(
         Holding("shared_pool", pool=Delete(), restore=Call(service.unclaim), sealed=("key",)),
-        # After a restore, the hosts bring the retained disks: those of the backup may have got a VM since.
         Holding("shared_pool_node", pool=Delete(), node=Delete(), restore=Delete()),
         Holding("pool_orphan", pool=Delete()),
         Holding("pool_unknown_client", pool=Delete()),

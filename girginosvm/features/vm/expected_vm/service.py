@@ -138,3 +138,8 @@ def forget(tx: Tx, vm: str) -> None:
 def forget_missing(tx: Tx, project: str) -> None:
     """Stop waiting for the missing VMs of a project that is deleted. The restore has to be confirmed."""
     tx.execute("DELETE FROM expected_vm WHERE project = ? AND state = 'missing'", (project,))
+
+
+def forget_node_name(tx: Tx, name: str, lost: str) -> None:
+    """Name a lost node by its ID from now on. Another host has its name, and may bring older disks of its VMs."""
+    tx.execute("UPDATE expected_vm SET node_name = ? WHERE node_name = ? AND state = 'missing'", (lost, name))

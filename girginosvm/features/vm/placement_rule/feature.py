@@ -19,7 +19,7 @@ MANIFEST: Final = Feature(
     ),
     schema=schema.CHANGES,
     holdings=(
-        Holding("placement_node", node=Delete(), restore=Keep(), host_return=records.follow_host),
+        Holding("placement_node", node=Delete(), restore=Keep(), same_name=records.follow_name),
         # ``after_command`` writes these rows for each VM that appears, in whatever way.
         Holding(
             "placement_member", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT, customer_change=Keep()

@@ -52,6 +52,6 @@ def get_rule(db: Database, rule: str) -> StoredRule:
     return row
 
 
-def follow_host(tx: Tx, former: str, node: str) -> None:
+def follow_name(tx: Tx, former: str, node: str) -> None:
     """Let the rules that name a host name the node as which it has returned."""
     tx.execute("UPDATE OR REPLACE placement_node SET node = ? WHERE node = ?", (node, former))

@@ -22,11 +22,12 @@ async def keep_takeover_files(context: NodeContext, vm: str, generation: int) ->
 
 
 async def remove_takeover_files(context: NodeContext) -> None:
-    """Delete those of the VMs that no longer exist."""
+    """Delete those of the VMs that no longer exist. One that was lost with its node or its cluster may return."""
     directories = list(context.takeover_path("").glob("*"))
     if not directories:
         return
-    vms = set(await context.read(lambda reader: reader.column("SELECT id FROM vm ORDER BY id")))
+    sql = "SELECT id FROM vm UNION SELECT vm FROM lost_settings ORDER BY 1"
+    vms = set(await context.read(lambda reader: reader.column(sql)))
     for directory in directories:
         if directory.name not in vms:
             shutil.rmtree(directory, ignore_errors=True)

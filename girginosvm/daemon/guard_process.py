@@ -19,6 +19,7 @@ from girginosvm.daemon import service_manager
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import FrameFilter, NftFrameFilter
 from girginosvm.hypervisor.lease.guard import Guard
+from girginosvm.hypervisor.lease.guests import WorkingGuests, working_guests
 from girginosvm.hypervisor.lease.nft_library import NftLibrary
 
 
@@ -40,20 +41,23 @@ def main(argv: list[str]) -> int:
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     root, log = Path(resolve_root(arguments.root, os.environ)), Logger().bind(process="guard")
     runtime_dir = root / "run/girginosvm"
-    directory, frame_filter = _fake_parts(root) if arguments.fake_host else (runtime_dir / "leases", _frame_filter(log))
-    guard = Guard(LeaseFiles(directory), frame_filter, SystemClock(), log, HostShutdown(runtime_dir))
+    directory, frame_filter, guests = (
+        _fake_parts(root) if arguments.fake_host else (runtime_dir / "leases", _frame_filter(log), working_guests)
+    )
+    guard = Guard(LeaseFiles(directory), frame_filter, SystemClock(), log, HostShutdown(runtime_dir), guests)
     service_manager.report_ready()
     asyncio.run(service_manager.run_with_watchdog(guard.run()))
     return 0
 
 
-def _fake_parts(root: Path) -> tuple[Path, FrameFilter]:
-    """Return the directory of the leases and the filter of a fake host. Only such a host imports them."""
-    from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY, FakeFrameFilter
+def _fake_parts(root: Path) -> tuple[Path, FrameFilter, WorkingGuests]:
+    """Return the directory of the leases, the filter and the guests of a fake host. Only such a host imports them."""
+    from girginosvm.hypervisor.fake.leases import LEASE_DIRECTORY, FakeFrameFilter, fake_guests
     from girginosvm.hypervisor.fake.state import FakeHostState
 
     home = root / "var/lib/girginosvm"
-    return home / LEASE_DIRECTORY, FakeFrameFilter(FakeHostState(home / "fake-host.json"), SystemClock())
+    state = FakeHostState(home / "fake-host.json")
+    return home / LEASE_DIRECTORY, FakeFrameFilter(state, SystemClock()), fake_guests(state)
 
 
 def _frame_filter(log: Logger) -> NftFrameFilter:

@@ -225,6 +225,10 @@ class Leases(Protocol):
         """Let the guard tell the standby nodes of exactly these VMs, for a few seconds, that it cannot serve them."""
         ...
 
+    async def confirm_agent(self, now_ms: int) -> None:
+        """Tell the guard that the agent works. Without that, it soon renews only the leases of guests that work."""
+        ...
+
 
 class Facts(Protocol):
     """Hardware and software of this host."""

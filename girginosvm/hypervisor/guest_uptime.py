@@ -17,7 +17,7 @@ from xml.etree import ElementTree as ET
 
 import libvirt
 
-from girginosvm.hypervisor.libvirt.hung_qemu import STATUS_DIRECTORY
+from girginosvm.hypervisor.lease.guests import STATUS_DIRECTORY
 
 _URI: Final = "urn:girginosvm:start:1"
 _KEY: Final = "girginosvm-start"

@@ -18,6 +18,8 @@ DURATION: Final = 2 / 3
 # A node whose lease is older gives up the protection, before the VM would lose its network.
 MAX_AGE: Final = 1 / 3
 OFFER_MS: Final = 6000  # for so long the guard repeats an offer that the agent does not renew
+# For so long after the agent's last sign of life, the guard renews leases without a guest. A restart takes less.
+AGENT_SILENCE_MS: Final = 15_000
 
 # grant: the standby node. request: the VM's node renews the lease. enforce: it also drops frames without one.
 LeaseRole = Literal["none", "grant", "request", "enforce"]

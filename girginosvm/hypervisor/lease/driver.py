@@ -48,6 +48,11 @@ class HostLeases:
         with _as_host_error():
             self._files.write_offers(dict.fromkeys(vms, now_ms + OFFER_MS))
 
+    async def confirm_agent(self, now_ms: int) -> None:
+        """See ``Leases``."""
+        with contextlib.suppress(OSError):  # there is no directory before the first lease
+            self._files.record_agent_alive(now_ms)
+
     async def _change(self, vm: str, spec: LeaseSpec | None) -> None:
         """Return when this or another call has made the change. If that one fails, the next one tries it again."""
         call = object()

@@ -1,8 +1,8 @@
 """The files through which the agent and the guard share leases, so that neither needs the other one to run.
 
-The agent writes ``<vm>.json`` and ``own.offers``. The guard writes the times in ``<vm>.renewed``, ``.asked``,
-``.granted``, ``.refused`` and ``.offered``. The directory is empty after a boot. During an upgrade, an agent and a
-guard of different releases share these files.
+The agent writes ``<vm>.json``, ``own.offers`` and ``own.alive``. The guard writes the times in ``<vm>.renewed``,
+``.asked``, ``.granted``, ``.refused`` and ``.offered``. The directory is empty after a boot. During an upgrade, an
+agent and a guard of different releases share these files.
 """
 
 from __future__ import annotations
@@ -49,6 +49,14 @@ class LeaseFiles:
     def offers(self) -> dict[str, int]:
         """Return until when each VM is offered to its standby node."""
         return msgspec.json.decode(self._read("own", "offers") or b"{}", type=dict[str, int])
+
+    def agent_alive_ms(self) -> int | None:
+        """Return the time of the agent's last sign of life. None: it has given none, as releases before 0.5.0."""
+        return int(data) if (data := self._read("own", "alive")) else None
+
+    def record_agent_alive(self, at_ms: int) -> None:
+        """Record that the agent works."""
+        self._write("own", "alive", b"%d" % at_ms)
 
     def has_directory(self) -> bool:
         """Return whether the directory was created since the boot."""

@@ -1,8 +1,10 @@
 """Requests leases for the VMs of this host, and grants them to other hosts.
 
-It needs neither the agent nor Raft, so their faults disconnect no VM. A datagram is an HMAC-SHA256, with the secret of
-the VM's replicated disks, and a message in JSON. A grant repeats the random number of its request. An
-offer says that the sender cannot serve the VM; releases before 0.4.0 drop it.
+It needs neither the agent nor Raft, so their faults disconnect no VM. But a host that has lost both the agent and a
+guest can do nothing for that VM. The guard then lets its lease end, and the standby node takes it over.
+
+A datagram is an HMAC-SHA256, with the secret of the VM's replicated disks, and a message in JSON. A grant repeats the
+random number of its request. An offer says that the sender cannot serve the VM; releases before 0.4.0 drop it.
 
 A request first leaves from a port that the kernel chooses. The host tracks that as a connection of its own, which
 firewalld lets pass while it reloads. Every other attempt leaves from the guard's own port, which needs no entry in a
@@ -30,6 +32,7 @@ from girginosvm.core.logger import Logger
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.frame_filter import RENEWALS, FrameFilter, restricted_subjects
+from girginosvm.hypervisor.lease.guests import WorkingGuests, working_guests
 
 _IDLE_INTERVAL_S: Final = 1.0
 _RESTORE_INTERVAL_S: Final = 0.1
@@ -67,8 +70,11 @@ class Guard(asyncio.DatagramProtocol):
         clock: Clock,
         log: Logger,
         shutdown: HostShutdown | None = None,
+        guests: WorkingGuests = working_guests,
     ) -> None:
         self._shutdown = shutdown
+        self._guests = guests
+        self._given_up: set[str] = set()
         self._files = files
         self._filter = frame_filter
         self._clock = clock
@@ -117,7 +123,7 @@ class Guard(asyncio.DatagramProtocol):
         self._restored = None
         if is_outdated or (any(spec.closed for spec in specs.values()) and not await self._filter.can_close()):
             await self._restore_filter()
-        held = [spec for spec in active if spec.role != "grant"]
+        held = self._served([spec for spec in active if spec.role != "grant"])
         if not held:
             return _IDLE_INTERVAL_S
         self._send_offers(held)
@@ -129,6 +135,17 @@ class Guard(asyncio.DatagramProtocol):
             return _RESTORE_INTERVAL_S
         await self._renew(held, number, requested_ms, limit_ms)
         return wait_ms * leases.RENEWAL_INTERVAL / 1000
+
+    def _served(self, specs: list[LeaseSpec]) -> list[LeaseSpec]:
+        """Return the leases of the VMs that have a guest here, or an agent that can start one or give the VM away."""
+        alive_ms = self._files.agent_alive_ms() if specs else None
+        is_agent_gone = alive_ms is not None and self._clock.monotonic_ms() - alive_ms > leases.AGENT_SILENCE_MS
+        working = self._guests() if is_agent_gone else None
+        given_up = set() if working is None else {spec.vm for spec in specs}.difference(working)
+        for vm in sorted(given_up - self._given_up):
+            self._log.warning("guard.lease-given-up", vm=vm, detail="neither its guest nor the agent works here")
+        self._given_up = given_up
+        return [spec for spec in specs if spec.vm not in given_up]
 
     async def _restore_filter(self) -> None:
         self._log.warning("guard.filter-missing", detail="another program has deleted the nftables table")

@@ -18,10 +18,9 @@ import libvirt
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.hung_domains import HUNG_AFTER_S
 from girginosvm.core.system import storage_threads
+from girginosvm.hypervisor.lease.guests import STATUS_DIRECTORY
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 
-# libvirt keeps the state of each running domain here, so that it can continue after its own restart.
-STATUS_DIRECTORY: Final = Path("/run/libvirt/qemu")
 # A QEMU that is to be powered off gets no chance to end by itself once it has not answered for this time.
 _KILL_AFTER_S: Final = 2
 _EXIT_TIMEOUT_S: Final = 10

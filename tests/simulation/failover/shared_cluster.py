@@ -6,6 +6,7 @@ from unittest.mock import patch
 
 from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.ha.failover.policy_commands import ArmHa
+from girginosvm.features.ha.planned_move.lost_devices_reconciler import LostDeviceReconciler
 from girginosvm.features.ha.shared_standby.reconciler import StandbyReconciler
 from girginosvm.features.replication.protection.service import standby_node
 from girginosvm.features.replication.shared_disks.client_reconciler import ClientReconciler
@@ -31,7 +32,10 @@ class SharedCluster(simulated_cluster.SimulatedCluster):
 
     hosts = ((FIRST, "first"), (SECOND, "second"), (SPARE, "spare"))
     witnesses = ((THIRD, "third"), (FIFTH, "fifth"))
-    further_reconcilers = (SharedPoolReconciler, ClientReconciler, SharedProtectionReconciler, StandbyReconciler)
+    further_reconcilers = (
+        *(SharedPoolReconciler, ClientReconciler, SharedProtectionReconciler, StandbyReconciler),
+        LostDeviceReconciler,
+    )
 
     def __init__(self, directory, seed):
         super().__init__(directory, seed)

@@ -36,7 +36,7 @@ from girginosvm.hypervisor.fake.devices import FakeBridges, FakeVolumes
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.firmware import FakeFirmwareStates
-from girginosvm.hypervisor.fake.leases import FakeFrameFilter
+from girginosvm.hypervisor.fake.leases import FakeFrameFilter, fake_guests
 from girginosvm.hypervisor.fake.network import FakeConnections, FakeFilter, FakeNeighbours, FakeRouting
 from girginosvm.hypervisor.fake.replicas import FakeReplicas
 from girginosvm.hypervisor.fake.vm_drivers import FakeDevices
@@ -66,7 +66,7 @@ RECONCILERS = (
     WarmStandbyReconciler,
 )
 READS = ("observe", "read_variables", "read_tpm", "problem", "progress", "facts", "networks")
-READS += ("connected", "probe", "read_notes", "clients", "is_locked", "up_names")
+READS += ("connected", "probe", "read_notes", "clients", "is_locked", "up_names", "confirm_agent")
 COMMIT_TIMEOUT_S = 3
 WRITEBACK_S = 30  # after which the kernel has written a commit of the database to the disk
 CLOCK_ERROR = 0.083  # the most by which chrony slews a clock
@@ -157,7 +157,7 @@ class SimulatedNode:
         if not self.is_on:
             self.is_on, self._booted_s = True, self.cluster.now_s
         self.agent = self.agent or asyncio.create_task(self._run_agent())
-        guard = Guard(self.lease_files, self.frame_filter, self, self._log, self.shutdown)
+        guard = Guard(self.lease_files, self.frame_filter, self, self._log, self.shutdown, fake_guests(self.state))
         self.guard = self.guard or asyncio.create_task(guard.run())
 
     def accuse(self, node, seconds=1):

@@ -19,6 +19,7 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.shared_pool.requests import TryPool
 from girginosvm.features.vm.start_order.queries import CheckGuests
+from girginosvm.hypervisor.fake.leases import fake_guests
 from girginosvm.hypervisor.lease.guard import Guard
 from tests.simulation.walk import imports
 from tests.simulation.walk.host import Host
@@ -56,7 +57,8 @@ class Node:
     def start(self):
         """Start what does not run: the host, the guard and the agent."""
         self.off_since_s = None
-        guard = Guard(self.host.lease_files, self.host.frame_filter, self._world, self._world.log)
+        host, world = self.host, self._world
+        guard = Guard(host.lease_files, host.frame_filter, world, world.log, guests=fake_guests(host.state))
         self._guard = self._guard or Process(guard.run())
         self.agent = self.agent or Process(self._run_agent())
 

@@ -16,6 +16,7 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 
 _INTERVAL_S: Final = 0.5
+_SIGN_OF_LIFE_MS: Final = 2000
 _OPENING: Final = " opening"  # after the ID of a VM, the subject of the task that opens its interfaces
 
 
@@ -38,9 +39,14 @@ class LeaseWatch:
         """Start a round when the guard has got a first lease, or could not renew one.
 
         What a round has seen counts, too: it may have acted on a state that began and ended between two checks.
+        This also tells the guard that the agent works.
         """
+        next_sign_ms = 0
         while True:
             leases, now_ms = await self._context.host.leases.observe(), self._context.clock.monotonic_ms()
+            if leases and now_ms >= next_sign_ms:
+                await self._context.host.leases.confirm_agent(now_ms)
+                next_sign_ms = now_ms + _SIGN_OF_LIFE_MS
             fresh = _fresh_leases(leases, now_ms)
             if fresh != self._fresh:
                 self._context.trigger(self._fence.feature)

@@ -97,8 +97,13 @@ def test_ceph_pool_is_created_from_a_keyring_checked_and_changed(nodes: Nodes, p
     press(page, "Create fast")
     expect(page.get_by_role("alert")).to_contain_text("has failed its trial")
     keyring = f"[client.gvm]\r\n\tkey = {KEY}\r\n".encode("utf-16")
-    page.set_input_files("input[type=file]", {"name": "gvm.keyring", "mimeType": "text/plain", "buffer": keyring})
+    page.set_input_files(
+        "#f-key + input[type=file]", {"name": "gvm.keyring", "mimeType": "text/plain", "buffer": keyring}
+    )
     expect(page.locator("#f-key")).to_have_value(re.compile(KEY))
+    conf = ("# üretim\r\n" * 600 + "[mon.a]\r\nmon addr = 127.0.0.1; old was 127.0.0.9\r\n").encode("cp1254")
+    page.get_by_label("File ceph.conf").set_input_files({"name": "ceph.conf", "mimeType": "text/plain", "buffer": conf})
+    expect(page.locator("#f-ceph_monitors")).to_have_value(re.compile("mon addr"))
     expect(page.locator(".equivalents")).to_contain_text("--key-file FILE")
     expect(page.locator(".equivalents")).not_to_contain_text(KEY)
     panel.look("create", "Monitörler")
@@ -109,10 +114,21 @@ def test_ceph_pool_is_created_from_a_keyring_checked_and_changed(nodes: Nodes, p
     submit(page)
     expect_toast(page, "fast works on n1, n2, n3. The fence is proved.")
     panel.open_dialog("change", "Change access…", "Erişimi değiştir…")
+    expect(page.locator("#f-ceph_monitors")).to_have_value("127.0.0.1")
     send_dialog(page, key=OTHER_KEY)
     expect(page.locator("dialog")).to_contain_text("has failed its trial")
     submit(page, key="", ceph_monitors="127.0.0.1, 127.0.0.2")
     expect(page.locator("#detail")).to_contain_text("127.0.0.2")
+
+
+def test_check_names_the_guests_with_a_former_user(nodes: Nodes, panel: Panel, pool: str, vm: str) -> None:
+    page = panel.go(f"storage/{pool}")
+    press(page, "Change access…")
+    send_dialog(page, ceph_user="second", key=KEY)
+    expect(page.locator("#detail")).to_contain_text("second")
+    press(page, "Check…")
+    submit(page)
+    expect_toast(page, "still use a former Ceph user, until they are started again or migrate: web (gvm).")
 
 
 def test_nfs_pool_is_created_claimed_and_removed(nodes: Nodes, panel: Panel) -> None:

@@ -142,7 +142,8 @@ _NETWORK_AND_STORAGE: Final[dict[str, str | dict[str, str]]] = {
     "storage pool add": "The storage pool {name} was created.",
     "storage pool check": "The storage pool {name} works on {nodes}. Its fence is {fence}.",
     "storage pool claim": "The storage pool {pool} now belongs to this cluster.",
-    "storage pool set": "The storage pool {pool} was changed. Running guests keep the old settings until they move.",
+    "storage pool set": "The storage pool {pool} was changed. Running guests keep the old user and key until they are "
+    "started again or migrate. To list those with another user: girginosvm storage pool check {pool}",
     "storage pool overcommit": "Thin disks may have {percent} of the space in the storage pool {pool}.",
     "storage pool extend": "The storage pool {pool} now has these disks.",
     "storage pool release": "The disks of {name} are empty again[, except on nodes that did not answer: {not_asked}].",

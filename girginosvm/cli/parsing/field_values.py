@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from girginosvm.cli.commands import CommandField
 from girginosvm.cli.parsing import secret_input
-from girginosvm.core.parsing.text import NotText, decode_key_file, parse_choice
+from girginosvm.core.parsing.text import NotText, decode_key_file, decode_text, parse_choice
 from girginosvm.core.parsing.units import GIB, MIB, parse_duration_s, parse_rate_mib_s, parse_size, parse_whole_number
 
 _UNITS: Final = {"MiB": MIB, "GiB": GIB}
@@ -51,6 +51,8 @@ def _convert(field: CommandField, text: str) -> Any:
         if field["name"] == "user_data" and not document.strip():
             raise ValueError("the file is empty; user-data that does nothing is the line #cloud-config")
         return document
+    if field["flag"] == "ceph-monitors" and _names_file(text):
+        return secret_input.read_file(text, _decode_configuration)
     if any("\ud800" <= letter <= "\udfff" for letter in text):
         raise ValueError("the text does not match the encoding of this terminal")
     if (choices := field.get("choices")) and parse_choice(text, choices) in choices:
@@ -73,6 +75,24 @@ def _convert(field: CommandField, text: str) -> Any:
         return text
     text = text.strip()
     return text.rstrip("/") or text if field["flag"] == "path" else text  # shells complete a directory with a slash
+
+
+def _names_file(text: str) -> bool:
+    """Return whether a value that may list hosts is a path. A file that is only named like a host does not count."""
+    if text == "-" or re.fullmatch(r"[/~].*|\.\.?/.*|[^\n=#]*\.(conf|cfg)", text, re.IGNORECASE):
+        return True
+    return ("/" in text or ".conf" in text or text.endswith(".txt")) and os.path.isfile(text)
+
+
+def _decode_configuration(data: bytes) -> str:
+    """Only the comments of such a file have other letters than those of ASCII, so their encoding does not matter."""
+    try:
+        text = decode_text(data)
+    except NotText:
+        text = decode_text(data.decode("ascii", "replace").encode())
+    if not text.strip():
+        raise ValueError("the file is empty")
+    return text
 
 
 def _parse_rule(text: str) -> dict[str, str]:

@@ -47,6 +47,7 @@ from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
 from girginosvm.hypervisor.shared_disks.resumption import disks_to_wait_for, lock_disks, resume_guest
+from girginosvm.hypervisor.shared_disks.source_xml import with_present_addresses
 
 # virDomainCreate returns when QEMU runs. Large memory or a slow disk delays that.
 _START_TIMEOUT_S: Final = 120
@@ -240,10 +241,13 @@ def _needs_new_variables(definition: str, spec: DomainSpec) -> bool:
 
 def _boot(domain: Any, metadata: DomainMetadata, reboots: int, gate: WriteGate, carriers: Carriers | None) -> None:
     connection = domain.connect()
+    definition = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE)
+    if (renewed := with_present_addresses(definition)) != definition:  # a change of a pool raises no generation
+        connection.defineXML(renewed)
     if metadata.reboots < reboots or metadata.ended:
         write_metadata(domain, msgspec.structs.replace(metadata, reboots=max(metadata.reboots, reboots), ended=0))
     if connection.getType() == "QEMU":
-        _ensure_directories(connection, domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
+        _ensure_directories(connection, definition)
     record_origin(connection, domain)
     with carriers.booting(domain) if carriers else contextlib.nullcontext():
         gate.boot(domain)

@@ -10,6 +10,7 @@ from girginosvm.core.storage.sources import (
     LIBVIRT_ADDRESS_ATTRIBUTES,
     Device,
     LibvirtSource,
+    is_rbd,
     libvirt_source,
     rbd_path,
     source_of,
@@ -39,6 +40,26 @@ def set_disk_path(disk: ET.Element, path: str) -> None:
         _set_options(driver, {"cache": "none"}, are_wanted=isinstance(source, Device) or fence != "none")
         _set_options(driver, {"io": "native"}, are_wanted=isinstance(source, Device))
         _set_options(driver, _PAUSE_ON_ERRORS, are_wanted=path.startswith("/dev/drbd") or fence != "none")
+
+
+def with_present_addresses(definition: str) -> str:
+    """Return the XML of a domain or a disk with the present monitors and user of its pools on Ceph.
+
+    It is the same text if they have not changed."""
+    root, has_changed = ET.fromstring(definition), False
+    for disk in root.iter("disk"):
+        if is_rbd(path := source_path(disk)):
+            address = libvirt_source(source_of(path))
+            hosts = tuple(host.attrib for host in disk.iterfind("source/host"))
+            if (hosts, ceph_user(disk)) != (address.hosts, address.user):
+                set_disk_path(disk, path)
+                has_changed = True
+    return ET.tostring(root, encoding="unicode") if has_changed else definition
+
+
+def ceph_user(disk: ET.Element) -> str:
+    """Return the user with which QEMU opens a disk on Ceph."""
+    return next((auth.get("username", "") for auth in disk.iterfind("source/auth")), "")
 
 
 def _set_address(source: ET.Element, address: LibvirtSource) -> None:

@@ -86,6 +86,10 @@ class HostSharedPools:
         """See ``SharedPools``."""
         return await self._ceph().clients(disk) if kind_of(disk) is RBD else ()
 
+    async def guest_users(self, path: str) -> dict[str, tuple[str, ...]]:
+        """See ``SharedPools``."""
+        return await self._ceph().guest_users(path) if kind_of(path) is RBD else {}
+
     async def fence(self, path: str, addresses: Collection[str], disks: Collection[str]) -> None:
         """See ``SharedPools``."""
         await self._ceph().fence(path, addresses, disks)

@@ -46,6 +46,9 @@ class SharedPools(Protocol):
     async def clients(self, disk: str) -> tuple[DiskClient, ...]:
         """Return the watchers of a disk on Ceph, and the owner of its lock. An isolated client may be missing."""
 
+    async def guest_users(self, path: str) -> dict[str, tuple[str, ...]]:
+        """Return the Ceph users with which each guest of this host has opened disks of a pool, by the ID of its VM."""
+
     async def fence(self, path: str, addresses: Collection[str], disks: Collection[str]) -> None:
         """Return when these clients of Ceph can never write again, and their locks on ``disks`` are broken.
 

@@ -39,6 +39,7 @@ from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.libvirt.tuning_xml import io_threads
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
+from girginosvm.hypervisor.shared_disks.source_xml import with_present_addresses
 from girginosvm.hypervisor.warm_standby.standby_xml import (
     MARK_KEY,
     Mark,
@@ -47,7 +48,6 @@ from girginosvm.hypervisor.warm_standby.standby_xml import (
     read_mark,
     split_disks,
     with_mark,
-    with_present_address,
 )
 
 _START_TIMEOUT_S: Final = 120
@@ -142,7 +142,7 @@ class LibvirtWarmStandbys:
             return False
         domain, mark = found
         for disk in mark.disks:
-            domain.attachDeviceFlags(with_present_address(disk), _LIVE)
+            domain.attachDeviceFlags(with_present_addresses(disk), _LIVE)
         try:
             self._gate.admit(domain, (disk.path for disk in spec.domain.disks))
         except Problem:

@@ -8,7 +8,6 @@ from xml.etree import ElementTree as ET
 import msgspec
 
 from girginosvm.core.host.warm_standbys import WARM_STANDBY_URI
-from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
 
 MARK_KEY: Final = "girginosvm-warm-standby"
 _TAG: Final = "standby"
@@ -71,15 +70,6 @@ def split_disks(definition: str) -> tuple[str, tuple[str, ...]]:
     for disk in writable:
         devices.remove(disk)
     return ET.tostring(root, encoding="unicode"), tuple(ET.tostring(disk, encoding="unicode") for disk in writable)
-
-
-def with_present_address(disk: str) -> str:
-    """Return the element of a disk with the present settings of its pool, which may have other monitors by now."""
-    element = ET.fromstring(disk)
-    if element.find("source[@protocol='rbd']") is None:
-        return disk
-    set_disk_path(element, source_path(element))
-    return ET.tostring(element, encoding="unicode")
 
 
 def opened_files(live_definition: str) -> list[str]:

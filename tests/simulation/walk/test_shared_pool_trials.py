@@ -2,6 +2,7 @@
 
 import pytest
 
+from girginosvm.core.errors import HostError
 from tests.simulation.walk.pool_requests import (
     ask,
     connections,
@@ -151,3 +152,30 @@ def test_storage_of_another_cluster_is_taken_only_on_request_and_that_cluster_th
         assert (shown(run, "ceph").health, await connections(run)) == ("unclaimed", set())
 
     run_sequence(sequence, settles=False)
+
+
+def test_check_lists_the_guests_with_a_former_user_until_they_start_again_or_migrate(monkeypatch):
+    async def hanging_libvirt(path):
+        raise HostError("libvirt-timeout", "libvirt does not answer")
+
+    async def former(run):
+        checked = await ask(run, "CheckPool", "ceph")
+        return [(each.vm, each.node, each.ceph_user) for each in checked.former_ceph_users], checked.guests_unknown_on
+
+    async def sequence(run):
+        await create_pool(run, "ceph")
+        await create_vm(run, "ceph", "db", "h2")
+        await create_vm(run, "ceph", "shop", "h1")
+        assert await former(run) == ([], ())
+        await ask(run, "SetPool", "ceph", ceph_user="second", key=NEW_KEY)
+        await run.do("wait", seconds=6)
+        assert await former(run) == ([("db", "h2", "gvm"), ("shop", "h1", "gvm")], ())
+        await step(run, "MigrateVm", vm="db", target="h1")
+        assert await former(run) == ([("shop", "h1", "gvm")], ())
+        await step(run, "StopVm", vm="shop")
+        await step(run, "StartVm", vm="shop")
+        assert await former(run) == ([], ())
+        monkeypatch.setattr(run.cluster.nodes[1].host.shared_pools, "guest_users", hanging_libvirt)
+        assert await former(run) == ([], ("h2",))
+
+    run_sequence(sequence, node_count=2)

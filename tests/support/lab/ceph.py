@@ -6,6 +6,7 @@ import base64
 import contextlib
 import json
 import os
+import shlex
 import shutil
 import signal
 import socket
@@ -45,7 +46,7 @@ log file = {state}/$name.log
 mon cluster log file = {state}/cluster.log
 crash dir = {state}
 mon data = {state}/mon
-osd data = {state}/osd
+osd data = {state}/osd$id
 mgr data = {state}
 mgr initial modules =
 mgr module path = {state}/no-modules
@@ -65,12 +66,15 @@ osd op queue = wpq
 osd class dir = /usr/lib/x86_64-linux-gnu/rados-classes
 memstore device bytes = 68719476736
 bluestore block size = 68719476736
+mon debug no require bluestore for ec overwrites = true
+auth cluster required = {auth}
+auth service required = {auth}
 """
 
 
-def new_key() -> str:
-    """A key of cephx: its type, time and length, and 16 bytes."""
-    return base64.b64encode(struct.pack("<HIIH", 1, int(time.time()), 0, 16) + os.urandom(16)).decode()
+def new_key(kind: int = 1) -> str:
+    """A key of cephx: its type, time and length, and its secret. The type 1 is aes, and 2 is aes256k."""
+    return base64.b64encode(struct.pack("<HIIH", kind, int(time.time()), 0, 16 * kind) + os.urandom(16 * kind)).decode()
 
 
 class Ceph(Startable):
@@ -87,7 +91,9 @@ class Ceph(Startable):
         manager: bool = True,
         propose_interval_s: float = 0.05,
         store: str = "memstore",
+        has_cephx: bool = True,
     ) -> None:
+        self._auth = "cephx" if has_cephx else "none"
         self._switch, self._has_manager, self._interval, self._store = switch, manager, propose_interval_s, store
         self.state = Path(tempfile.mkdtemp(prefix="gvm-ceph-", dir=switch.state if switch else "/var/tmp"))
         self.address = ADDRESS if switch else "127.0.0.1"
@@ -177,6 +183,36 @@ class Ceph(Startable):
         """Create a user, and return its key."""
         return self.command("auth get-or-create", entity=f"client.{name}", caps=["mon", mon, "osd", osd])[0]["key"]
 
+    def add_pool(self, name: str, **options: Any) -> None:
+        """Create a further pool for RBD, and wait until it answers."""
+        self.command("osd pool create", pool=name, pg_num=1, **options)
+        self.command("osd pool application enable", pool=name, app="rbd")
+        self.admin.wait_for_newest_map()
+        with self.admin.in_pool(name) as client:
+            client.read("anything")
+
+    def add_osd(self) -> None:
+        """Start a further OSD, as erasure coding needs."""
+        number, osd = len(self.command("osd ls")), str(uuid.uuid4())
+        name = f"osd.{number}"
+        (self.state / f"osd{number}").mkdir()
+        self.command("osd new", uuid=osd)
+        caps = [word for pair in _RIGHTS["osd.0"].items() for word in pair]
+        key = self.command("auth get-or-create", entity=name, caps=caps)[0]["key"]
+        with (self.state / "keyring").open("a") as keyring:
+            keyring.write(f"[{name}]\nkey = {key}\n")
+        new = ("-c", str(self._config), "--mkfs", "--no-mon-config")
+        self._run("ceph-osd", *new, "-i", str(number), "--osd-uuid", osd)
+        self._spawn(name)
+        self.command("osd crush add", id=number, weight=1.0, args=["root=default", "host=lab"])
+        wait_until(lambda: self.command("osd stat")["num_up_osds"] > number, 120, name)
+
+    def run_as_admin(self, line: str) -> str:
+        """Run a line with ``ceph`` or ``rbd`` in Ceph's directory, as an administrator would. Returns its output."""
+        program, *words = shlex.split(line)
+        argv = self._inside("env", "-C", str(self.state), program, "-c", str(self._config), *words)
+        return run_command(argv, True, 120).stdout
+
     def blocklist(self) -> dict[str, str]:
         """The end of each entry, by address."""
         return {entry["addr"]: entry["until"] for entry in self.command("osd blocklist ls")}
@@ -194,10 +230,10 @@ class Ceph(Startable):
                 self._daemons[kind].send_signal(signal.SIGCONT)  # nsenter has stopped with its child
 
     def _write_files(self) -> None:
-        (self.state / "osd").mkdir()
+        (self.state / "osd0").mkdir()
         (self.state / "no-modules").mkdir()
         place = {"monitor": self.monitor, "address": self.address, "state": self.state}
-        self._config.write_text(_CONFIG.format(fsid=self.fsid, store=self._store, **place))
+        self._config.write_text(_CONFIG.format(fsid=self.fsid, store=self._store, auth=self._auth, **place))
         self.key_file.write_text(self.key + "\n")
         with (self.state / "keyring").open("w") as keyring:
             for name, rights in _RIGHTS.items():
@@ -215,7 +251,8 @@ class Ceph(Startable):
         run_command(self._inside(*argv), True, 120)
 
     def _spawn(self, kind: str) -> None:
-        argv = self._inside(f"ceph-{kind}", "-f", "-c", str(self._config), "-i", _NAMES[kind])
+        program, _, name = kind.partition(".")
+        argv = self._inside(f"ceph-{program}", "-f", "-c", str(self._config), "-i", name or _NAMES[kind])
         with (self.state / "output").open("ab") as log:
             self._daemons[kind] = subprocess.Popen(
                 argv,

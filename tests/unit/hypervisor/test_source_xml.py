@@ -7,14 +7,14 @@ from collections.abc import Iterator
 from xml.etree import ElementTree as ET
 
 import pytest
+from msgspec.structs import replace
 
 from girginosvm.core.host.host_types import DiskSpec, MigrationSpec
 from girginosvm.core.storage import ceph_access
 from girginosvm.core.storage.shared import CephSettings, nfs_pool_path
 from girginosvm.hypervisor.libvirt.domain_xml import disk_xml
 from girginosvm.hypervisor.libvirt.migration import target_xml
-from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
-from girginosvm.hypervisor.warm_standby.standby_xml import with_present_address
+from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path, with_present_addresses
 
 RBD, NFS = "rbd:fast/web-disk0", f"{nfs_pool_path('nas')}/web.qcow2"
 
@@ -56,6 +56,15 @@ def test_migration_and_warm_standby_use_the_present_monitors() -> None:
     disk = disk_xml(DiskSpec(RBD, "raw", "vda"))
     ceph_access.add(access("b", "[::1]:3300"))
     domain = f"<domain><vcpu>1</vcpu><devices>{disk}</devices></domain>"
-    for text in (with_present_address(disk), target_xml(domain, MigrationSpec(vm="web", generation=1, disks={}))):
+    for text in (with_present_addresses(disk), target_xml(domain, MigrationSpec(vm="web", generation=1, disks={}))):
         hosts = [host.attrib for host in ET.fromstring(text).iter("host")]
         assert hosts == [{"name": "b"}, {"name": "::1", "port": "3300"}]
+
+
+def test_definition_gets_a_new_user_and_is_otherwise_the_same_text() -> None:
+    foreign = disk_xml(DiskSpec(RBD, "raw", "vdb")).replace("girginosvm-fast", "theirs")
+    domain = f"<domain>\n<devices>{disk_xml(DiskSpec(RBD, 'raw', 'vda'))}{foreign}</devices><a></a></domain>"
+    assert with_present_addresses(domain) == domain
+    ceph_access.add(replace(access("a"), settings=replace(access("a").settings, user="second")))
+    users = [auth.get("username") for auth in ET.fromstring(with_present_addresses(domain)).iter("auth")]
+    assert users == ["second", "gvm"]

@@ -20,6 +20,13 @@ function keyControl(attributes) {
   return { element: [input, keyFileInput(input)], input, read: () => input.value };
 }
 
+function monitorsControl(attributes, schema) {
+  const control = keyControl(attributes);
+  control.input.value = schema.default ?? "";
+  control.element[1].setAttribute("aria-label", t("field.ceph-conf"));
+  return control;
+}
+
 /** The field for the key of a Ceph user, which is pasted or read from a keyring. */
 export const keyField = (hint) => ({
   isSecret: true,
@@ -27,6 +34,9 @@ export const keyField = (hint) => ({
   "x-file": "key-file",
   "x-form": { label: "ceph-key", hint },
 });
+
+/** The field for the monitors, which are typed or read from ceph.conf. */
+export const MONITORS_FIELD = { control: monitorsControl };
 
 function intro(current) {
   const tab = ([kind, href]) =>
@@ -57,7 +67,7 @@ const poolForm = (kind, options) => ({
 const sharedForm = (kind, fields) =>
   poolForm(kind, {
     only: ["name", ...fields, "reserve_percent", "take_over"],
-    overrides: { key: keyField("ceph-key"), ceph_monitors: { rows: 2 }, take_over: { "x-form": { label: "pool-take-over", hint: "pool-take-over" } } },
+    overrides: { key: keyField("ceph-key"), ceph_monitors: MONITORS_FIELD, take_over: { "x-form": { label: "pool-take-over", hint: "pool-take-over" } } },
     waiting: "shared.trying",
     done: (answer) => to("storage", answer.pool),
   });

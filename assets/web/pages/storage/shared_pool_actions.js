@@ -6,7 +6,10 @@ import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
 import { t } from "../../i18n.js";
 import { reloadSoon } from "../../store.js";
-import { keyField } from "./pool_forms.js";
+import { keyField, MONITORS_FIELD } from "./pool_forms.js";
+
+const MAX_NAMED_GUESTS = 10;
+const LIST_DISPLAY_MS = 60_000;
 
 /** The texts are `key` with .title, .say, .do and .said. `options` are those of `actionDialog`. */
 function poolDialog(pool, action, key, { words = {}, ...options } = {}) {
@@ -26,13 +29,18 @@ function poolDialog(pool, action, key, { words = {}, ...options } = {}) {
   }).catch((problem) => toast(problem.message, "fault"));
 }
 
-function reportCheck({ name, nodes, not_tried: others, fence }) {
+function reportCheck({ name, nodes, not_tried: others, fence, former_ceph_users: former, guests_unknown_on: unknown }) {
+  const guests = former.slice(0, MAX_NAMED_GUESTS).map(({ vm, ceph_user: user }) => `${vm} (${user})`);
+  if (former.length > MAX_NAMED_GUESTS) guests.push("…");
   const texts = [
     t("shared.check.said", { name, nodes: nodes.join(", ") }),
     others.length > 0 && t("shared.check.others", { nodes: others.join(", ") }),
     t(`shared.fence.${fence}.say`),
+    former.length > 0 && t("shared.check.former", { guests: guests.join(", ") }),
+    unknown.length > 0 && t("shared.check.unknown", { nodes: unknown.join(", ") }),
   ];
-  toast(texts.filter(Boolean).join(" "), fence === "proved" && !others.length ? "ok" : "attn");
+  const isFine = fence === "proved" && !others.length && !former.length && !unknown.length;
+  toast(texts.filter(Boolean).join(" "), isFine ? "ok" : "attn", former.length ? LIST_DISPLAY_MS : undefined);
 }
 
 export const checkPool = (pool) => poolDialog(pool, "CheckPool", "check", { done: reportCheck });
@@ -41,7 +49,7 @@ export const changePool = (pool) =>
   poolDialog(pool, "SetPool", "set", {
     formOptions: {
       overrides: {
-        ceph_monitors: { default: pool.shared.ceph_monitors.join(", "), rows: 2 },
+        ceph_monitors: { ...MONITORS_FIELD, default: pool.shared.ceph_monitors.join(", ") },
         ceph_user: { default: pool.shared.ceph_user, "x-form": { hint: "new-ceph-user" } },
         key: keyField("new-ceph-key"),
       },

@@ -94,7 +94,9 @@ class AddPool(Command, frozen=True, kw_only=True):
         int, field("Part of the pool's space that is always kept free, in percent.", ge=0, le=90, flag="reserve")
     ] = 5
     disks: Annotated[DiskChoices, field("", since=3)] = ()
-    ceph_monitors: Annotated[str, field("Monitors of Ceph, as `mon_host` in ceph.conf.", max_length=4000, since=3)] = ""
+    ceph_monitors: Annotated[
+        str, field("Monitors of Ceph: a list, or the file ceph.conf.", max_length=65536, since=3)
+    ] = ""
     ceph_pool: Annotated[str, field("Existing pool of Ceph, for this cluster alone.", max_length=100, since=3)] = ""
     ceph_user: Annotated[str, field("User of Ceph; empty: that of the keyring.", max_length=100, since=3)] = ""
     key: Annotated[str, field("Key or keyring of that user.", secret="seal", max_length=65536, since=3)] = ""

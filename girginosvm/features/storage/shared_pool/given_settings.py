@@ -11,15 +11,16 @@ from girginosvm.core.errors import Invalid, field_error
 from girginosvm.core.storage.shared import NfsSettings
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.storage.shared_pool.given_monitors import monitor_lists
 
 _MAX_MONITORS: Final = 12
-_MON_HOST: Final = re.compile(r"^\s*mon[ _-]host\s*=([^#\r\n]*)", re.IGNORECASE | re.MULTILINE)
-# The addresses of one monitor, such as [v2:A:3300/0,v1:A:6789/0]. Ceph lists the preferred one first.
-_ADDRESS_VECTOR: Final = re.compile(r"\[\s*((?:v[12]|any):(?:\[[^\]]*\]|[^,\[\]])+)(?:\[[^\]]*\]|[^\[\]])*\]")
 _ADDRESS: Final = re.compile(r"(?:(?:v[12]|any):)?(\[[^\]]+\]|[^:/]+)(?::([0-9]{1,5}))?(?:/0)?")
 _HOST_NAME: Final = re.compile(r"(?=.{1,253}\Z)([a-z0-9][a-z0-9_-]*\.)*(?![0-9]+\.?\Z)[a-z0-9][a-z0-9_-]*\.?")
 _CEPH_NAME: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.+-]*")
-_EXPORT: Final = re.compile(r"(?:(?i:nfs)://)?(\[[^\]]+\]|[^:/]+):?(/[\w .+@=~/-]*)")
+_EXPORT: Final = re.compile(r"(?:(?i:nfs)://)?(\[[^\]]+\]|[^:/]+):?(/.*)", re.DOTALL)
+_NOT_IN_EXPORT: Final = re.compile(r"[^\w .+@=~$'():&/-]")
+# What follows the export in a line of fstab, or of the outputs of mount and showmount.
+_AFTER_EXPORT: Final = re.compile(r"\s+(?:on\s+)?/|\t|\s+(?:nfs4?\s|-o\s|\*|\(everyone\)|[0-9]+(?:\.[0-9]+){3})")
 # A key of Ceph has its type, its time of creation and the length of its secret before the secret.
 _KEY_HEADER_BYTES: Final = 12
 _KEY_SECRET_BYTES: Final = range(16, 257)
@@ -42,6 +43,9 @@ def _host(text: str) -> str:
 
 
 def _monitor(word: str) -> str:
+    if word.endswith((".conf", ".cfg")):
+        detail = phrase("{text} is the name of a file; give its content, or the monitors in it", text=repr(word[:80]))
+        raise invalid("ceph_monitors", detail)
     if host := _host(word):
         return host
     match = _ADDRESS.fullmatch(word)
@@ -51,12 +55,14 @@ def _monitor(word: str) -> str:
 
 
 def parse_monitors(text: str) -> tuple[str, ...]:
-    """Return the monitors of a list, of the line ``mon_host`` or of a whole ceph.conf."""
-    text = re.sub(r"\\\r?\n", " ", text.lstrip("\ufeff"))
-    if line := _MON_HOST.search(text):
-        text = re.split(r"\s;", line[1])[0]
-    words = re.split(r"[\s,;\"']+", _ADDRESS_VECTOR.sub(r" \1 ", text.lower()))
-    monitors = tuple(dict.fromkeys(_monitor(word) for word in words if word))
+    """Return the monitors of a list, of ceph.conf, of Proxmox's storage.cfg, or of the output of ``ceph mon dump``."""
+    lists = [] if _is_key(text.strip()) else monitor_lists(text)
+    if not lists:
+        detail = phrase("this text has no `mon_host`, `mon addr` or `monhost`; `ceph mon dump` lists the monitors")
+        raise invalid("ceph_monitors", detail)
+    if len(lists) > 1:
+        raise invalid("ceph_monitors", phrase("this text has several lines `monhost` that differ; give one of them"))
+    monitors = tuple(dict.fromkeys(map(_monitor, lists[0])))
     if not 0 < len(monitors) <= _MAX_MONITORS:
         detail = phrase("name 1 to {count} monitors of Ceph, as `mon_host` in ceph.conf does", count=_MAX_MONITORS)
         raise invalid("ceph_monitors", detail)
@@ -110,7 +116,9 @@ def _only_user(keys: dict[str, str]) -> str:
 def _parse_key(text: str, user: str) -> str:
     if not _is_key(key := text.strip("\"'")):
         detail = phrase(
-            "expected the whole key of Ceph, or a keyring, as from `ceph auth get client.{user}`", user=user
+            "expected the whole key of Ceph, or a keyring, as from `ceph auth get client.{user}`; a Ceph without cephx "
+            "needs a user and its key, too",
+            user=user,
         )
         raise invalid("key", detail)
     return key
@@ -127,7 +135,15 @@ def _is_key(text: str) -> bool:
 
 def parse_export(text: str) -> NfsSettings:
     """Return the export ``SERVER:/PATH`` or ``nfs://SERVER/PATH``."""
-    match = _EXPORT.fullmatch(text.strip())
+    text = re.sub(r"""\A(["'])(.*)\1\Z""", r"\2", text.lstrip("\ufeff").strip())
+    if (end := _AFTER_EXPORT.search(text)) and _EXPORT.fullmatch(export := text[: end.start()]):
+        detail = phrase(
+            "give only the export, {export}, without a mount point, clients or options; the nodes mount it themselves, "
+            "so it needs no line in /etc/fstab",
+            export=repr(export[:100]),
+        )
+        raise invalid("nfs", detail)
+    match = _EXPORT.fullmatch(text)
     if (
         match is None
         or "://" in text.lower().replace("nfs://", "")
@@ -137,6 +153,13 @@ def parse_export(text: str) -> NfsSettings:
         detail = phrase(
             "{text} is not an export: expected SERVER:/PATH without a port or options, and an IPv6 address in brackets",
             text=repr(text[:100]),
+        )
+        raise invalid("nfs", detail)
+    if character := _NOT_IN_EXPORT.search(match[2]):
+        detail = phrase(
+            "the path of the export cannot have the character {character}; give SERVER:/PATH without options, or "
+            "export a directory with another name",
+            character=ascii(character[0]),
         )
         raise invalid("nfs", detail)
     parts = (part for part in match[2].split("/") if part not in ("", "."))

@@ -27,7 +27,7 @@ from girginosvm.features.storage.shared_pool.records import (
     find_shared_pool,
     shared_pool_at,
 )
-from girginosvm.features.storage.shared_pool.responses import CheckedPool
+from girginosvm.features.storage.shared_pool.responses import CheckedPool, FormerUser
 from girginosvm.features.storage.shared_pool.survey import unknown_among
 from girginosvm.features.storage.shared_pool.trial import Trial, open_trial
 from girginosvm.state.reader import Reader
@@ -129,14 +129,34 @@ async def check_pool(context: NodeContext, request: requests.CheckPool, actor: A
         await propose_as_user(commands.StoreFenceProof(pool=pool.id, revision=pool.revision, proof=proof))
     state = trial.require_all().state
     _require_fence(pool.name, proof)
-    return CheckedPool(
+    absent = await context.read(lambda reader: reader.column(_ABSENT_NODES))
+    checked = CheckedPool(
         name=pool.name,
         nodes=list(trial.nodes.values()),
-        not_tried=await context.read(lambda reader: reader.column(_ABSENT_NODES)),
+        not_tried=absent,
         health=state.health if state else "unknown",
         fence=proof.result,
         fence_ms=proof.took_ms,
     )
+    if not isinstance(pool.settings, CephSettings):
+        return checked
+    silent = (trial.nodes[node] for node, answer in trial.answers.items() if answer.guest_users is None)
+    former = await context.read(partial(_former_users, trial=trial, present=pool.settings.user))
+    return msgspec.structs.replace(
+        checked, former_ceph_users=former, guests_unknown_on=tuple(sorted((*absent, *silent)))
+    )
+
+
+def _former_users(reader: Reader, trial: Trial, present: str) -> tuple[FormerUser, ...]:
+    """Return the guests of the nodes that have another user. One that the cluster does not know is named by its ID."""
+    found = (
+        (reader.value("SELECT name FROM vm WHERE id = ?", (vm,)) or vm, trial.nodes[node], user)
+        for node, answer in trial.answers.items()
+        for vm, users in (answer.guest_users or {}).items()
+        for user in users
+        if user != present
+    )
+    return tuple(FormerUser(vm=vm, node=node, ceph_user=user) for vm, node, user in sorted(found))
 
 
 def _changed_settings(pool: SharedPool, key: str, request: requests.SetPool) -> tuple[CephSettings, str]:

@@ -25,7 +25,8 @@ _Pool = Annotated[NameOrId, field("Storage pool, by name or ID.", resource="pool
 )
 class CheckPool(AgentRequest, frozen=True, kw_only=True):
     """Two nodes open a scratch disk, and the storage must let only one of them write. No VM is disturbed. The VMs of a
-    pool whose fence fails have no failover until it passes again."""
+    pool whose fence fails have no failover until it passes again. The answer also lists the guests that still use a
+    former user of Ceph."""
 
     pool: _Pool
 
@@ -40,10 +41,11 @@ class CheckPool(AgentRequest, frozen=True, kw_only=True):
 )
 class SetPool(AgentRequest, frozen=True, kw_only=True):
     """The new settings are tried from every node first; if they fail, the pool keeps its old ones. A running guest uses
-    the old user and key until it is started again or migrates, so keep them valid until then."""
+    the old user and key until it is started again or migrates, so keep them valid until then. `storage pool check`
+    lists the guests that have the old user."""
 
     pool: _Pool
-    ceph_monitors: Annotated[str, field("Monitors of Ceph, as `mon_host` in ceph.conf has them.", max_length=4000)] = ""
+    ceph_monitors: Annotated[str, field("Monitors of Ceph: a list, or the file ceph.conf.", max_length=65536)] = ""
     ceph_user: Annotated[str, field("User of Ceph, with or without `client.`.", max_length=100)] = ""
     key: Annotated[str, field("Key or keyring of that user.", secret="seal", max_length=65536)] = ""
 
@@ -94,6 +96,7 @@ class PoolTrialAnswer(msgspec.Struct, frozen=True, kw_only=True):
     took_ms: int = 0
     clients: tuple[FoundClient, ...] = ()
     size_bytes: int | None = None
+    guest_users: dict[str, tuple[str, ...]] | None = None  # by the ID of the VM; None if the node cannot tell
 
 
 @action(

@@ -33,9 +33,20 @@ class SharedPoolDetails(msgspec.Struct, frozen=True, kw_only=True):
     unknown_clients: tuple[records.UnknownClient, ...]
 
 
+class FormerUser(msgspec.Struct, frozen=True, kw_only=True):
+    """A guest that has opened a disk with another Ceph user than the present one of its pool."""
+
+    vm: str
+    node: str
+    ceph_user: str
+
+
 class CheckedPool(msgspec.Struct, frozen=True, kw_only=True):
     """A shared pool that works on all ``nodes``. ``not_tried``: the nodes that are unreachable. ``fence`` is untried
-    for a pool that is not claimed, and for NFS with one node."""
+    for a pool that is not claimed, and for NFS with one node.
+
+    ``former_ceph_users``: the guests that still use a former user of Ceph. ``guests_unknown_on``: the nodes that have
+    not told the users of their guests. Delete a former user only when both are empty."""
 
     name: str
     nodes: list[str]
@@ -43,6 +54,8 @@ class CheckedPool(msgspec.Struct, frozen=True, kw_only=True):
     health: records.Health
     fence: records.FenceResult
     fence_ms: int
+    former_ceph_users: tuple[FormerUser, ...] = ()
+    guests_unknown_on: tuple[str, ...] = ()
 
 
 def describe(db: Database, pool: records.SharedPool) -> SharedPoolDetails:

@@ -69,7 +69,7 @@ class Trial:
     async def connect(self, node: str) -> None:
         """Let a node connect, and remember the result."""
         try:
-            self.answers[node] = await self._send(node, "connect")
+            self.answers[node] = await self._send(node, "connect", path_of(self._name, self._spec.settings))
         except Problem as problem:
             self.failures[node] = problem
 

@@ -36,7 +36,8 @@ _ABANDONED_AFTER_MS: Final = 300_000
 class Step(msgspec.Struct, frozen=True):
     """``subject`` is the client to fence or to release, or the name of the only disk whose clients are wanted.
 
-    For ``unlock`` it has the owners of the locks by the names of their disks, as JSON.
+    For ``connect`` it is the path that the pool has for its guests. For ``unlock`` it has the owners of the locks by
+    the names of their disks, as JSON.
     """
 
     spec: SharedPoolSpec
@@ -65,7 +66,10 @@ async def do_step(context: NodeContext, step: Step) -> PoolTrialAnswer:
     trial_deadlines(context)[path] = context.clock.monotonic_ms() + _ABANDONED_AFTER_MS
     match step.verb:
         case "connect":
-            return await _connect(context, step.spec)
+            answer = await _connect(context, step.spec)
+            with contextlib.suppress(HostError):  # a fault of libvirt is none of the storage
+                answer = msgspec.structs.replace(answer, guest_users=await driver.guest_users(step.subject))
+            return answer
         case "create":
             await volumes.ensure_pool(path)
             await volumes.ensure(

@@ -8,10 +8,11 @@ from typing import Final
 
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.storage.shared import CephSettings, DiskClient, RecordClients, SharedPoolSpec, SharedPoolState
-from girginosvm.hypervisor.fake.shared_storage.link import StorageLink, no_answer
+from girginosvm.hypervisor.fake.shared_storage.link import StorageLink, no_answer, require_right
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
 from girginosvm.hypervisor.fake.shared_storage.servers import FENCE_S, Servers
 from girginosvm.hypervisor.fake.state import AgentMemory
+from girginosvm.hypervisor.shared_storage.ceph import causes
 
 _MONITOR_COMMIT_S: Final = 0.7
 _TRIAL: Final = "trial"
@@ -34,6 +35,8 @@ class FakeSharedPools(StorageLink):
         _require_access(servers, spec)
         with self._state.edit("shared_pools") as pools:
             pools[spec.path] = {"place": place, "key_checksum": zlib.crc32(spec.key.encode())}
+            if isinstance(spec.settings, CephSettings):
+                pools[spec.path]["user"] = spec.settings.user
 
     async def disconnect(self, path: str) -> None:
         """See ``SharedPools``."""
@@ -133,6 +136,16 @@ class FakeSharedPools(StorageLink):
             if is_on_ceph(disk)
         )
 
+    async def guest_users(self, path: str) -> dict[str, tuple[str, ...]]:
+        """See ``SharedPools``."""
+        await self._state.apply_faults("shared_pools.guest_users")
+        found: dict[str, tuple[str, ...]] = {}
+        for client in self.servers().clients.values():
+            is_of_guest = client.host == self.address and client.owner != _TRIAL and not client.has_ended
+            if is_of_guest and client.user and shared_pool_of(client.disk) == path:
+                found[client.owner] = tuple(sorted({*found.get(client.owner, ()), client.user}))
+        return found
+
     async def fence(self, path: str, addresses: Collection[str], disks: Collection[str]) -> None:
         """See ``SharedPools``. A request that has left this host takes effect, even after its time limit."""
         await self._state.apply_faults("shared_pools.fence")
@@ -210,11 +223,14 @@ class FakeSharedPools(StorageLink):
 def _require_access(servers: Servers, spec: SharedPoolSpec) -> None:
     settings, place = spec.settings, servers.places[spec.path]
     if isinstance(settings, CephSettings):
+        if causes.newer_key_type(spec.key):  # the libraries are those of AlmaLinux 10.2
+            raise causes.unreadable_key(settings, spec.key)
         if servers.monitors_are_down or set(settings.monitors) <= set(servers.unreachable):
             raise no_answer(spec.path)
         _require_key(servers, spec.path, zlib.crc32(spec.key.encode()))
         if {"write", "fence"} & set(servers.denied):
             raise _denied(spec.path)
+        require_right(servers, settings, settings.pool)
         if settings.fsid not in ("", servers.fsid):
             raise HostError("pool-unsuitable", f"the monitors belong to another Ceph cluster, {servers.fsid}")
     elif settings.server in servers.unreachable:

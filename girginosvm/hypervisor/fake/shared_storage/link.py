@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -10,9 +11,11 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.storage.shared import CephSettings
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
 from girginosvm.hypervisor.fake.shared_storage.servers import Servers
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.shared_storage.ceph import causes
 
 _TIME_LIMIT_S: Final = 5
 
@@ -20,6 +23,14 @@ _TIME_LIMIT_S: Final = 5
 def no_answer(path: str) -> HostError:
     """Return the error of a call that has reached its time limit."""
     return HostError("pool-unavailable", f"{shared_pool_of(path)}: Connection timed out")
+
+
+def require_right(servers: Servers, settings: CephSettings, pool: str) -> None:
+    """Raise the error of the real driver unless the user may write to a pool of Ceph."""
+    if pool not in (present := servers.rights.get(settings.user, [pool])):
+        needed = (settings.pool, servers.data_pools.get(settings.pool, settings.pool))
+        error = PermissionError(errno.EPERM, "Operation not permitted")
+        raise causes.missing_right(error, settings, needed, dict.fromkeys(present, causes.WRITE_PROFILE))
 
 
 class StorageLink:
@@ -89,8 +100,16 @@ class StorageLink:
         servers = self.servers()
         if "write" in servers.denied:
             raise HostError("pool-access-denied", f"{path}: Permission denied")
+        if needs_space and (user := self._user_of(path)):
+            place = servers.places[shared_pool_of(path)]
+            require_right(
+                servers, CephSettings(monitors=(), pool=place, user=user), servers.data_pools.get(place, place)
+            )
         if needs_space and servers.is_in(path, servers.full):
             raise no_answer(path) if is_on_ceph(path) else HostError("disk-full", "No space left on device")
+
+    def _user_of(self, path: str) -> str:
+        return str(self._state.section("shared_pools").get(shared_pool_of(path), {}).get("user", ""))
 
     def require_unlocked(self, *paths: str) -> None:
         """Fail as ``qemu-img`` does for a disk on NFS that a QEMU has locked."""
@@ -109,7 +128,7 @@ class StorageLink:
             for disk in disks:
                 if disk not in opened and disk not in self._state.section("volumes"):
                     raise HostError("libvirt-refused", f"Could not open '{disk}': No such file or directory")
-                address = opened.get(disk) or servers.open(self.address, owner, disk)
+                address = opened.get(disk) or servers.open(self.address, owner, disk, self._user_of(disk))
                 if locks and not is_on_ceph(disk) and not servers.lock_file(address):
                     raise HostError("disk-locked", f'Could not open {disk}: Failed to get "write" lock')
 

@@ -24,6 +24,7 @@ class Client(msgspec.Struct, kw_only=True):
     host: str
     owner: str
     disk: str
+    user: str = ""  # on Ceph; it stays when the settings of the pool change
     silent_since_s: float | None = None  # its process is stopped, or has ended without a word
     has_ended: bool = False
     has_lost_lock: bool = False  # on NFS, for good
@@ -38,8 +39,10 @@ class Servers(msgspec.Struct, kw_only=True):
     missing: list[str] = []  # pools of Ceph and exports that do not exist
     unreachable: list[str] = []  # monitors and NFS servers
     denied: list[Literal["write", "fence", "release"]] = []  # the rights that the user lacks
+    rights: dict[str, list[str]] = {}  # the pools of Ceph that a user may write to; without an entry, all
+    data_pools: dict[str, str] = {}  # rbd_default_data_pool, by Ceph's pool
     down: list[str] = []  # pools that answer no host
-    full: list[str] = []
+    full: list[str] = []  # also data pools, by their names in Ceph
     monitors_are_down: bool = False  # clients that are connected continue
     ignores_fences: bool = False  # it reports success, but neither the blocklist nor locks have an effect
     health: Literal["ok", "warning", "error", "unknown"] = "ok"
@@ -88,18 +91,19 @@ class Servers(msgspec.Struct, kw_only=True):
         return [path, *(other + path.removeprefix(pool) for other in others)]
 
     def is_in(self, path: str, pools: list[str]) -> bool:
-        """Return whether a path belongs to one of these pools, under any of its names."""
-        return any(name in pools for name in self.names_of(shared_pool_of(path)))
+        """Return whether a path belongs to one of these pools, under any of its names or that of its data pool."""
+        pool = shared_pool_of(path)
+        return any(name in pools for name in (*self.names_of(pool), self.data_pools.get(self.places.get(pool, ""))))
 
     def new_address(self, host: str) -> str:
         """Return the address of a new connection."""
         self.last_nonce += 1
         return f"{host}:0/{self.last_nonce}"
 
-    def open(self, host: str, owner: str, disk: str) -> str:
+    def open(self, host: str, owner: str, disk: str, user: str = "") -> str:
         """Add a client without a lock, and return its address."""
         address = self.new_address(host)
-        self.clients[address] = Client(host=host, owner=owner, disk=disk)
+        self.clients[address] = Client(host=host, owner=owner, disk=disk, user=user)
         return address
 
     def opened_by(self, host: str, owner: str) -> dict[str, str]:

@@ -104,8 +104,10 @@ def release(ceph: Session, addresses: list[str]) -> None:
 
 
 def _blocklist(ceph: Session) -> dict[str, int]:
-    """Return the year in which each entry ends."""
-    return {plain_address(each["addr"]): int(each["until"][:4]) for each in ceph.command("osd blocklist ls") or ()}
+    """Return the year in which each entry ends. Up to Ceph 20 the entries are a list, and later a part of an object."""
+    answer = ceph.command("osd blocklist ls") or ()
+    entries = answer["blocklist"] if isinstance(answer, dict) else answer
+    return {plain_address(each["addr"]): int(each["until"][:4]) for each in entries}
 
 
 def _without_lasting_entry(ceph: Session, addresses: Collection[str]) -> list[str]:

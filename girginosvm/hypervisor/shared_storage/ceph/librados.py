@@ -6,12 +6,13 @@ All of them block, and raise OSError with Ceph's error number. Only the process 
 from __future__ import annotations
 
 import contextlib
+import copy
 import ctypes
 import functools
 import json
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from ctypes import byref, c_char_p, c_int, c_size_t, c_uint64, c_void_p
 from typing import Any, Final, NamedTuple
 
@@ -92,6 +93,23 @@ class Cluster:
         call("rados_ioctx_create", self._handle, pool, byref(self.io))
         call_unchecked("rados_set_pool_full_try", self.io)
         self.pool = pool
+
+    @contextlib.contextmanager
+    def in_pool(self, pool: str) -> Iterator[Cluster]:
+        """Yield this client with another pool open. Do not close what is yielded."""
+        other = copy.copy(self)
+        other.io = c_void_p()
+        other.open_pool(pool)
+        try:
+            yield other
+        finally:
+            call_unchecked("rados_ioctx_destroy", other.io)
+
+    def option(self, name: str) -> str:
+        """Return the present value of an option, which the monitors may have set."""
+        value = ctypes.create_string_buffer(_BUFFER_BYTES)
+        call("rados_conf_get", self._handle, name, value, c_size_t(_BUFFER_BYTES))
+        return value.value.decode(errors="replace")
 
     def close(self) -> None:
         """End the connection. No call may be in progress."""

@@ -16,7 +16,7 @@ import msgspec
 
 from girginosvm.core.errors import ErrorInfo, HostError
 from girginosvm.core.storage.shared import CephSettings
-from girginosvm.hypervisor.shared_storage.ceph import causes, fencing, images, scratch_images, status
+from girginosvm.hypervisor.shared_storage.ceph import causes, fencing, images, rights, scratch_images, status
 from girginosvm.hypervisor.shared_storage.ceph.session import OPERATIONS, Session
 
 MODULES: Final = (fencing, images, scratch_images, status)  # their import declares the operations
@@ -88,10 +88,16 @@ class _Server:
         except HostError as error:
             problem = error
         except OSError as error:
-            problem, is_fenced = causes.of_call(error, self._login.settings), error.errno == causes.BLOCKLISTED
+            problem, is_fenced = self._cause_of(error), error.errno == causes.BLOCKLISTED
         except Exception as error:
             problem = causes.of_call(OSError(0, f"{request.operation}: {error!r}"), self._login.settings)
         # A client keeps the rights that it had when it connected.
         is_useless = is_fenced or self._session is None or problem.code == "pool-access-denied"
         info = ErrorInfo(problem.code, problem.detail, problem.detail_message)
         return Answer(request.number, error=info, is_useless=is_useless, is_fenced=is_fenced)
+
+    def _cause_of(self, error: OSError) -> HostError:
+        """Without a session, the user may not even read the map of the OSDs, so no pool works with it."""
+        if isinstance(error, PermissionError) and self._session is not None:
+            return rights.refusal(self._session, error)
+        return causes.of_call(error, self._login.settings)

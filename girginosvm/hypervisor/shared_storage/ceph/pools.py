@@ -18,7 +18,7 @@ from girginosvm.core.storage.sources import Rbd
 from girginosvm.core.system.storage_threads import set_stalled
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
-from girginosvm.hypervisor.shared_storage.ceph import fencing, host_setup, status
+from girginosvm.hypervisor.shared_storage.ceph import fencing, guest_users, host_setup, status
 from girginosvm.hypervisor.shared_storage.ceph.connection import PoolConnection
 from girginosvm.hypervisor.shared_storage.ceph.disks import RbdDisks
 from girginosvm.hypervisor.shared_storage.ceph.pool_process import Login
@@ -26,6 +26,7 @@ from girginosvm.hypervisor.shared_storage.ceph.volumes import RbdVolumes
 
 _FENCE_S: Final = 60.0  # the failed host may have had an OSD, which Ceph has to replace first
 _SECRET_S: Final = 3.0
+_USERS_S: Final = 10.0
 
 
 class CephPools:
@@ -113,6 +114,11 @@ class CephPools:
     async def clients(self, disk: str) -> tuple[DiskClient, ...]:
         """See ``SharedPools``."""
         return await self._connection(disk).ask(fencing.clients, Rbd(disk).image)
+
+    async def guest_users(self, path: str) -> dict[str, tuple[str, ...]]:
+        """See ``SharedPools``."""
+        read = partial(guest_users.read_users, path=path)
+        return await self._libvirt.call_separately("listing the users of Ceph", read, timeout_s=_USERS_S)
 
     async def fence(self, path: str, addresses: Collection[str], disks: Collection[str]) -> None:
         """See ``SharedPools``."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import errno
 import socket
 import threading
 from collections.abc import Callable, Collection
@@ -61,13 +62,24 @@ def _ask_each_monitor(settings: CephSettings, key: str, refused: threading.Event
             if isinstance(error, PermissionError):
                 refused.set()
 
-    addresses = []
-    for host, port in map(host_and_port, settings.monitors):
-        with contextlib.suppress(OSError, UnicodeError):
-            family, *_, (ip, *_) = socket.getaddrinfo(host, None)[0]
-            literal = f"[{ip}]" if family == socket.AF_INET6 else ip
-            addresses += [f"{protocol}:{literal}:{port or usual}" for protocol, usual in _DEFAULT_PORTS.items()]
-    in_parallel(ask, addresses)
+    in_parallel(ask, [address for monitor in settings.monitors for address in _addresses_of(monitor)])
+
+
+def _addresses_of(monitor: str) -> list[str]:
+    """Return the address of a monitor for each protocol; none if its name is unknown."""
+    host, port = host_and_port(monitor)
+    with contextlib.suppress(OSError, UnicodeError):
+        family, *_, (ip, *_) = socket.getaddrinfo(host, None)[0]
+        literal = f"[{ip}]" if family == socket.AF_INET6 else ip
+        return [f"{protocol}:{literal}:{port or usual}" for protocol, usual in _DEFAULT_PORTS.items()]
+    return []
+
+
+def _cause_of(error: OSError, settings: CephSettings, key: str) -> HostError:
+    """librados has one error number for an unknown name and for a key that it cannot read."""
+    if error.errno == errno.EINVAL and causes.newer_key_type(key) and all(map(_addresses_of, settings.monitors)):
+        return causes.unreadable_key(settings, key)
+    return causes.of_connection(error, settings)
 
 
 class Session(Cluster):
@@ -82,7 +94,7 @@ class Session(Cluster):
         try:
             super().__init__(settings.user, {"mon_host": ",".join(settings.monitors), "key": key, **_OPTIONS})
         except OSError as error:
-            raise (causes.wrong_key(settings) if refused.is_set() else causes.of_connection(error, settings)) from error
+            raise (causes.wrong_key(settings) if refused.is_set() else _cause_of(error, settings, key)) from error
         finally:
             inquiry.cancel()
         try:

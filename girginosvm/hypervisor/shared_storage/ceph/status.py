@@ -11,13 +11,12 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PoolFacts
 from girginosvm.core.storage.shared import SharedPoolState
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.hypervisor.shared_storage.ceph import causes, health
+from girginosvm.hypervisor.shared_storage.ceph import causes, data_pool, health
 from girginosvm.hypervisor.shared_storage.ceph.librados import call
+from girginosvm.hypervisor.shared_storage.ceph.rights import ABSENT_OBJECT
 from girginosvm.hypervisor.shared_storage.ceph.session import Session, operation
 
 _NOTES: Final = "girginosvm.notes"
-_ABSENT: Final = "girginosvm.absent"
-_ERASURE_CODED: Final = 3
 
 
 @operation
@@ -29,16 +28,12 @@ def own_address(ceph: Session) -> str:
 
 @operation
 def require_suitable(ceph: Session) -> None:
-    """Try the rights to write and to fence, with requests that cannot change anything."""
-    if _pool_details(ceph)["type"] == _ERASURE_CODED:
-        detail = phrase(
-            "the Ceph pool {pool} is erasure-coded, and RBD needs a replicated pool; name one, and make {pool} its "
-            "rbd_default_data_pool",
-            pool=ceph.pool,
-        )
-        raise HostError("pool-unsuitable", detail)
+    """Try the rights to write and to fence, with requests that cannot change anything.
+
+    A fault of the data pool is left to ``capacity``: the setting concerns new disks, and must not stop the others."""
+    data_pool.require_replicated(_pools_with_own(ceph)[ceph.pool])
     ceph.read(_NOTES)
-    ceph.remove(_ABSENT)
+    ceph.remove(ABSENT_OBJECT)
     for action in ("add", "rm"):
         try:
             ceph.command("osd blocklist", blocklistop=action, addr="nowhere/1")
@@ -49,37 +44,40 @@ def require_suitable(ceph: Session) -> None:
 
 @operation
 def state(ceph: Session) -> SharedPoolState:
-    """Ask the monitors."""
-    flags = _pool_details(ceph)["flags_names"].split(",")
-    found = health.of_pools(ceph, (ceph.pool,))
+    """Ask the monitors about the pool and its data pool."""
+    pools = _pools_with_own(ceph)
+    used = [name for name in dict.fromkeys((ceph.pool, data_pool.name_of(ceph))) if name in pools]
+    found = health.of_pools(ceph, used)
     return SharedPoolState(
         identity=ceph.fsid,
         health=found.health,
         health_detail=found.detail,
-        is_full="full" in flags,
+        is_full=any(data_pool.has_flag(pools[name], "full") for name in used),
         is_delaying=found.is_delaying,
     )
 
 
 @operation
 def capacity(ceph: Session, path: str) -> PoolFacts:
-    """Return the space for data, without that of its replicas, and within the quota of the pool."""
-    details = _pool_details(ceph)
-    figures = next((pool["stats"] for pool in ceph.command("df")["pools"] if pool["name"] == ceph.pool), None)
+    """Return the space in the data pool, without that of replicas or parity, and within its quota."""
+    pools, name = _pools_with_own(ceph), data_pool.name_of(ceph)
+    data_pool.require_usable(name, pools)
+    figures = next((pool["stats"] for pool in ceph.command("df")["pools"] if pool["name"] == name), None)
     if figures is None:
-        detail = phrase("Ceph tells no capacity of the pool {pool}; check that a manager of Ceph runs", pool=ceph.pool)
+        detail = phrase("Ceph tells no capacity of the pool {pool}; check that a manager of Ceph runs", pool=name)
         raise HostError("pool-unreadable", detail)
     used_bytes = figures["stored"]
-    total_bytes = min(filter(None, (used_bytes + figures["max_avail"], details["quota_max_bytes"])), default=0)
-    free_bytes = 0 if "full" in details["flags_names"].split(",") else max(0, total_bytes - used_bytes)
-    return PoolFacts(path, total_bytes, free_bytes, filesystem=f"{ceph.fsid}/{ceph.pool}")
+    total_bytes = min(filter(None, (used_bytes + figures["max_avail"], pools[name]["quota_max_bytes"])), default=0)
+    is_full = any(data_pool.has_flag(pools[each], "full") for each in (ceph.pool, name))
+    free_bytes = 0 if is_full else max(0, total_bytes - used_bytes)
+    return PoolFacts(path, total_bytes, free_bytes, filesystem=f"{ceph.fsid}/{name}")
 
 
-def _pool_details(ceph: Session) -> Any:
-    for pool in ceph.command("osd pool ls", detail="detail"):
-        if pool["pool_name"] == ceph.pool:
-            return pool
-    raise causes.missing_pool(ceph.settings)
+def _pools_with_own(ceph: Session) -> dict[str, Any]:
+    pools = data_pool.all_pools(ceph)
+    if ceph.pool not in pools:
+        raise causes.missing_pool(ceph.settings)
+    return pools
 
 
 @operation

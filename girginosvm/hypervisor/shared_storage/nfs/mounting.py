@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
+import socket
 from collections.abc import Set
 from pathlib import Path
 from typing import Final
@@ -20,6 +21,7 @@ from girginosvm.hypervisor.shared_storage.nfs import mount_table
 
 _PORT: Final = 2049
 _TIMEOUT_S: Final = 30
+_LOOKUP_S: Final = 2
 _VERSIONS: Final = ("vers=4.2", "vers=4.1")
 # No name or size is cached, since other nodes change them. timeo also limits the pause between attempts to reconnect.
 _OPTIONS: Final = "rw,hard,timeo=100,retry=0,fg,lookupcache=none,actimeo=0,nosuid,nodev,noexec"
@@ -82,6 +84,30 @@ async def unmount(point: Path) -> None:
         raise HostError("program-failed", phrase("cannot unmount {path}: {reason}", path=str(point), reason=reason))
     with contextlib.suppress(OSError):
         point.rmdir()
+
+
+async def require_present_address(settings: NfsSettings, point: Path) -> None:
+    """Raise HostError if the name of a server no longer has the address that the kernel keeps for its mount.
+
+    Call it only for a mount that does not answer: some servers give each client another address. The mount is not
+    replaced, since its guests would keep the old one, and would no longer be shown as waiting."""
+    server, options = settings.server.strip("[]"), mount_table.options_of(point) or ()
+    mounted = next((option.removeprefix("addr=") for option in options if option.startswith("addr=")), "")
+    if mounted in ("", server):
+        return
+    try:
+        found = await asyncio.wait_for(in_own_thread(lambda: socket.getaddrinfo(server, _PORT), "nfs"), _LOOKUP_S)
+    except (OSError, UnicodeError):
+        return
+    if mounted not in (present := sorted({str(address[0]) for *_, address in found})):
+        detail = phrase(
+            "{export} does not answer at {old}, where this node has mounted it, and its name now leads to {new}; if "
+            "the server has moved for good, reboot this host",
+            export=mount_table.source_of(settings),
+            old=mounted,
+            new=", ".join(present),
+        )
+        raise HostError("pool-unavailable", detail)
 
 
 def require_safe(source: str, options: Set[str]) -> None:

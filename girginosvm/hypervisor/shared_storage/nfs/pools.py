@@ -54,7 +54,12 @@ class NfsPools:
         """See ``SharedPools``."""
         async with self._turns[spec.path]:
             await self._attach(spec)
-        await self.probe(spec.path)
+        try:
+            await self.probe(spec.path)
+        except HostError as error:
+            if error.code == "pool-unavailable" and isinstance(spec.settings, NfsSettings):
+                await mounting.require_present_address(spec.settings, mount_table.mount_point(spec.path, spec.settings))
+            raise
 
     async def _attach(self, spec: SharedPoolSpec) -> None:
         """A mount from before the start of this process is watched even if it hangs. A new one has to work."""

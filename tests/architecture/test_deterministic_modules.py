@@ -76,7 +76,7 @@ SINGLE_NODE_FILES = (
     "old_guests.py",
     "open_backups.py",
     "periods.py",
-    "pool_watch.py",
+    "observation.py",
     "quorum_watch.py",
     "recorder.py",
     "start_checks.py",

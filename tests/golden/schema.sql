@@ -986,6 +986,15 @@ CREATE TABLE pool_orphan (
   pool TEXT NOT NULL, path TEXT NOT NULL, size_bytes INTEGER NOT NULL, PRIMARY KEY (pool, path)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE pool_overcommit (pool TEXT PRIMARY KEY, percent INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER availability_pool_silent_client_added AFTER INSERT ON pool_silent_client WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER availability_pool_silent_client_deleted AFTER DELETE ON pool_silent_client WHEN true BEGIN
+  INSERT INTO availability_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TABLE pool_silent_client (
+  vm TEXT NOT NULL, pool TEXT NOT NULL, address TEXT NOT NULL, PRIMARY KEY (vm, pool, address)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE pool_unknown_client (
   pool TEXT NOT NULL, path TEXT NOT NULL, address TEXT NOT NULL, PRIMARY KEY (pool, path, address)
 ) STRICT, WITHOUT ROWID;

@@ -1763,6 +1763,7 @@ export default {
   "hung.state.off": "No probe resets this VM if its guest hangs.",
   "hung.state.answering": "The guest answers. If it hangs, it is reset after about a minute.",
   "hung.state.waiting": "Waiting for the guest's first answer. It is not reset before that.",
+  "hung.state.storage-wait": "The guest does not answer the probe. It may be waiting for its storage, so it is not reset.",
   "hung.state.unanswered": "The guest does not answer the probe. It shows other signs of life, so it is not reset.",
   "hung.state.hung": "The guest hangs. It was reset too often, so resets are on hold.",
   "hung.state.resting": "The probe rests while the VM is off, paused, moving or being changed.",

@@ -1763,6 +1763,7 @@ export default {
   "hung.state.off": "Konuk kilitlenirse bu sanal makineyi resetleyecek bir yoklama yok.",
   "hung.state.answering": "Konuk yanıt veriyor. Kilitlenirse yaklaşık bir dakika sonra resetlenir.",
   "hung.state.waiting": "Konuğun ilk yanıtı bekleniyor. O zamana kadar resetlenmez.",
+  "hung.state.storage-wait": "Konuk yoklamaya yanıt vermiyor. Depolamasını bekliyor olabileceği için resetlenmiyor.",
   "hung.state.unanswered": "Konuk yoklamaya yanıt vermiyor. Başka yaşam belirtileri gösterdiği için resetlenmiyor.",
   "hung.state.hung": "Konuk kilitlendi. Çok sık resetlendiği için resetlemeler askıya alındı.",
   "hung.state.resting": "Sanal makine kapalıyken, duraklatılmışken, taşınırken ya da değiştirilirken yoklama yapılmaz.",

@@ -425,6 +425,7 @@ export default {
   "title.recovery-key-invalid": "Bu, kurtarma anahtarı değil",
   "title.recovery-key-missing": "Bu kurtarma anahtarı kümede yok",
   "title.recovery-key-in-use": "Kurtarma anahtarı kullanımda",
+  "title.pool-impaired": "Depolama havuzu yalnızca çalışan konuklara hizmet veriyor",
   "title.pool-in-use": "Depolama havuzunda hâlâ diskler var",
   "title.pool-location": "Depolama havuzunun yeri belirtilmedi ya da çelişkili",
   "title.pool-missing": "Depolama havuzu bulunamadı",

@@ -7,6 +7,9 @@ from typing import Final, Literal
 
 import msgspec
 
+from girginosvm.core.errors import HostError
+from girginosvm.core.texts.phrases import phrase
+
 RBD_PREFIX: Final = "rbd:"
 # Each NFS pool is mounted below this directory, under its name.
 NFS_DIRECTORY: Final = "/var/lib/girginosvm/nfs"
@@ -20,6 +23,15 @@ def rbd_pool_path(name: str) -> str:
 def nfs_pool_path(name: str) -> str:
     """Return the path of the storage pool ``name`` on NFS, which is where every node mounts it."""
     return f"{NFS_DIRECTORY}/{name}"
+
+
+def cannot_open_in_full_pool(path: str) -> HostError:
+    """Return the refusal to start a guest, or to give it a disk, in the full pool on Ceph with this path."""
+    detail = phrase(
+        "storage pool {name} is full, so Ceph lets no guest open a disk; delete data, add OSDs or raise its quota",
+        name=path.removeprefix(RBD_PREFIX),
+    )
+    return HostError("disk-full", detail)
 
 
 class CephSettings(msgspec.Struct, frozen=True, kw_only=True, tag="ceph"):
@@ -57,7 +69,7 @@ class SharedPoolState(msgspec.Struct, frozen=True, kw_only=True):
     health: Literal["ok", "warning", "error", "unknown"] = "unknown"
     health_detail: str = ""  # in the words of the storage
     is_full: bool = False  # writes of guests wait or fail
-    is_delaying: bool = False  # the probe was answered, but requests for other data wait
+    is_delaying: bool = False  # the probe was answered, but requests for other data of this pool may wait
     lease_s: int = 0  # NFS: how long the server keeps the locks of a failed host; 0 if that is not known
 
 

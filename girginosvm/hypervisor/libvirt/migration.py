@@ -96,6 +96,7 @@ class LibvirtMigrations:
         """See ``Migrations``."""
         paths = [disk.path for disk in spec.disks]
         await self._gate.probe(paths)
+        self._gate.require_room(paths)
         await self._connection.call(f"preparing to receive {spec.id}", lambda connection: _prepare(connection, spec))
         self._gate.expect(spec.id, paths)
 

@@ -21,6 +21,7 @@ import libvirt
 
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.storage.kinds import kind_of
+from girginosvm.core.storage.shared import SharedPoolState, cannot_open_in_full_pool
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.shared_storage.interface import SharedPools
@@ -54,7 +55,8 @@ class WriteGate:
         self._connection, self._pools = connection, pools
         # A cancelled call continues in its thread, and must not attach a disk between a record and a resumption.
         self._turns: defaultdict[str, threading.RLock] = defaultdict(threading.RLock)
-        self._probes: dict[str, asyncio.Task[object]] = {}
+        self._probes: dict[str, asyncio.Task[SharedPoolState]] = {}
+        self._is_full: dict[str, bool] = {}  # what each pool has said at its last probe
         self._expected: dict[str, tuple[str, ...]] = {}  # the disks of VMs that migrate to this host
         self._arrivals: dict[str, tuple[int, frozenset[str]]] = {}  # libvirt's number of the QEMU, and recorded disks
         self._recording: set[asyncio.Task[None]] = set()
@@ -66,7 +68,15 @@ class WriteGate:
         for pool in sorted({os.path.dirname(path) for path in shared(paths)}):
             if pool not in self._probes or self._probes[pool].done():
                 self._probes[pool] = asyncio.create_task(self._require_pools().probe(pool))
-            await asyncio.shield(self._probes[pool])
+            self._is_full[pool] = (await asyncio.shield(self._probes[pool])).is_full
+
+    def require_room(self, paths: Iterable[str]) -> None:
+        """Raise HostError if ``probe`` has found one of these disks in a full pool on Ceph.
+
+        To open such a disk is a write, for which QEMU would wait until the pool has room."""
+        for pool in sorted({os.path.dirname(path) for path in with_clients(paths)}):
+            if self._is_full.get(pool):
+                raise cannot_open_in_full_pool(pool)
 
     def admit(self, domain: Any, paths: Iterable[str] | None = None) -> None:
         """Record the clients of some disks that QEMU has open, by default of all. Raises a Problem."""
@@ -101,6 +111,7 @@ class WriteGate:
         if not with_clients(disks_of(domain)):
             domain.create()
             return
+        self.require_room(disks_of(domain))
         _set_hold(domain, _CONFIG, is_held=True)  # so that QEMU has it from its first moment
         try:
             domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED)
@@ -122,6 +133,7 @@ class WriteGate:
         """Keep a guest from a disk that it gets in this block, until the client of that disk is recorded."""
         if shared([path]):
             self._connection.wait_for(self.probe([path]))
+            self.require_room([path])
         if not with_clients([path]):
             yield
             return

@@ -65,6 +65,10 @@ class HostSharedPools:
         """See ``SharedPools``."""
         return await self._pools(path).probe(path)
 
+    async def serves_data(self, path: str) -> bool:
+        """See ``SharedPools``."""
+        return await self._pools(path).serves_data(path)
+
     async def read_notes(self, path: str) -> dict[str, str]:
         """See ``SharedPools``."""
         return await self._pools(path).read_notes(path)

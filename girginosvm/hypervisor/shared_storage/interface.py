@@ -29,6 +29,11 @@ class SharedPools(Protocol):
     async def probe(self, path: str) -> SharedPoolState:
         """Ask the storage now. Raises HostError, as ``connect`` does, if it serves no data."""
 
+    async def serves_data(self, path: str) -> bool:
+        """Return whether the connections that this host already has to a pool get data, although a probe has failed.
+
+        Guests need neither the monitors of Ceph, nor a quick answer from a busy NFS server."""
+
     async def read_notes(self, path: str) -> dict[str, str]:
         """Return the short texts that nodes have left in a pool, by name, such as the cluster that it belongs to."""
 
@@ -58,7 +63,10 @@ class SharedPools(Protocol):
         """Take clients whose processes have ended off the blocklist of Ceph."""
 
     async def is_locked(self, disk: str) -> bool:
-        """Return whether a QEMU on any host holds a lock of a disk on NFS, also one whose guest has only arrived."""
+        """Return whether a QEMU on any host holds a lock of a disk on NFS, also one whose guest has only arrived.
+
+        The question changes the storage. Linux's server keeps the locks of a host that has been silent for its lease,
+        but drops all of them when another host tests one. All guests of the silent host then fail."""
 
     async def open_trial(self, disk: str) -> str:
         """Open a scratch disk for writing as a guest does, to prove the fence. Returns the client's address on Ceph.

@@ -86,6 +86,7 @@ class LibvirtWarmStandbys:
     async def activate(self, spec: WarmStandbySpec, *, reboots: int = 0) -> bool:
         """See ``WarmStandbys``."""
         await self._gate.probe(disk.path for disk in spec.domain.disks)
+        self._gate.require_room(disk.path for disk in spec.domain.disks)
         async with self._activations:
             return await self._connection.call_separately(
                 f"activating the warm standby of {spec.domain.domain_name}",

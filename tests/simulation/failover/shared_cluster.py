@@ -14,6 +14,7 @@ from girginosvm.features.replication.shared_disks.reconciler import SharedProtec
 from girginosvm.features.storage.shared_pool.reconciler import SharedPoolReconciler
 from tests.simulation.failover import simulated_cluster
 from tests.simulation.failover.faults import repair
+from tests.simulation.failover.storage_faults import repair_probes
 from tests.support.feature_engine import NODE
 from tests.support.member_records import FIRST, SECOND, THIRD
 from tests.support.shared_pools import CEPH, NFS, pool_command, report_shared_pool
@@ -105,6 +106,7 @@ class SharedCluster(simulated_cluster.SimulatedCluster):
         self.change_storage(down=[], full=[], monitors_are_down=False)
         for node in self.nodes:
             self.stop_guests(node, is_stopped=False)
+            repair_probes(node)
 
     def node_of(self, vm):
         return self._node(self.value("SELECT node FROM vm WHERE id = ?", vm))

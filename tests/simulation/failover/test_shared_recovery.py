@@ -15,6 +15,7 @@ pytestmark = pytest.mark.soak
 
 def test_vm_that_has_lost_its_locks_on_nfs_without_a_takeover_says_that_it_needs_a_new_start():
     async def scenario(cluster, vm):
+        cluster.change_storage(keeps_expired_locks=False)
         for node in cluster.nodes:
             cluster.cut(node, "storage")
         cluster.skip_storage_time(NFS_LEASE_S)

@@ -17,6 +17,7 @@ from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.vm.power import StartVm, StopVm
 from tests.simulation.failover.faults import FAULTS, NODE_FAULTS, add_routed_network, repair_node
 from tests.simulation.failover.shared_cluster import KINDS, simulate
+from tests.simulation.failover.storage_faults import STORAGE_FAULTS, cause_lasting_fault
 
 FIRST_SEED = int(os.environ.get("FIRST", "1"))
 SEEDS = int(os.environ.get("SEEDS", "60"))
@@ -50,6 +51,7 @@ def faults(cluster, vm):
         "late-entries": lambda _: FAULTS["late-entries"](cluster),
         "storage-down": lambda _: cluster.change_storage(down=[cluster.pool_path]),
         "monitors-down": lambda _: cluster.change_storage(monitors_are_down=True),
+        **STORAGE_FAULTS,
         "hours-pass": lambda _: cluster.skip_storage_time(7200),
     }
 
@@ -107,6 +109,7 @@ async def stop_if_locks_are_lost(cluster, vm):
 
 async def cause_random_faults(cluster, vm):
     random, all_faults, all_changes = cluster.random, faults(cluster, vm), changes(cluster, vm)
+    cluster.change_storage(keeps_expired_locks=random.random() < 0.7)
     cluster.run(AddInterface(vm=vm, network=add_routed_network(cluster)))
     await cluster.wait_until(lambda: cluster.is_idle() and len(cluster.first.open_taps(vm)) == 2)
     for node in cluster.nodes:
@@ -136,6 +139,8 @@ async def cause_random_faults(cluster, vm):
     await stop_if_locks_are_lost(cluster, vm)
     if cluster.value("SELECT power FROM vm") == "off":
         cluster.run(StartVm(vm=vm))
+    if random.random() < 0.4:
+        await cause_lasting_fault(cluster, vm)
 
 
 @pytest.mark.parametrize("kind", KINDS)

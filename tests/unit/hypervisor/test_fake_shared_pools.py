@@ -141,6 +141,30 @@ async def test_lock_on_nfs_lasts_for_a_stopped_qemu_and_ends_with_the_lease_of_i
 
 
 @pytest.mark.parametrize(
+    ("keeps_expired_locks", "tests_lock", "outcome"),
+    [(True, False, "done"), (True, True, "refused"), (False, False, "refused")],
+)
+async def test_guest_outlasts_a_long_cut_unless_another_node_has_tested_a_lock_of_its_host(
+    tmp_path, keeps_expired_locks, tests_lock, outcome
+):
+    pair = await Pair(tmp_path).begin(NFS)
+    other = f"{NFS.path}/other.qcow2"
+    await pair.old.volumes.ensure(VolumeSpec(path=other, format="qcow2", size_bytes=10))
+    await pair.old.shared_pools.open_trial(other)
+    with pair.new.shared_pools.edit() as servers:
+        servers.keeps_expired_locks = keeps_expired_locks
+    pair.old.shared_pools.cut()
+    pair.now_s = 89
+    assert await pair.new.shared_pools.is_locked(other)
+    pair.now_s = 3 * 90
+    await pair.new.volumes.observe(NFS.path)
+    if tests_lock:
+        assert not await pair.new.shared_pools.is_locked(other)
+    pair.old.shared_pools.cut(is_cut=False)
+    assert pair.write(pair.old) == outcome
+
+
+@pytest.mark.parametrize(
     ("field", "value", "code"),
     [
         ("key", "other", "pool-access-denied"),

@@ -13,7 +13,7 @@ import { reloadSoon, rowsOf } from "../../store.js";
 import { path } from "../vm/vm_actions.js";
 import { changeFailover } from "./failover_actions.js";
 
-const SHAPES = { answering: "ok", waiting: "work", unanswered: "attn", hung: "fault", resting: "stop" };
+const SHAPES = { answering: "ok", waiting: "work", unanswered: "attn", "storage-wait": "attn", hung: "fault", resting: "stop" };
 const NO_PROBE = { probe: "off", state: "off", watchdog: false };
 
 /** The probe of a VM, and its watchdog. */

@@ -13,7 +13,9 @@ from girginosvm.features.ha.guest_probe.records import ProbedVm, find_probed
 from girginosvm.features.ha.guest_probe.service import RESET_WINDOW_MS, recent_resets
 from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.vm.vm.service import get_vm, set_desired
+from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # A guest that was last seen to hang longer ago may work again.
 _MAX_AGE_MS: Final = 15_000
@@ -32,13 +34,23 @@ def _find_current(tx: Tx, vm: str, node: str, probe: str) -> ProbedVm | None:
     return row if row is not None and (row.node, row.probe) == (node, probe) else None
 
 
+def _resting(reader: Reader) -> State:
+    return "resting"
+
+
+@since(level=5, before=_resting)
+def storage_wait_state(reader: Reader) -> State:
+    """Return the state that a node reports while the storage holds the reset of a guest back."""
+    return "storage-wait"
+
+
 @action(
     "POST /v1/vms/{vm}/ha/probe/report",
     permission="ha.report",
     summary="Report the state of the probe of a VM",
     audit="report the state of the probe of VM {vm}",
     response=dict[str, bool],
-    levels=(3,),
+    levels=(3, 5),
 )
 class ReportGuestProbe(Command, frozen=True, kw_only=True):
     """Sent by the VM's node when the state has changed."""
@@ -47,6 +59,9 @@ class ReportGuestProbe(Command, frozen=True, kw_only=True):
     node: NodeId
     probe: Probe
     state: Annotated[State, field("What the probes have shown.")]
+
+    def needs_version(self) -> int:
+        return 2 if self.state == "storage-wait" else 1
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         row = _find_current(tx, self.vm, self.node, self.probe)

@@ -16,13 +16,14 @@ MAX_MISSES: Final = 12
 # An answer is read one round after its probe. So the next two may still be from before a reboot.
 _STALE_ANSWERS: Final = 2
 
-State = Literal["resting", "waiting", "answering", "unanswered", "hung"]
+State = Literal["resting", "waiting", "answering", "unanswered", "storage-wait", "hung"]
 
 
 class Watch(msgspec.Struct, frozen=True, kw_only=True):
     """What the probes of one guest have shown since it booted.
 
     ``misses`` is the number of probes in a row without an answer, and ``silences`` of those without any activity.
+    ``waits_for_storage``: the storage of the guest explains the last miss.
     """
 
     has_answered: bool = False
@@ -31,6 +32,7 @@ class Watch(msgspec.Struct, frozen=True, kw_only=True):
     silences: int = 0
     activity: GuestActivity | None = None  # at the last miss
     stale_answers: int = 0
+    waits_for_storage: bool = False
 
     @property
     def state(self) -> State:
@@ -41,7 +43,9 @@ class Watch(msgspec.Struct, frozen=True, kw_only=True):
             return "waiting"
         if self.silences >= MAX_MISSES:
             return "hung"
-        return "unanswered" if self.misses > MAX_MISSES else "answering"
+        if self.misses <= MAX_MISSES:
+            return "answering"
+        return "storage-wait" if self.waits_for_storage else "unanswered"
 
 
 def after_boot() -> Watch:
@@ -66,3 +70,8 @@ def after_miss(watch: Watch, activity: GuestActivity | None) -> Watch:
     is_silent = activity is not None and activity == watch.activity
     silences = watch.silences + 1 if is_silent else 0
     return Watch(has_answered=True, misses=watch.misses + 1, silences=silences, activity=activity)
+
+
+def after_storage_wait(watch: Watch) -> Watch:
+    """Return the watch after a probe without an answer, at a time when the disks of the guest may have made it wait."""
+    return msgspec.structs.replace(after_miss(watch, None), waits_for_storage=watch.has_answered)

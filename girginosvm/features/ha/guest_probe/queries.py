@@ -38,9 +38,10 @@ class _Watched(Record, frozen=True, kw_only=True):
 class GuestProbe(msgspec.Struct, frozen=True, kw_only=True):
     """A VM with a probe or a watchdog device.
 
-    ``state``: answering; waiting for the first answer since the boot; unanswered, but the guest works; hung; resting;
-    off; or unknown, since its node is unreachable or the one that answers is cut off. ``resets``: those of the last
-    hour that count towards a hold. ``reset_at``: the last one. Times that do not apply are empty.
+    ``state``: answering; waiting for the first answer since the boot; unanswered, but the guest works; storage-wait:
+    unanswered, but not reset since its disks may make it wait; hung; resting; off; or unknown, since its node is
+    unreachable or the one that answers is cut off. ``resets``: those of the last hour that count towards a hold.
+    ``reset_at``: the last one. Times that do not apply are empty.
     """
 
     id: str

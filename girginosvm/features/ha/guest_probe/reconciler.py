@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
@@ -11,7 +12,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.probe_types import GuestActivity
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.features.ha.guest_probe import decision
-from girginosvm.features.ha.guest_probe.commands import ReportGuestProbe, ResetHungGuest
+from girginosvm.features.ha.guest_probe.commands import ReportGuestProbe, ResetHungGuest, storage_wait_state
 from girginosvm.features.ha.guest_probe.handlers import remove_old_screenshots, save_screenshot
 from girginosvm.features.ha.guest_probe.records import ProbedVm, probed_on
 from girginosvm.features.network.network.records import Interface, interfaces
@@ -32,7 +33,7 @@ class _Guest:
     probe: str
     watch: decision.Watch = dataclasses.field(default_factory=decision.Watch)
     next_report_ms: int = 0
-    shared_pools: frozenset[str] = frozenset()
+    shared_disks: tuple[str, ...] = ()
     disconnected: tuple[str, ...] = ()
 
 
@@ -77,7 +78,7 @@ class GuestProbeReconciler:
                 if row.port and guest.disconnected != (pulled := running[row.vm].disconnected_nics):
                     guest.disconnected, guest.watch = pulled, decision.after_boot()  # its port may be out of reach now
                 disks = (disk.path for disk in running[row.vm].disks if kind_of(disk.path).reach == "cluster")
-                guest.shared_pools = frozenset(map(os.path.dirname, disks))
+                guest.shared_disks = tuple(disks)
             queue.submit(row.vm, partial(self._examine, row, guest, is_resting, has_answer=row.vm in answered))
         return decision.INTERVAL_MS / 1000
 
@@ -105,27 +106,49 @@ class GuestProbeReconciler:
             elif has_answer or (not row.port and await self._context.host.guest_probes.ask_agent(row.vm)):
                 guest.watch = decision.after_answer(guest.watch)
             else:
-                activity = await self._activity(row, guest) if guest.watch.has_answered else None
-                guest.watch = decision.after_miss(guest.watch, activity)
+                await self._count_miss(row, guest)
             if guest.watch.state == "hung" and row.held_until_ms <= await self._log_time_ms():
                 await self._reset(row, guest)
                 return
         except HostError:  # the fault is not the guest's
             guest.watch = decision.after_rest(guest.watch)
         now_ms, state = self._context.clock.monotonic_ms(), guest.watch.state
+        if state == "storage-wait":
+            state = await self._context.read(storage_wait_state)
         if state != row.state and now_ms >= guest.next_report_ms:
             guest.next_report_ms = now_ms + _REPORT_INTERVAL_MS
             await self._context.propose(ReportGuestProbe(vm=row.vm, node=row.node, probe=row.probe, state=state))
 
-    async def _activity(self, row: ProbedVm, guest: _Guest) -> GuestActivity | None:
-        """Return the counters of a guest, or None if it may be silent because its writes wait.
+    async def _count_miss(self, row: ProbedVm, guest: _Guest) -> None:
+        if not guest.watch.has_answered:
+            guest.watch = decision.after_miss(guest.watch, None)
+        elif activity := await self._activity(row, guest):
+            guest.watch = decision.after_miss(guest.watch, activity)
+        else:
+            guest.watch = decision.after_storage_wait(guest.watch)
 
-        Raises HostError while one of its shared pools does not answer."""
+    async def _may_wait_for(self, disks: Sequence[str]) -> bool:
+        """Return whether a request of a guest to one of these shared disks may be waiting.
+
+        The health of Ceph does not tell: most of its errors delay no request."""
+        pools = self._context.host.shared_pools
+        try:
+            for pool in sorted(set(map(os.path.dirname, disks))):
+                state = await pools.probe(pool)
+                if state.is_full or state.is_delaying:
+                    return True
+            for disk in (disk for disk in disks if kind_of(disk).fence == "blocklist"):
+                if not any(client.is_local and client.is_connected for client in await pools.clients(disk)):
+                    return True  # the guest has a connection of its own, and has lost it
+        except HostError:
+            return True
+        return False
+
+    async def _activity(self, row: ProbedVm, guest: _Guest) -> GuestActivity | None:
+        """Return the counters of a guest, or None if it may be silent because its writes wait."""
         host = self._context.host
-        for pool in sorted(guest.shared_pools):
-            state = await host.shared_pools.probe(pool)
-            if state.is_full or state.health == "error" or state.is_delaying:
-                return None
+        if await self._may_wait_for(guest.shared_disks):
+            return None
         activity = await host.guest_probes.activity(row.vm)
         if row.prepared and activity == guest.watch.activity:
             fence = (await fences.observe(self._context)).get(row.vm)
@@ -135,8 +158,8 @@ class GuestProbeReconciler:
     async def _reset(self, row: ProbedVm, guest: _Guest) -> None:
         """Save the screen, and ask for the reset if the guest still hangs afterwards."""
         await save_screenshot(self._context, row.vm, row.generation)
-        seen_at_ms, activity = await self._log_time_ms(), await self._activity(row, guest)
-        guest.watch = decision.after_miss(guest.watch, activity)
+        seen_at_ms = await self._log_time_ms()
+        await self._count_miss(row, guest)
         if guest.watch.state == "hung":
             await self._context.propose(
                 ResetHungGuest(

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Unavailable
+from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavailable
 from girginosvm.features.ha.failover.decision import decide
 from girginosvm.features.ha.failover.facts import load_vm
 from girginosvm.features.ha.failover.failover import DecideFailover
@@ -23,14 +25,15 @@ from girginosvm.features.ha.shared_standby.silent_standbys import SilentStandbys
 from girginosvm.features.replication.protection.failover_policy import load_policy
 from girginosvm.features.replication.protection.service import NODE_TABLES, PROTECTION_TABLES, REPORT_TABLES
 from girginosvm.features.replication.shared_disks.fence import SHARED
+from girginosvm.features.replication.shared_disks.guest_connections import writes_stand_still
 from girginosvm.features.replication.shared_disks.records import fenced_pools
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
 
-# A VM is taken when its node has lacked a pool for so long, and this one has had it all the while. After an outage of
-# the whole storage, the other node has reported its return by then.
+# A VM is taken when its node has lacked a pool for so long, this one has had the pool all the while, and the guest
+# cannot write. After an outage of the whole storage, the other node has reported its return by then.
 STRANDED_FOR_MS: Final = 30_000
 # How long each cause lasts before the standby node is replaced, and the pause while no other node fits.
 _WAITS_MS: Final = {"lost": 0, "pool": 5000, "unfit": 10_000, "silent": 0, "domain": 5000, "rule": 1000}
@@ -85,12 +88,23 @@ class StandbyReconciler:
         ]
         try:
             for command in await context.read(partial(self._possible, due, takeovers)) if due or takeovers else ():
+                if isinstance(command, DecideFailover):
+                    queue.keep_running(command.vm, partial(self._take_if_guest_waits, command))
+                    continue
                 with queue.isolate(f"VM {command.vm}"):
                     await context.propose(command)
         except (NoQuorum, OutcomeUnknown, Unavailable):  # a growing pause would leave VMs unprotected for longer
             return _CHECK_INTERVAL_S
         waits_s = (max(ms - now_ms, 1) / 1000 for ms in (*self._due_ms.values(), *silent_at_ms))
         return _CHECK_INTERVAL_S if stranded else min(waits_s, default=None)
+
+    async def _take_if_guest_waits(self, command: DecideFailover) -> None:
+        """The question to the storage may take long, so it has a task. Its end starts the next round."""
+        context = self._context
+        with contextlib.suppress(HostError, NoQuorum, OutcomeUnknown, Unavailable):
+            if await writes_stand_still(context, command.vm) and not context.host_shutdown.has_begun():
+                await context.propose(command)
+        await asyncio.sleep(_CHECK_INTERVAL_S)
 
     def _load(self, reader: Reader) -> tuple[list[Need], dict[str, int]]:
         node, now_ms = self._context.node, self._context.clock.monotonic_ms()

@@ -6,7 +6,7 @@ from typing import Final
 
 from girginosvm.features.replication.protection.service import standby_node
 from girginosvm.features.replication.shared_disks.fence import SHARED
-from girginosvm.features.replication.shared_disks.pool_watch import pool_watch
+from girginosvm.features.replication.shared_disks.observation import own_parts
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 
@@ -39,7 +39,7 @@ class SilentStandbys:
     async def _find_waiting(self) -> list[tuple[str, str]]:
         """Return each VM whose protection waits for a lease from a reachable standby node, with that node."""
         context = self._context
-        wanted = (part for part in pool_watch(context).parts if part.has_vm and part.wants_protection)
+        wanted = (part for part in own_parts(context) if part.has_vm and part.wants_protection)
         if not (unprotected := {part.vm for part in wanted if not part.is_protected}):
             return []
         vms = [

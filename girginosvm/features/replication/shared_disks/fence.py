@@ -36,7 +36,7 @@ class SharedFence:
         """The pools have to be claimed again, and nothing starts or is fenced there before."""
 
     async def observe(self, context: NodeContext) -> dict[str, ObservedFence]:
-        from girginosvm.features.replication.shared_disks.pool_watch import observe_fences  # only the agent needs it
+        from girginosvm.features.replication.shared_disks.observation import observe_fences  # only the agent needs it
 
         return await observe_fences(context)
 
@@ -47,7 +47,7 @@ class SharedFence:
         """No write has waited."""
 
     async def cut_off(self, context: NodeContext, vm: str) -> None:
-        from girginosvm.features.replication.shared_disks.pool_watch import wait_for_fence  # only the agent needs it
+        from girginosvm.features.replication.shared_disks.observation import wait_for_fence  # only the agent needs it
 
         await wait_for_fence(context, vm)
 

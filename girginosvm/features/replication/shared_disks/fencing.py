@@ -13,6 +13,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.replication.shared_disks.commands import ReportFence, key_of
 from girginosvm.features.replication.shared_disks.records import Client, disks_in_pool
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.shared_pool.marker_checks import require_own_pools
 from girginosvm.state.reader import Reader
 
 _RETRY_S: Final = 1.0
@@ -24,6 +25,7 @@ async def fence_clients(context: NodeContext, clients: Sequence[Client]) -> None
     """Try once to fence clients of one pool, and report the result. The pause after a failure does not grow."""
     problem = ""
     try:
+        await require_own_pools(context, (clients[0].pool,))
         await (_require_unlocked(context, clients[0]) if clients[0].is_lock else _blocklist(context, clients))
     except HostError as error:
         problem = error.detail[:1000]

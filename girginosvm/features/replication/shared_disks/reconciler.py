@@ -16,12 +16,13 @@ from girginosvm.features.replication.protection.step_executor import remove_leas
 from girginosvm.features.replication.shared_disks import plan as plans
 from girginosvm.features.replication.shared_disks.fence import SHARED
 from girginosvm.features.replication.shared_disks.load_desired import load_parts
+from girginosvm.features.replication.shared_disks.observation import own_parts
 from girginosvm.features.replication.shared_disks.plan import Part
-from girginosvm.features.replication.shared_disks.pool_watch import pool_watch
 from girginosvm.features.replication.shared_disks.reports import ReportSharedPart
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
+from girginosvm.features.storage.shared_pool.last_probes import last_probes
 
 _RETRY_S: Final = 0.5
 _LEASES: Final = "leases"
@@ -48,7 +49,7 @@ class SharedProtectionReconciler:
         """Run one round. Returns the seconds until a grant ends, or a lease may be new enough for a protection."""
         context, active = self._context, queue.active()  # first: what is observed may be older than the end of a task
         parts = await context.read(partial(load_parts, node=context.node))
-        pool_watch(context).follow(parts, queue)
+        own_parts(context)[:] = [part for part in parts if not part.is_removed]
         self._planned = {vm: steps for vm, steps in self._planned.items() if vm in active}
         before, self._asking_since_ms = self._asking_since_ms, {}
         if not parts:
@@ -93,10 +94,10 @@ class SharedProtectionReconciler:
             await asyncio.sleep(_RETRY_S)
 
     def _report_if_changed(self, part: Part, queue: WorkQueue, *, is_open: bool) -> None:
-        watch = pool_watch(self._context)
-        if part.is_removed or not watch.has_asked(part.pools):
+        probes = last_probes(self._context)
+        if part.is_removed or not probes.has_asked(part.pools):
             return
-        problem = watch.problem(part.pools)
+        problem = probes.problem(part.pools)
         report = ReportSharedPart(
             vm=part.vm,
             node=self._context.node,

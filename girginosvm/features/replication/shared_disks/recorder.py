@@ -17,15 +17,17 @@ from girginosvm.features.replication.shared_disks.commands import (
     key_of,
     may_have_guest,
 )
-from girginosvm.features.replication.shared_disks.pool_watch import wait_for_fence
+from girginosvm.features.replication.shared_disks.observation import wait_for_fence
 from girginosvm.features.replication.shared_disks.records import (
     Client,
     disks_in_pool,
     fenced_pools,
     load_clients,
+    pools_of,
 )
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.storage.shared_pool.marker_checks import require_own_pools
 from girginosvm.state.reader import Reader
 
 _CHECK_INTERVAL_S: Final = 0.05
@@ -87,7 +89,10 @@ def _load_request(reader: Reader, node: str, vm: str, addresses: dict[str, tuple
 
 
 async def propose_record(context: NodeContext, command: RecordClients) -> None:
-    """Return when the log has accepted the command. Raises its refusal, or HostError if a fence takes too long."""
+    """Return when the log has accepted the command. Raises its refusal, or HostError if a fence takes too long or
+    another cluster has claimed a pool."""
+    pools = await context.read(partial(pools_of, vm=command.vm))
+    await require_own_pools(context, (*(pool.id for pool in pools), *(client.pool for client in command.clients)))
     while True:
         result = await context.propose(command)
         if getattr(result, "value", result) == {"accepted": True}:

@@ -28,6 +28,7 @@ from girginosvm.features.storage.pool.commands import ReportDisk, ReportPool
 from girginosvm.features.storage.pool.local_pools import LocalPool, load_pools, vms_only_here
 from girginosvm.features.storage.pool.records import RetainedDisk, find_pool, find_retained_disk, user_of_disk
 from girginosvm.features.storage.shared_pool import service as shared_pools
+from girginosvm.features.storage.shared_pool.marker_checks import require_own_pools
 from girginosvm.hypervisor.storage import pool_users
 from girginosvm.state.reader import Reader
 
@@ -165,6 +166,7 @@ class StorageReconciler:
             try:
                 if not await read_after_own_entry(self._context, partial(self._is_due, row)):
                     return
+                await require_own_pools(self._context, (row.pool,) if row.is_shared else ())
                 await self._context.host.volumes.remove(path)
             except HostError as error:
                 if self._is_repeated(row, error) and not await self._context.read(partial(_is_awaited, disk=row.id)):

@@ -29,7 +29,7 @@ class Pool(msgspec.Struct, frozen=True, kw_only=True):
 
     The kinds ceph and nfs are ``shared``, and their sizes count once. Only they have ``health`` (ok, warning, error,
     unknown or unclaimed), ``reached_by`` (nodes), ``failover_ms`` (an estimate, if the fence is proved), and
-    ``waiting_vms``: guests whose node has lost the pool, or all if it is full.
+    ``waiting_vms``: guests that have lost the pool, or whose node has, or all if it is full.
     """
 
     id: str

@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import Call, Delete, Holding
+from girginosvm.core.holdings import LEFT_OUT, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.features.storage.shared_pool import commands, reports, requests, schema, service
 
@@ -41,6 +41,16 @@ MANIFEST: Final = Feature(
         Holding("shared_pool_node", pool=Delete(), node=Delete(), restore=Delete()),
         Holding("pool_orphan", pool=Delete()),
         Holding("pool_unknown_client", pool=Delete()),
+        Holding(
+            "pool_silent_client",
+            vm=Delete(),
+            pool=Delete(),
+            move=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
     ),
     reconcilers=_reconcilers,
     handlers=_handlers,

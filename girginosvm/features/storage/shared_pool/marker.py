@@ -26,4 +26,9 @@ def require_marker(found: str, expected: str, name: str) -> None:
         )
         raise HostError("pool-unsuitable", detail)
     if found != expected:
-        raise HostError("pool-foreign", phrase("another cluster has claimed storage pool {name}", name=name))
+        raise foreign_pool(name)
+
+
+def foreign_pool(name: str) -> HostError:
+    """Return the error for a pool with the marker of another cluster."""
+    return HostError("pool-foreign", phrase("another cluster has claimed storage pool {name}", name=name))

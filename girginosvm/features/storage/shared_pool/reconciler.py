@@ -12,6 +12,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.storage.shared_pool import marker
+from girginosvm.features.storage.shared_pool.last_probes import last_probes
 from girginosvm.features.storage.shared_pool.records import SharedPool, shared_pools
 from girginosvm.features.storage.shared_pool.trial_leftovers import trial_deadlines
 
@@ -44,22 +45,27 @@ class SharedPoolReconciler:
                 queue.cancel(f"survey {old.path}")
             if old.id not in pools:
                 self._removed[old.path] = old.id
+                last_probes(context).forget(old.path)
         for pool in pools.values():
             self._watch(pool, queue)
         connected = await context.host.shared_pools.connected()
         trials, now_ms = trial_deadlines(context), context.clock.monotonic_ms()
         for path in [path for path, deadline_ms in trials.items() if deadline_ms <= now_ms]:
             del trials[path]
-        wanted = {pool.path for pool in pools.values() if pool.is_claimed} | trials.keys()
+        wanted = {pool.path for pool in pools.values() if self._is_wanted(pool)} | trials.keys()
         for path in connected:
             if path not in wanted:
                 queue.keep_running(f"disconnect {path}", partial(self._disconnect, path))
         return _TRIAL_CHECK_S if trials else None
 
+    def _is_wanted(self, pool: SharedPool) -> bool:
+        watch = self._watches.get(pool.id)
+        return pool.is_claimed and not (watch and watch.is_foreign)
+
     def _watch(self, pool: SharedPool, queue: WorkQueue) -> None:
         from girginosvm.features.storage.shared_pool.watch import PoolWatch  # most nodes have no shared pool
 
-        if pool.is_claimed and f"disconnect {pool.path}" in queue.active():
+        if self._is_wanted(pool) and f"disconnect {pool.path}" in queue.active():
             queue.cancel(f"disconnect {pool.path}")
             return
         watch = self._watches.setdefault(pool.id, PoolWatch(self._context, pool))

@@ -71,6 +71,13 @@ class FoundClient(UnknownClient, frozen=True, kw_only=True):
     is_connected: bool = True
 
 
+class SilentClient(Record, frozen=True, kw_only=True):
+    """The recorded client of a running guest that has lost its connection to Ceph."""
+
+    vm: str
+    address: str
+
+
 def find_shared_pool(db: Database, pool: str) -> SharedPool | None:
     """Return the pool with this ID if it is a shared one."""
     return db.load_one(SharedPool, f"{_SQL} WHERE pool.id = ?", (pool,))
@@ -102,6 +109,11 @@ def unknown_clients_in(db: Database, pool: str) -> tuple[UnknownClient, ...]:
     """Return the unknown clients of the last survey of a pool."""
     sql = "SELECT * FROM pool_unknown_client WHERE pool = ? ORDER BY path, address"
     return tuple(db.load(UnknownClient, sql, (pool,)))
+
+
+def silent_clients_in(db: Database, pool: str) -> tuple[SilentClient, ...]:
+    """Return the silent clients of the last survey of a pool."""
+    return tuple(db.load(SilentClient, "SELECT * FROM pool_silent_client WHERE pool = ? ORDER BY vm, address", (pool,)))
 
 
 def path_of(name: str, settings: Settings) -> str:

@@ -18,6 +18,7 @@ from girginosvm.features.storage.shared_pool.records import (
     Health,
     OrphanDisk,
     SharedPool,
+    SilentClient,
     UnknownClient,
     find_shared_pool,
 )
@@ -123,7 +124,7 @@ def _finish_operation(tx: Tx, pool: SharedPool) -> None:
     summary="Report the orphans and unknown clients of a shared pool",
     audit="report the disks of storage pool {pool}",
     response=dict[str, str],
-    levels=(4,),
+    levels=(4, 5),
 )
 class ReportPoolSurvey(Command, frozen=True, kw_only=True):
     """Replaces the last survey. Nothing is deleted or fenced because of it."""
@@ -133,6 +134,9 @@ class ReportPoolSurvey(Command, frozen=True, kw_only=True):
     allocated_bytes: Annotated[int, field("Space that the booked disks in the pool occupy, in bytes.", ge=0)] = 0
     orphans: Annotated[tuple[OrphanDisk, ...], field("Disks that belong to no VM.", max_length=MAX_FINDINGS)] = ()
     clients: Annotated[tuple[UnknownClient, ...], field("Clients that are not recorded.", max_length=MAX_FINDINGS)] = ()
+    silent: Annotated[
+        tuple[SilentClient, ...], field("Clients of guests without a connection.", max_length=MAX_FINDINGS, since=2)
+    ] = ()
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -143,4 +147,7 @@ class ReportPoolSurvey(Command, frozen=True, kw_only=True):
                 tx.insert("pool_orphan", pool=self.pool, path=disk.path, size_bytes=disk.size_bytes)
             for client in self.clients:
                 tx.insert("pool_unknown_client", pool=self.pool, path=client.path, address=client.address)
+            for each in self.silent:
+                sql = "INSERT OR IGNORE INTO pool_silent_client SELECT id, ?, ? FROM vm WHERE id = ?"
+                tx.execute(sql, (self.pool, each.address, each.vm))
         return {"pool": self.pool}

@@ -31,4 +31,14 @@ CREATE TABLE pool_unknown_client (
 """,
         level=4,
     ),
+    # A recorded client of a running guest that Ceph no longer lists as a watcher of its disk.
+    SchemaChange(
+        2,
+        """
+CREATE TABLE pool_silent_client (
+  vm TEXT NOT NULL, pool TEXT NOT NULL, address TEXT NOT NULL, PRIMARY KEY (vm, pool, address)
+) STRICT, WITHOUT ROWID;
+""",
+        level=5,
+    ),
 )

@@ -27,12 +27,18 @@ from girginosvm.state.versions import since
 UNCLAIMED: Final = "pool-unclaimed"
 # From the failure of a host to the decision, and from the fence to a running guest.
 _FAILOVER_WITHOUT_FENCE_MS: Final = 1200
-_WAITS: Final = """node IN (SELECT node FROM pool_found WHERE pool = ?1 AND (?2 OR problem_code = 'pool-unavailable'))
+# The finding of a survey counts only as long as its client is that of the VM's present guest.
+_SILENT_CLIENTS: Final = """SELECT 1 FROM pool_silent_client q CROSS JOIN disk_client c
+  ON (c.vm, c.pool, c.address) = (q.vm, q.pool, q.address)
+  WHERE q.vm = vm.id AND +c.node = vm.node AND +c.state = 'open' AND NOT c.has_ended"""
+_WAITS: Final = f"""(node IN (SELECT node FROM pool_found WHERE pool = ?1 AND (?2 OR problem_code = 'pool-unavailable'))
+    OR EXISTS ({_SILENT_CLIENTS} AND q.pool = ?1))
   AND f.state IN ('running', 'paused') AND EXISTS (SELECT 1 FROM vm_disk d WHERE d.vm = vm.id AND d.pool = ?1)"""
-# Holds for a row of ``vm`` with a disk in any shared pool that its node has lost, or that is full.
-HAS_BLOCKED_DISK: Final = """EXISTS (SELECT 1 FROM vm_disk d CROSS JOIN shared_pool s ON s.pool = d.pool
+# Holds for a row of ``vm`` with a disk in any shared pool that its node or its guest has lost, or that is full.
+HAS_BLOCKED_DISK: Final = f"""(EXISTS (SELECT 1 FROM vm_disk d CROSS JOIN shared_pool s ON s.pool = d.pool
   CROSS JOIN pool_found p ON p.pool = d.pool AND p.node = vm.node
-  WHERE d.vm = vm.id AND (p.problem_code = 'pool-unavailable' OR (s.is_full AND s.is_claimed)))"""
+  WHERE d.vm = vm.id AND (p.problem_code = 'pool-unavailable' OR (s.is_full AND s.is_claimed)))
+  OR EXISTS ({_SILENT_CLIENTS}))"""
 
 
 def get_shared_pool(db: Database, pool: str) -> SharedPool:
@@ -117,7 +123,7 @@ def failover_ms(pool: SharedPool) -> int | None:
 
 
 def waiting_vms(db: Database, pool: SharedPool) -> list[str]:
-    """Return the names of the guests whose disks do not answer: their node has lost the pool, or it is full."""
+    """Return the names of the guests whose disks do not answer: the pool is full, or lost to them or their node."""
     sql = f"SELECT name FROM vm JOIN vm_found f ON f.vm = vm.id WHERE {_WAITS} ORDER BY name, vm.id"
     return db.column(sql, (pool.id, pool.is_full and pool.is_claimed))
 
@@ -142,7 +148,14 @@ def unclaim(tx: Tx, pool: str = "") -> None:
         forget_findings(tx, row.id)
 
 
+def disconnected_vms(db: Database, pool: str) -> list[str]:
+    """Return the names of the guests that have lost their own connection to a pool, although their node reaches it."""
+    sql = "SELECT name FROM vm WHERE id IN (SELECT vm FROM pool_silent_client WHERE pool = ?1)"
+    return db.column(f"{sql} AND EXISTS ({_SILENT_CLIENTS} AND q.pool = ?1) ORDER BY name, id", (pool,))
+
+
 def forget_findings(tx: Tx, pool: str) -> None:
-    """Delete the orphans and unknown clients of the last survey."""
+    """Delete the orphans, unknown clients and silent clients of the last survey."""
+    tx.execute("DELETE FROM pool_silent_client WHERE pool = ?", (pool,))
     tx.execute("DELETE FROM pool_orphan WHERE pool = ?", (pool,))
     tx.execute("DELETE FROM pool_unknown_client WHERE pool = ?", (pool,))

@@ -20,14 +20,16 @@ from girginosvm.features.storage.shared_pool import marker
 from girginosvm.features.storage.shared_pool.commands import require_no_rehearsal
 from girginosvm.features.storage.shared_pool.known_disks import creator_of
 from girginosvm.features.storage.shared_pool.reconciler import SharedPoolReconciler
+from girginosvm.features.storage.shared_pool.records import shared_pools, storage_of
 from girginosvm.features.storage.shared_pool.requests import PoolTrialAnswer, TryPool
-from girginosvm.features.storage.shared_pool.survey import find_clients
+from girginosvm.features.storage.shared_pool.survey import find_clients, names_of_guest_disks
 from girginosvm.features.storage.shared_pool.trial_leftovers import (
     SCRATCH_BYTES,
     release_client,
     trial_deadlines,
     trial_name,
 )
+from girginosvm.state.reader import Reader
 
 Verb = Literal["connect", "create", "open", "write", "close", "fence", "unlock", "release", "remove", "clients", "end"]
 _ABANDONED_AFTER_MS: Final = 300_000
@@ -94,7 +96,7 @@ async def do_step(context: NodeContext, step: Step) -> PoolTrialAnswer:
         case "remove":
             await volumes.remove(disk)
         case "clients":
-            return await _list_clients(context, path, step.subject)
+            return await _list_clients(context, step.spec, step.subject)
         case "end":
             for end in (partial(driver.close_trial, disk), partial(driver.disconnect, path)):
                 with contextlib.suppress(HostError):  # the reconciler ends what is left
@@ -115,7 +117,12 @@ async def _connect(context: NodeContext, spec: SharedPoolSpec) -> PoolTrialAnswe
     return PoolTrialAnswer(state=state, marker=found, space_problem="" if facts.capacity_bytes else facts.problem)
 
 
-async def _list_clients(context: NodeContext, path: str, name: str) -> PoolTrialAnswer:
-    volumes = await context.host.volumes.observe(path, (f"{path}/{name}",) if name else None)
-    clients = await find_clients(context, [volume.path for volume in volumes if creator_of(volume.path)])
+async def _list_clients(context: NodeContext, spec: SharedPoolSpec, name: str) -> PoolTrialAnswer:
+    def load_guest_disks(reader: Reader) -> set[str]:
+        pools = (pool for pool in shared_pools(reader) if storage_of(pool.settings) == storage_of(spec.settings))
+        return {disk for pool in pools for disk in names_of_guest_disks(reader, pool.id)}
+
+    volumes = await context.host.volumes.observe(spec.path, (f"{spec.path}/{name}",) if name else None)
+    disks = [volume.path for volume in volumes if creator_of(volume.path)]
+    clients = await find_clients(context, disks, await context.read(load_guest_disks))
     return PoolTrialAnswer(clients=tuple(clients), size_bytes=volumes[0].size_bytes if name and volumes else None)

@@ -11,11 +11,13 @@ import msgspec
 
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavailable
 from girginosvm.core.parsing.units import MIB
-from girginosvm.core.storage.shared import SharedPoolSpec
+from girginosvm.core.storage.shared import SharedPoolSpec, SharedPoolState
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.storage.pool.local_pools import vms_only_here
 from girginosvm.features.storage.shared_pool import marker, records, retained, service
+from girginosvm.features.storage.shared_pool.last_probes import last_probes
 from girginosvm.features.storage.shared_pool.records import SharedPool
 from girginosvm.features.storage.shared_pool.reports import (
     MAX_FINDINGS,
@@ -24,7 +26,7 @@ from girginosvm.features.storage.shared_pool.reports import (
     ReportSharedPool,
     is_operation_over,
 )
-from girginosvm.features.storage.shared_pool.survey import survey
+from girginosvm.features.storage.shared_pool.survey import may_test_locks, survey
 from girginosvm.features.storage.shared_pool.trial_leftovers import TrialLeftovers
 from girginosvm.state.reader import Reader
 
@@ -73,10 +75,16 @@ class PoolWatch:
         self._context = context
         self.pool = pool  # as it was when this began; a new revision gets a new watch
         self._is_connected = self._is_cleaned = False
+        self._replaced_marker = ""  # that of this cluster, once another one was found in its place
         self._reported_at_ms = 0
         self._last_survey: ReportPoolSurvey | None = None
         self._survey_due_ms = self._booked_bytes = 0
         self._trial_leftovers = TrialLeftovers(context, pool.path)
+
+    @property
+    def is_foreign(self) -> bool:
+        """Whether another cluster has claimed the pool. The node then disconnects, even before the log knows that."""
+        return bool(self._replaced_marker)
 
     async def keep_probing(self) -> None:
         """Probe the pool until this is cancelled. The connection needs no quorum."""
@@ -102,18 +110,32 @@ class PoolWatch:
             return
         report = ReportSharedPool(pool=self.pool.id, node=self._context.node, revision=self.pool.revision)
         try:
-            report = msgspec.structs.replace(report, figures=await self._ask_storage(view))
+            state = await self._ask_storage(view)
+            last_probes(self._context).store(self.pool.path, None)
+            report = msgspec.structs.replace(report, figures=await self._measure(view, state))
         except HostError as error:
             self._is_connected = self._is_cleaned = False
-            report = msgspec.structs.replace(report, problem_code=error.code, problem=error.detail[:1000])
+            problem = await self._classify(error)
+            last_probes(self._context).store(self.pool.path, problem)
+            report = msgspec.structs.replace(report, problem_code=problem.code, problem=problem.detail[:1000])
         if report.problem_code != view.reported or view.has_work or self._is_news(report.figures, view.pool):
             await self._context.propose(report)
             self._reported_at_ms = self._context.clock.monotonic_ms()
 
-    async def _ask_storage(self, view: _View) -> PoolFigures | None:
+    async def _classify(self, error: HostError) -> HostError:
+        """Keep the code ``pool-unavailable`` for a pool from which the guests of this host get no data either."""
+        if error.code != "pool-unavailable" or not await self._context.host.shared_pools.serves_data(self.pool.path):
+            return error
+        detail = phrase("{reason}; the storage still serves data to running guests", reason=error.cause)
+        return HostError("pool-impaired", detail)
+
+    async def _ask_storage(self, view: _View) -> SharedPoolState:
         context, pool, driver = self._context, view.pool, self._context.host.shared_pools
         if not view.may_connect:
             raise HostError("pool-unclaimed", service.unclaimed_reason(pool.name))
+        if self._replaced_marker == view.marker:
+            raise marker.foreign_pool(pool.name)
+        self._replaced_marker = ""
         if not self._is_connected:
             await driver.connect(spec_of(context, pool))
         state = await driver.probe(pool.path)
@@ -123,11 +145,18 @@ class PoolWatch:
         elif found != view.marker and not pool.is_marked:  # the claim in this database may be an old one
             raise HostError("pool-unclaimed", service.unclaimed_reason(pool.name))
         else:
+            if found not in ("", view.marker):
+                self._replaced_marker = view.marker
+                context.hurry("shared_pool")
             marker.require_marker(found, view.marker, pool.name)
         if not self._is_connected:
             await context.host.volumes.ensure_pool(pool.path)
             self._is_connected = True
             context.trigger("vm")
+        return state
+
+    async def _measure(self, view: _View, state: SharedPoolState) -> PoolFigures | None:
+        context, pool = self._context, view.pool
         if not view.is_surveyor and view.reported == "":
             return None
         facts = await context.host.volumes.facts(pool.path)
@@ -171,11 +200,13 @@ class PoolWatch:
         """Only what two surveys in a row have found is reported: a disk or a client exists a moment before its row."""
         context, began_ms = self._context, self._context.clock.monotonic_ms()
         sql = "SELECT ifnull(sum(booked_bytes), 0) FROM pool_load WHERE pool = ?"
-        booked_bytes, orphans, clients = await context.read(
+        booked_bytes, orphans, clients, silent, may_ask = await context.read(
             lambda db: (
                 db.value(sql, (pool.id,)),
                 records.orphans_in(db, pool.id),
                 records.unknown_clients_in(db, pool.id),
+                records.silent_clients_in(db, pool.id),
+                may_test_locks(db, pool),
             )
         )
         is_due, has_shrunk = began_ms >= self._survey_due_ms, booked_bytes < self._booked_bytes
@@ -183,23 +214,27 @@ class PoolWatch:
         if not (is_due or has_shrunk):
             return
         volumes = await context.host.volumes.observe(pool.path)
-        found = await survey(context, pool, volumes, with_clients=is_due)
-        report = msgspec.structs.replace(found, orphans=orphans, clients=clients)
+        found = await survey(context, pool, volumes, with_clients=is_due and may_ask)
+        if not may_ask:
+            found = msgspec.structs.replace(found, clients=clients)
+        report = msgspec.structs.replace(found, orphans=orphans, clients=clients, silent=silent)
         if is_due:
             before = self._last_survey or report
-            seen = {*before.orphans, *before.clients}
+            seen = {*before.orphans, *before.clients, *before.silent}
             report = msgspec.structs.replace(
                 found,
                 orphans=tuple(each for each in found.orphans if each in seen)[:MAX_FINDINGS],
                 clients=tuple(each for each in found.clients if each in seen)[:MAX_FINDINGS],
+                silent=tuple(each for each in found.silent if each in seen)[:MAX_FINDINGS],
             )
             took_ms = context.clock.monotonic_ms() - began_ms
             self._last_survey = found
             self._survey_due_ms = began_ms + max(round(SURVEY_INTERVAL_S * 1000), _SURVEY_PAUSE_FACTOR * took_ms)
         growth = report.allocated_bytes - pool.allocated_bytes
-        if not 0 <= growth < _STEP_BYTES or (report.orphans, report.clients) != (orphans, clients):
+        has_news = (report.orphans, report.clients, report.silent) != (orphans, clients, silent)
+        if has_news or not 0 <= growth < _STEP_BYTES:
             await context.propose(report)
-        if is_due:
+        if is_due and may_ask:  # a deletion tests the locks, too
             await self._trial_leftovers.remove(volumes)
 
 

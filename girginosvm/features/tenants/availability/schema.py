@@ -91,4 +91,5 @@ _POOL_TRIGGERS: Final = (
 CHANGES: Final = (
     SchemaChange(1, _TABLES + "".join(_TRIGGERS) + _UNREACHABLE, level=4, backfill=Backfill("vm", "id", _EXISTING)),
     SchemaChange(2, "".join(_POOL_TRIGGERS), level=4),
+    SchemaChange(3, _watch("pool_silent_client"), level=5),
 )

@@ -64,8 +64,16 @@ class FakeSharedPools(StorageLink):
             return SharedPoolState(identity="", health="ok", is_full=is_full, lease_s=servers.lease_s)
         _require_key(servers, path, self._state.section("shared_pools")[path]["key_checksum"])
         return SharedPoolState(
-            identity=servers.fsid, health=servers.health, health_detail=servers.health_detail, is_full=is_full
+            identity=servers.fsid,
+            health=servers.health,
+            health_detail=servers.health_detail,
+            is_full=is_full,
+            is_delaying=servers.is_in(path, servers.delaying),
         )
+
+    async def serves_data(self, path: str) -> bool:
+        """See ``SharedPools``."""
+        return self.is_connected(path) and self.servers().serves(self.address, path)
 
     async def read_notes(self, path: str) -> dict[str, str]:
         """See ``SharedPools``."""
@@ -179,8 +187,8 @@ class FakeSharedPools(StorageLink):
 
     async def is_locked(self, disk: str) -> bool:
         """See ``SharedPools``."""
-        servers = await self._ask("is_locked", disk)
-        return servers.is_locked(self.address, self.stored_name(disk))
+        await self._ask("is_locked", disk)
+        return self.test_locks(self.stored_name(disk))
 
     async def open_trial(self, disk: str) -> str:
         """See ``SharedPools``."""

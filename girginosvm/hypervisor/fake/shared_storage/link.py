@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.storage.shared import CephSettings
+from girginosvm.core.storage.shared import CephSettings, cannot_open_in_full_pool
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
 from girginosvm.hypervisor.fake.shared_storage.servers import Servers
 from girginosvm.hypervisor.fake.state import FakeHostState
@@ -111,10 +111,15 @@ class StorageLink:
     def _user_of(self, path: str) -> str:
         return str(self._state.section("shared_pools").get(shared_pool_of(path), {}).get("user", ""))
 
+    def test_locks(self, disk: str) -> bool:
+        """Return whether a disk on NFS has any lock. The question can end the locks of a silent host."""
+        with self.edit() as servers:
+            return servers.is_locked(self.address, disk)
+
     def require_unlocked(self, *paths: str) -> None:
         """Fail as ``qemu-img`` does for a disk on NFS that a QEMU has locked."""
         for path in paths:
-            if shared_pool_of(path) and not is_on_ceph(path) and path in self.servers().locks:
+            if shared_pool_of(path) and not is_on_ceph(path) and self.test_locks(path) and path in self.servers().locks:
                 raise HostError("program-failed", f'Could not open {path}: Failed to get "write" lock')
 
     def open_disks(self, owner: str, paths: Iterable[str], *, locks: bool = True) -> None:
@@ -128,6 +133,8 @@ class StorageLink:
             for disk in disks:
                 if disk not in opened and disk not in self._state.section("volumes"):
                     raise HostError("libvirt-refused", f"Could not open '{disk}': No such file or directory")
+                if disk not in opened and is_on_ceph(disk) and servers.is_in(disk, servers.full):
+                    raise cannot_open_in_full_pool(shared_pool_of(disk))
                 address = opened.get(disk) or servers.open(self.address, owner, disk, self._user_of(disk))
                 if locks and not is_on_ceph(disk) and not servers.lock_file(address):
                     raise HostError("disk-locked", f'Could not open {disk}: Failed to get "write" lock')

@@ -47,7 +47,9 @@ class Servers(msgspec.Struct, kw_only=True):
     ignores_fences: bool = False  # it reports success, but neither the blocklist nor locks have an effect
     health: Literal["ok", "warning", "error", "unknown"] = "ok"
     health_detail: str = ""
+    delaying: list[str] = []  # pools of Ceph for which a health check says that requests may wait
     lease_s: int = 90
+    keeps_expired_locks: bool = True  # as Linux does, until another host asks for one; other NFS servers drop them
 
     now_s: float = 0
     last_nonce: int = 0
@@ -71,14 +73,36 @@ class Servers(msgspec.Struct, kw_only=True):
                 if client.has_ended and not self.watches(address):
                     del self.clients[address]  # its lock stays
                 continue
-            silent_s = self._silent_s(self.cut_since_s.get(client.host), self.off_since_s.get(client.host))
-            has_expired = silent_s >= self.lease_s
-            if client.has_ended and (has_expired or self.serves(client.host, client.disk)):
+            if client.has_ended and self.serves(client.host, client.disk):
                 self._forget(address)
-            elif has_expired and self.locks.get(client.disk) == address:
+        if not self.keeps_expired_locks:
+            self._drop_expired_hosts(self.clients.values())
+
+    def _drop_expired_hosts(self, clients: Iterable[Client]) -> None:
+        """Take all locks on NFS from each host that has one of these clients, and has been silent for its lease."""
+        hosts = {
+            client.host
+            for client in clients
+            if self._silent_s(self.cut_since_s.get(client.host), self.off_since_s.get(client.host)) >= self.lease_s
+        }
+        for address, client in list(self.clients.items()):
+            if client.host not in hosts or is_on_ceph(client.disk):
+                continue
+            client.has_lost_read_lock = True
+            if client.has_ended:
+                self._forget(address)
+            elif self.locks.get(client.disk) == address:
                 client.has_lost_lock = True
                 del self.locks[client.disk]
-            client.has_lost_read_lock |= has_expired
+
+    def ask_for_locks(self, disk: str) -> None:
+        """Test or request the locks of a disk on NFS. A holder whose lease is over loses those of all its disks."""
+        if not is_on_ceph(disk):
+            clients = self.clients.values()
+            self._drop_expired_hosts(each for each in clients if each.disk == disk and self._holds_lock(each))
+
+    def _holds_lock(self, client: Client) -> bool:
+        return not client.has_lost_read_lock or self.clients.get(self.locks.get(client.disk, "")) is client
 
     def serves(self, host: str, path: str) -> bool:
         """Return whether a host gets answers about a pool or a disk."""
@@ -142,10 +166,13 @@ class Servers(msgspec.Struct, kw_only=True):
     def lock_file(self, address: str) -> bool:
         """Take the lock of a disk on NFS, unless another client has it. One that has lost it does not ask again."""
         client = self.clients[address]
+        if not client.has_lost_lock:
+            self.ask_for_locks(client.disk)
         return client.has_lost_lock or self.ignores_fences or self.locks.setdefault(client.disk, address) == address
 
     def is_locked(self, host: str, disk: str) -> bool:
         """Return whether a host finds any lock on a disk on NFS. Its kernel also counts those that it has lost."""
+        self.ask_for_locks(disk)
         clients = (client for client in self.clients.values() if client.disk == disk)
         is_read = any(client.host == host or not client.has_lost_read_lock for client in clients)
         return (is_read or disk in self.locks) and not is_on_ceph(disk)

@@ -72,7 +72,7 @@ class SharedVolumes:
         """Raise HostError for a disk on Ceph that has a watcher, and for one on NFS that is locked."""
         await self.begin_change((path,), needs_space=False)
         self.require_unwatched(path)
-        if self.pools.servers().is_locked(self.pools.address, path):
+        if self.pools.test_locks(path):
             raise HostError("disk-locked", f"cannot delete {path}: a host still has it open")
         with self.pools.edit() as servers:
             servers.locks.pop(path, None)

@@ -15,7 +15,7 @@ from girginosvm.core.storage import ceph_access
 from girginosvm.core.storage.ceph_access import CephAccess
 from girginosvm.core.storage.shared import DiskClient, RecordClients, SharedPoolSpec, SharedPoolState
 from girginosvm.core.storage.sources import Rbd
-from girginosvm.core.system.storage_threads import set_stalled
+from girginosvm.core.system.storage_threads import set_stalled, stalled_pool_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.shared_storage.ceph import fencing, guest_users, host_setup, status
@@ -95,6 +95,16 @@ class CephPools:
                 with contextlib.suppress(HostError):  # a fault of libvirt must not look like one of the storage
                     await self._define_secret(self._pools[path][0], self._connection(path).login.key)
         return state
+
+    async def serves_data(self, path: str) -> bool:
+        """Ask an OSD, unless it has left the last probe unanswered."""
+        if stalled_pool_of(path):
+            return False
+        try:
+            await self._connection(path).ask_now(status.own_address)
+        except HostError:
+            return False
+        return True
 
     async def read_notes(self, path: str) -> dict[str, str]:
         """See ``SharedPools``."""

@@ -13,7 +13,7 @@ from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage.shared import NfsSettings, SharedPoolSpec, SharedPoolState
-from girginosvm.core.system.storage_threads import StorageFile, in_storage_thread, no_answer
+from girginosvm.core.system.storage_threads import StorageFile, in_storage_thread, no_answer, stalled_pool_of
 from girginosvm.hypervisor.shared_storage.nfs import export_files, locks, mount_table, mounting
 from girginosvm.hypervisor.shared_storage.nfs.watch import MountWatch
 
@@ -121,6 +121,11 @@ class NfsPools:
             raise HostError("pool-unavailable", f"{watch.source}: {error.strerror}") from error
         lease_s = mount_table.lease_s(watch.point)
         return SharedPoolState(identity="", health="ok", is_full=not has_space, lease_s=lease_s)
+
+    async def serves_data(self, path: str) -> bool:
+        """See ``SharedPools``. Guests use the same mount, and its watch counts the bytes that they get."""
+        watch = self._watches.get(path)
+        return watch is not None and mount_table.options_of(watch.point) is not None and not stalled_pool_of(path)
 
     async def read_notes(self, path: str) -> dict[str, str]:
         """See ``SharedPools``."""

@@ -70,12 +70,25 @@ def _with_waiting(message: Message, vms: list[str]) -> Message:
     return clauses([message, waiting]) if vms else message
 
 
+def _disconnected_guests(situation: Situation, pool: SharedPool) -> Iterator[Cause]:
+    if vms := service.disconnected_vms(situation.db, pool.id):
+        message = phrase(
+            "guests have lost their connection to storage pool {pool} ({count}): {names}",
+            pool=pool.name,
+            count=len(vms),
+            names=first_names(vms),
+        )
+        advice = phrase("check that their hosts reach all OSDs, with the same MTU; or stop and start these VMs")
+        yield _cause(pool, message, advice, is_hidden=_is_unseen(situation, pool))
+
+
 def unreached_pools(situation: Situation) -> Iterator[Cause]:
     """Yield the causes of the rule ``pool-unavailable``."""
     db = situation.db
     for pool in records.shared_pools(db):
         losses = db.mapping(_LOSSES, (pool.id,))
         if not losses:
+            yield from _disconnected_guests(situation, pool)
             continue
         unexpected = [node for node in losses if not situation.is_excused(node)]
         nodes = unexpected or list(losses)

@@ -32,12 +32,13 @@ from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
 from girginosvm.features.vm.vm.power import StopVm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.hypervisor.fake.domains import FakeDomains
+from girginosvm.hypervisor.fake.shared_storage.servers import WATCH_S
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.member_records import FIRST, SECOND
 from tests.support.node_records import add_node
 from tests.support.replica_records import create_members, replicate, report_vm, run_vm
-from tests.support.shared_pools import NFS
+from tests.support.shared_pools import CEPH, NFS
 
 ADMIN = Actor("local", "root", "root", Role.ADMIN)
 LONG = 20  # rounds; more than a reset needs
@@ -151,21 +152,46 @@ async def test_guest_is_not_reset_while_its_writes_are_suspended(node: Node, mon
     assert (await node.rounds(LONG, "hung")).resets == 1
 
 
-@pytest.mark.parametrize("fault", ["down", "full"])
-async def test_guest_is_not_reset_while_it_waits_for_its_shared_pool(node: Node, fault: str) -> None:
-    pools, path = node.host.shared_pools, nfs_pool_path("nas")
-    await pools.connect(SharedPoolSpec(path=path, settings=NFS, node=FIRST))
-    await node.host.volumes.ensure(VolumeSpec(path=f"{path}/web.qcow2", format="qcow2", size_bytes=1 << 20))
+async def start_in_shared_pool(node: Node, kind: str) -> str:
+    """Start the guest again with a disk on Ceph or NFS, and return the path of the pool."""
+    path, settings, disk_format = ("rbd:ceph", CEPH, "raw") if kind == "ceph" else (nfs_pool_path("nas"), NFS, "qcow2")
+    pools, disk = node.host.shared_pools, DiskSpec(f"{path}/web.{disk_format}", disk_format, "vda")
+    pools.set_recorder(lambda vm, addresses: asyncio.sleep(0))
+    await pools.connect(SharedPoolSpec(path=path, settings=settings, node=FIRST, key="key"))
+    await node.host.volumes.ensure(VolumeSpec(path=disk.path, format=disk_format, size_bytes=1 << 20))
     spec = StepExecutor(node.context).domain_spec(desired_vm(node.engine.reader, node.context, node.vm))
     await node.domains.power_off(node.vm, generation=spec.generation)
-    await node.domains.define(replace(spec, disks=(DiskSpec(f"{path}/web.qcow2", "qcow2", "vda"),)))
+    await node.domains.define(replace(spec, disks=(disk,)))
     await node.domains.start(node.vm, generation=spec.generation)
+    return path
+
+
+@pytest.mark.parametrize(("kind", "fault"), [("nfs", "down"), ("nfs", "full"), ("ceph", "delaying")])
+async def test_guest_is_not_reset_while_it_waits_for_its_shared_pool(node: Node, kind: str, fault: str) -> None:
+    pools, path = node.host.shared_pools, await start_in_shared_pool(node, kind)
     with pools.edit() as servers:
         setattr(servers, fault, [path])
-    assert (await node.hang_once()).resets == 0
+    shown = await node.hang_once()
+    assert (shown.resets, shown.state) == (0, "storage-wait")
     with pools.edit() as servers:
         setattr(servers, fault, [])
     assert (await node.rounds(LONG, "hung")).resets == 1
+
+
+async def test_guest_that_has_lost_its_own_connection_to_ceph_is_not_reset(node: Node) -> None:
+    await start_in_shared_pool(node, "ceph")
+    with node.host.shared_pools.edit() as servers:
+        for client in servers.clients.values():
+            client.silent_since_s = servers.now_s - WATCH_S
+    shown = await node.hang_once()
+    assert (shown.resets, shown.state) == (0, "storage-wait")
+
+
+async def test_hung_guest_is_reset_during_an_error_of_ceph_that_delays_nothing(node: Node) -> None:
+    await start_in_shared_pool(node, "ceph")
+    with node.host.shared_pools.edit() as servers:
+        servers.health = "error"
+    assert (await node.hang_once()).resets == 1
 
 
 async def test_stalled_or_restarted_node_resets_no_guest(node: Node) -> None:

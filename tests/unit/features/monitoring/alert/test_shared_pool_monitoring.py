@@ -10,8 +10,9 @@ from girginosvm.features.monitoring.checklist.failover_line import failover_line
 from girginosvm.features.monitoring.diagnostics.checks import run_checks
 from girginosvm.features.monitoring.diagnostics.facts import Facts
 from girginosvm.features.monitoring.metrics.states import cluster_gauges
+from girginosvm.features.replication.shared_disks.commands import ClientKey, RecordClients
 from girginosvm.features.storage.shared_pool.commands import StoreFenceProof
-from girginosvm.features.storage.shared_pool.records import FenceProof, OrphanDisk, UnknownClient
+from girginosvm.features.storage.shared_pool.records import FenceProof, OrphanDisk, SilentClient, UnknownClient
 from girginosvm.features.storage.shared_pool.reports import ReportPoolSurvey, ReportSharedPool
 from tests.support.incident_records import incident_of, steps_of
 from tests.support.member_records import FIRST, SECOND, THIRD
@@ -61,6 +62,19 @@ async def test_pool_that_two_nodes_lose_is_one_problem_that_names_the_waiting_vm
         report_shared_pool(engine, pool, node)
     await watch.wait(120, step_s=60)
     assert (pool_alerts(watch), incident_of(engine).state) == ([], "over")
+
+
+async def test_guest_without_a_connection_is_a_problem_although_its_node_reaches_the_pool(engine, watch, pool):
+    vm = run_vm(engine, "web", pool=pool)
+    engine.run(RecordClients(node=FIRST, vm=vm, clients=(ClientKey(vm, pool, ADDRESS),)), node=FIRST)
+    engine.run(ReportPoolSurvey(pool=pool, node=FIRST, silent=(SilentClient(vm=vm, address=ADDRESS),)), node=FIRST)
+    await watch.wait(180, step_s=60)
+    text = "guests have lost their connection to storage pool ceph (1): web"
+    assert pool_alerts(watch) == [("pool-unavailable", text)]
+    assert (doctor(engine)["pool.waiting"], gauge(engine, "shared_pool_waiting_vms")) == ("fail", [1])
+    engine.run(ReportPoolSurvey(pool=pool, node=FIRST), node=FIRST)
+    await watch.wait(120, step_s=60)
+    assert pool_alerts(watch) == []
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
-from girginosvm.hypervisor.drbd import kernel_module, replicas
+from girginosvm.hypervisor.drbd import connections, kernel_module, replicas, resources, roles
 from girginosvm.hypervisor.process import ProcessResult
 
 SPEC = ReplicaSpec(
@@ -25,11 +25,12 @@ exists peer-device name:v conn-name:n2 volume:0 peer-disk:{peer_disk}
 class Host:
     def __init__(self, directory, monkeypatch, version):
         self.calls, self.state = [], {"connection": "Connecting", "peer_disk": "DUnknown"}
-        monkeypatch.setattr(replicas, "run", self._run)
-        monkeypatch.setattr(replicas, "run_checked", self._status)
+        for module in (connections, resources, roles):
+            monkeypatch.setattr(module, "run", self._run)
+        monkeypatch.setattr(resources, "run_checked", self._status)
         monkeypatch.setattr(kernel_module, "loaded_version", lambda: version)
         self.driver = replicas.DrbdReplicas(directory)
-        self.driver._write(SPEC, complete=True)
+        self.driver._resources.write(SPEC, complete=True)
 
     async def _run(self, *argv, **_):
         self.calls.append(" ".join(argv[3:] if argv[0] == "drbdadm" else argv[1:]))

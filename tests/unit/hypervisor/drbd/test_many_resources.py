@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.host.replica_types import ReplicaNode, ReplicaSpec
-from girginosvm.hypervisor.drbd import kernel_module, replicas
+from girginosvm.hypervisor.drbd import kernel_module, replicas, resources
 
 
 async def test_steps_that_begin_together_read_the_state_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -19,11 +19,13 @@ async def test_steps_that_begin_together_read_the_state_once(tmp_path: Path, mon
         await asyncio.sleep(0)
         return "".join(f"exists resource name:{vm} role:Primary suspended:no\n" for vm in vms)
 
-    monkeypatch.setattr(replicas, "run_checked", list_resources)
+    monkeypatch.setattr(resources, "run_checked", list_resources)
     monkeypatch.setattr(kernel_module, "loaded_version", lambda: 9)
     driver, nodes = replicas.DrbdReplicas(tmp_path), (ReplicaNode("n1", 0, "192.0.2.1"),)
     for vm in vms:
-        driver._write(ReplicaSpec(vm=vm, node="n1", nodes=nodes, port=7789, secret="s", disks=()), complete=True)
+        driver._resources.write(
+            ReplicaSpec(vm=vm, node="n1", nodes=nodes, port=7789, secret="s", disks=()), complete=True
+        )
     await asyncio.gather(*map(driver.resume_writes, vms))
     assert calls == [("drbdsetup", "events2")]
     assert {len(found) for found in await asyncio.gather(*(driver.observe() for _ in vms))} == {len(vms)}

@@ -4,7 +4,7 @@ import pytest
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
-from girginosvm.hypervisor.drbd import kernel_module, replicas
+from girginosvm.hypervisor.drbd import connections, kernel_module, replicas, resources, roles
 from girginosvm.hypervisor.process import ProcessResult
 
 REFUSAL = "State change failed: (-2) Need access to UpToDate data"
@@ -21,13 +21,14 @@ def create_driver(tmp_path, monkeypatch):
             calls.append("status")
             return "exists resource name:v role:Secondary"
 
-        monkeypatch.setattr(replicas, "run", run)
-        monkeypatch.setattr(replicas, "run_checked", read_status)
+        for module in (connections, resources, roles):
+            monkeypatch.setattr(module, "run", run)
+        monkeypatch.setattr(resources, "run_checked", read_status)
         monkeypatch.setattr(kernel_module, "loaded_version", lambda: version)
         nodes = (ReplicaNode("n1", 0, f"{network}1"), ReplicaNode("n2", 1, f"{network}2"))
         disks = tuple(ReplicaDisk(n, 1000 + n, f"/srv/v-{n}.raw", 4096) for n in range(disk_count))
         driver, calls = replicas.DrbdReplicas(tmp_path), []
-        driver._write(
+        driver._resources.write(
             ReplicaSpec(vm="v", node="n2", nodes=nodes, port=7789, secret="s", disks=disks), complete=complete
         )
         return driver, calls

@@ -1,0 +1,85 @@
+"""Sets who writes to a DRBD resource: its primaries, and whether a primary may write without the other copy."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from girginosvm.hypervisor.drbd import config, kernel_module, status
+from girginosvm.hypervisor.drbd.resources import DRBDADM_TIMEOUT_S, Resources, check
+from girginosvm.hypervisor.process import run
+
+_NO_DISK: Final = "Failure: (138)"  # an answer of the kernel
+
+
+async def promote(resources: Resources, vm: str, *, force: bool = False) -> None:
+    """Become the primary. A guest may be waiting, so this runs one program where the kernel needs one request."""
+    applied, options = resources.applied(vm), ["--force"] if force else []
+    has_one_role = kernel_module.loaded_version() >= 9
+    if applied is None or not (has_one_role or (applied.complete and len(applied.spec.disks) == 1)):
+        await _promote_each_disk(resources, vm, options)
+        return
+    target = vm if has_one_role else str(applied.spec.disks[0].minor)
+    result = await run("drbdsetup", "primary", target, *options, timeout_s=DRBDADM_TIMEOUT_S)
+    if result.code:
+        spec, _ = await resources.require(vm)
+        check(spec, result)
+
+
+async def _promote_each_disk(resources: Resources, vm: str, options: list[str]) -> None:
+    """Promote all disks or none with DRBD 8.4, where each has a role of its own."""
+    spec, resource = await resources.require(vm)
+    # Also when this host is primary, since a crash may have come between two disks.
+    result = await resources.drbdadm(vm, "primary", *options, vm)
+    if result.code and not status.describe(spec, resource).primary:
+        await resources.drbdadm(vm, "secondary", vm)
+    check(spec, result)
+
+
+async def demote(resources: Resources, vm: str) -> None:
+    """Become a secondary."""
+    spec, _ = await resources.require(vm)
+    check(spec, await resources.drbdadm(vm, "secondary", vm))
+
+
+async def allow_two_primaries(resources: Resources, vm: str, *, allowed: bool) -> None:
+    """Allow or forbid two primaries."""
+    spec, resource = await resources.require(vm)
+    connections = {peer.connection for peer in status.describe(spec, resource).peers}
+    if not connections or (connections == {"off"} and kernel_module.loaded_version() < 9):
+        return  # there is no connection that could have the option
+    if "connecting" in connections:
+        # DRBD 8.4 frees its HMAC at each net-options, which crashes a handshake that is using it.
+        shown = await run("drbdsetup", "show", vm)  # it leaves defaults out
+        if not shown.code and ("allow-two-primaries" in shown.out) == allowed:
+            return
+    option = f"--allow-two-primaries={'yes' if allowed else 'no'}"
+    check(spec, await resources.drbdadm(vm, "net-options", option, vm))
+
+
+async def set_fencing(resources: Resources, vm: str, *, enabled: bool) -> None:
+    """Switch fencing on or off. The resource file has the option too, so that ``drbdadm adjust`` keeps it."""
+    spec, _ = await resources.require(vm)
+    version = kernel_module.loaded_version()
+    if enabled:
+        kernel_module.require_safe_for_failover()
+    resources.replace(vm, "fencing", b"")
+    await resources.write_config(spec, version, fencing=enabled)
+    if version >= 9:
+        targets = [["net-options", vm, str(node.number)] for node in spec.nodes if node.id != spec.node]
+    else:
+        targets = [["disk-options", str(disk.minor)] for disk in spec.disks]
+    for target in targets:
+        policy = config.FENCING if enabled else config.NO_FENCING
+        result = await run("drbdsetup", *target, f"--fencing={policy}")
+        # DRBD 8.4 keeps this option with the disk. A detached one gets it from the file when it is attached.
+        if _NO_DISK not in (result.err or result.out):
+            check(spec, result)
+    if not enabled:
+        resources.path(vm, "fencing").unlink()
+
+
+async def resume_writes(resources: Resources, vm: str) -> None:
+    """Complete the writes that fencing has suspended."""
+    spec, resource = await resources.require(vm)
+    for disk in spec.disks if status.describe(spec, resource).suspended else ():
+        check(spec, await run("drbdsetup", "resume-io", str(disk.minor)))

@@ -13,6 +13,8 @@ OTHER_QUESTIONS = {
     "backup/policy/commands.py": "Which backups has this policy requested?",
     "backup/policy/plan.py": "Has this policy requested a backup?",
     "backup/vm_backup/records.py": "Has a backup this ID?",
+    "replication/protection/service.py": "Does a guest move to another node?",
+    "replication/replica/step_executor.py": "Is this node the target of the migration?",
     "replication/replica/readiness.py": "Was this migration cancelled?",
     "storage/pool/local_pools.py": "Does a migration create files on another node?",
     "vm/migration/automatic/plan.py": "How many migrations use this node?",

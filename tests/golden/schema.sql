@@ -1128,6 +1128,9 @@ CREATE TRIGGER former_copy_deleted AFTER DELETE ON replica WHEN NOT EXISTS (
   DELETE FROM former_node WHERE vm = old.vm
     AND (node = old.node OR NOT EXISTS (SELECT 1 FROM replica WHERE vm = old.vm));
 END;
+CREATE TRIGGER last_write_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM replica_last_write WHERE vm = old.vm AND node = old.node;
+END;
 CREATE TRIGGER passthrough_standby_added AFTER INSERT ON replica BEGIN
   INSERT INTO device_check SELECT vm FROM vm_device WHERE vm = new.vm ON CONFLICT DO NOTHING;
 END;
@@ -1242,6 +1245,7 @@ CREATE TABLE replica_found (
   at_ms INTEGER NOT NULL, peer_disk TEXT NOT NULL DEFAULT '', peer TEXT NOT NULL DEFAULT '', PRIMARY KEY (vm, node)
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE replica_incomplete (vm TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (vm, node)) STRICT, WITHOUT ROWID;
+CREATE TABLE replica_last_write (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER disk_change_copy_deleted AFTER DELETE ON replica_replaced WHEN NOT old.waits BEGIN
   UPDATE disk_change SET step = 'delete' WHERE vm = old.vm AND node = old.node
     AND step IN ('release', 'released', 'drop');

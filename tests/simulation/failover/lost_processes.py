@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
+from functools import partial
 from itertools import combinations
 
+from girginosvm.core.errors import Problem
 from girginosvm.features.ha.failover.policy_commands import EndHold
 from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.reports import CompleteMigration
 from tests.simulation.failover import planned_moves, shared_cluster
 from tests.simulation.failover.faults import NODE_FAULTS, check_recovery
 
@@ -60,45 +64,78 @@ async def wait_for_service(cluster, vm, seconds=SERVICE_LIMIT_S):
     return cluster.answering(vm)[0]
 
 
-def fail_source_after(cluster, vm, steps, processes):
-    """Let the node of a VM lose these processes, or its power, after so many further steps of the cluster."""
-    source, due = node_of(cluster, vm), len(cluster.steps) + steps
+def after_steps(cluster, count, fault):
+    """Cause a fault once, after so many further steps of the cluster."""
+    due = len(cluster.steps) + count
 
-    def fail():
+    def check():
         if len(cluster.steps) >= due:
             cluster.on_step = lambda: None
-            lose(source, processes)
+            fault()
 
-    cluster.on_step = fail
-    fail()
+    cluster.on_step = check
+    check()
 
 
-async def check_lasting_loss(cluster, vm, recover):
+def migrate_from_failing_source(cluster, vm):
+    """Ask for a migration, and let its source lose processes, its power or its links at a random step."""
+    random, source = cluster.random, node_of(cluster, vm)
+    with contextlib.suppress(Problem):
+        cluster.run(MigrateVm(vm=vm, target=random.choice([node for node in cluster.nodes if node is not source]).id))
+    after_steps(cluster, random.randint(0, 16), partial(lose, source, random.choice((*SUBSETS, *[("power",)] * 8))))
+
+
+async def _wait_for_protection(cluster, vm):
+    """A host that has just booted, or has just taken the VM over, is no target yet."""
+    cluster.run(EndHold(vm=vm))
+    await cluster.run_for(3)
+    await cluster.wait_until(lambda: cluster.is_protected(vm) and cluster.is_idle())
+
+
+async def check_lasting_loss(cluster, vm):
     """Fails if a protected VM stays without service after its host has lost processes or its power, although nothing
     is repaired. Most of the time the VM is migrating then."""
-    random, source = cluster.random, node_of(cluster, vm)
-    cluster.run(EndHold(vm=vm))
-    await cluster.run_for(max(0.25, 30 - source.monotonic_ms() / 1000))  # a host that has just booted opens nothing
-    await cluster.wait_until(lambda: cluster.is_protected(vm) and cluster.is_idle())
-    processes = random.choice((*SUBSETS, *[("power",), ("isolated",)] * 4))
-    if migrates := random.random() < 0.7:
-        target = random.choice([node for node in cluster.nodes if node is not node_of(cluster, vm)])
-        cluster.run(MigrateVm(vm=vm, target=target.id))
-    fail_source_after(cluster, vm, random.randint(0, 16) * migrates, processes)
+    await _wait_for_protection(cluster, vm)
+    if cluster.random.random() < 0.7:
+        migrate_from_failing_source(cluster, vm)
+    else:
+        lose(node_of(cluster, vm), cluster.random.choice(SUBSETS))
     await cluster.run_for(5)
     await wait_for_service(cluster, vm)
-    await recover()
 
 
-def simulate(storage, scenario, seed=1):
+async def lose_both_hosts_of_a_migration(cluster, vm):
+    """Let the target lose its power near the end of a migration, and then the source, which stays off for long."""
+    await _wait_for_protection(cluster, vm)
+    random, source = cluster.random, node_of(cluster, vm)
+    target, usual_delay_s = cluster.other(source), cluster.commit_delay_s
+
+    def delay_s(command):
+        if isinstance(command, CompleteMigration):
+            after_steps(cluster, random.choice((0, 0, 1, 3)), partial(lose, target, ["power"]))
+        return usual_delay_s(command)
+
+    cluster.commit_delay_s = delay_s
+    with contextlib.suppress(Problem):
+        cluster.run(MigrateVm(vm=vm))
+    await cluster.run_for(random.choice((2, 3)))
+    lose(source, ["power"])
+    target.start()
+    await cluster.run_for(140)
+
+
+ENDINGS_WITH_COPIES = (*[check_lasting_loss] * 4, lose_both_hosts_of_a_migration)
+
+
+def simulate(storage, scenario, seed=1, **fields):
     """Run ``scenario(cluster, vm)`` with a protected VM on ``drbd``, ``ceph`` or ``nfs``. It must recover then."""
 
     async def run(cluster):
-        vm = await cluster.create_vm()
+        vm = await cluster.create_vm(**fields)
         result = await scenario(cluster, vm)
         await check_recovery(cluster, vm)
         return result
 
     if storage == "drbd":
         return planned_moves.simulate(run, seed)
-    return shared_cluster.simulate(storage, scenario, seed)
+    return shared_cluster.simulate(storage, scenario, seed, **fields)

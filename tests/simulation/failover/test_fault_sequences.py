@@ -16,7 +16,7 @@ from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa, End
 from girginosvm.features.network.ipam.announcements import AnnounceVm
 from girginosvm.features.vm.hardware.interfaces import AddInterface, RemoveInterface
 from girginosvm.features.vm.migration.commands import MigrateVm
-from tests.simulation.failover import planned_moves
+from tests.simulation.failover import lost_processes, planned_moves
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair, repair_node
 from tests.simulation.failover.interruption import Interruption
 from tests.simulation.failover.simulated_cluster import simulate
@@ -127,6 +127,7 @@ async def cause_random_faults(cluster):
         loop.call_later(random.choice((0.2, 0.8, 1.5)), cluster.other(node).accuse, node)
 
     cluster.notice_losses_late(*random.choices((0, 1, 1.5, 3), k=2))
+    loss = lost_processes.LastingLoss(cluster)
     actions = {
         **{name: partial(fault, cluster) for name, fault in FAULTS.items()},
         "repair": partial(repair, cluster),
@@ -138,13 +139,19 @@ async def cause_random_faults(cluster):
         "forced-takeover": take_protected_vm,
         "false-alarm": lambda: (node := random.choice(cluster.nodes)).accuse(cluster.other(node)),
         "short-gap": cause_short_gap,
+        "lost-processes": loss.begin,
+        "failing-source": partial(lost_processes.migrate_from_failing_source, cluster, vm),
     }
     weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 12, 4, 3, 10, 6]
+    weights += [5, 10]
     for name in random.choices(list(actions), weights, k=25):
         cluster.steps.append(f"{cluster.now_s:.2f} {name}")
         actions[name]()
+        loss.keep()
         await cluster.run_for(random.choice((0.25, 1, 4, 8, 20, 26)))
     cluster.run(ArmHa())
+    await check_recovery(cluster, vm)
+    await random.choice(lost_processes.ENDINGS_WITH_COPIES)(cluster, vm)
     await check_recovery(cluster, vm)
     return cluster.answering(vm)
 

@@ -15,6 +15,7 @@ from girginosvm.features.ha.shared_standby.commands import PromoteVm
 from girginosvm.features.vm.hardware.interfaces import AddInterface
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.vm.power import StartVm, StopVm
+from tests.simulation.failover import lost_processes
 from tests.simulation.failover.faults import FAULTS, NODE_FAULTS, add_routed_network, repair_node
 from tests.simulation.failover.shared_cluster import KINDS, simulate
 from tests.simulation.failover.storage_faults import STORAGE_FAULTS, cause_lasting_fault
@@ -65,6 +66,7 @@ def changes(cluster, vm):
 
     return {
         "migrate": (5, lambda node: send(cluster, MigrateVm(vm=vm, target=node.id))),
+        "failing-source": (3, lambda _: lost_processes.migrate_from_failing_source(cluster, vm)),
         "prepare": (5, lambda node: send(cluster, CreateReplicas(vm=vm, target=node.id, secret=str(cluster.now_s)))),
         "unprepare": (1, lambda _: send(cluster, UnprepareVm(vm=vm))),
         "promote": (3, lambda node: cluster.node_of(vm).is_on or send(cluster, PromoteVm(vm=vm, node=node.id))),
@@ -110,6 +112,8 @@ async def stop_if_locks_are_lost(cluster, vm):
 async def cause_random_faults(cluster, vm):
     random, all_faults, all_changes = cluster.random, faults(cluster, vm), changes(cluster, vm)
     cluster.change_storage(keeps_expired_locks=random.random() < 0.7)
+    loss = lost_processes.LastingLoss(cluster)
+    all_faults["lost-processes"] = loss.begin
     cluster.run(AddInterface(vm=vm, network=add_routed_network(cluster)))
     await cluster.wait_until(lambda: cluster.is_idle() and len(cluster.first.open_taps(vm)) == 2)
     for node in cluster.nodes:
@@ -133,6 +137,7 @@ async def cause_random_faults(cluster, vm):
             act(name, all_changes[name][1], [node for node in cluster.nodes if node is not cluster.node_of(vm)])
             await cluster.run_for(random.choice((0.25, 1, 3, 3, 8, 8, 25)))
         repair_some(cluster, vm)
+        loss.keep()
         await cluster.run_for(random.choice((0.25, 4, 10)))
     cluster.repair()
     await cluster.wait_until(cluster.is_idle, 300)
@@ -141,6 +146,9 @@ async def cause_random_faults(cluster, vm):
         cluster.run(StartVm(vm=vm))
     if random.random() < 0.4:
         await cause_lasting_fault(cluster, vm)
+    await cluster.check_recovery(vm)
+    if cluster.is_protected(vm):
+        await lost_processes.check_lasting_loss(cluster, vm)
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -6,7 +6,10 @@ from typing import Final, Literal
 
 import msgspec
 
-SafeguardName = Literal["join-level",]
+SafeguardName = Literal[
+    "join-level",
+    "last-write",
+]
 
 
 class Safeguard(msgspec.Struct, frozen=True, kw_only=True):
@@ -26,5 +29,10 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="a host with VMs does not join a cluster that has a lower feature level than the host",
         risk="VMs can lose settings when their host joins a cluster with a lower feature level",
+    ),
+    "last-write": Safeguard(
+        level=5,
+        rule="a replicated VM whose host went off just as it got the VM waits for the copy that has its last write",
+        risk="a replicated VM can lose its last write if its new host goes off at the end of a migration or failover",
     ),
 }

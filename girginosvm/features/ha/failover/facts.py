@@ -124,6 +124,10 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
         (now_ms - _RATE_WINDOW_MS, row.node_name),
     )
     missing = missing_settings(host_processor(db, row.standby), processors.get_settings(db, row.id))
+    is_protected_move = row.migrating and row.protected and protections.can_migrate_protected(db, row.id)
+    # A failover ends the migration, and so frees the memory that is booked on its target.
+    sql = "SELECT memory_bytes FROM vm_migration WHERE vm = ? AND target = ?"
+    free_bytes = row.free_bytes + ((db.value(sql, (row.id, row.standby)) or 0) if is_protected_move else 0)
     facts = FailoverFacts(
         node=row.node_name,
         standby=row.standby_name,
@@ -133,12 +137,12 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
         running=row.running,
         paused=row.paused,
         held=row.held_until_ms > now_ms,
-        migrating=row.migrating,
+        migrating=row.migrating and not is_protected_move,
         protected=row.protected,
         standby_disk=row.standby_disk,
         connected=row.connected,
         lease_left_ms=0,
-        missing_memory_bytes=max(0, row.memory_bytes + taken_bytes - row.free_bytes),
+        missing_memory_bytes=max(0, row.memory_bytes + taken_bytes - free_bytes),
         address_taken=bool(address_conflict(db, row.id, row.standby)),
         failed_nodes=len(failed),
         missing_cpu_model=missing.cpu_model,

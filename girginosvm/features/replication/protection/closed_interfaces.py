@@ -1,4 +1,4 @@
-"""Lets work that gives addresses away wait until the old guest of a VM that was taken over has lost its network."""
+"""Lets work wait for the closed interfaces of a VM: until its old guest has lost its network, or until they open."""
 
 from __future__ import annotations
 
@@ -13,6 +13,19 @@ from girginosvm.features.replication.shared_disks.service import awaited_grantor
 from girginosvm.features.shared.context import NodeContext
 
 _GRANTOR_CHECK_MS: Final = 500
+# A guest that has migrated is paused while its interfaces open. After this time it continues without them.
+_OPENING_LIMIT_MS: Final = 1000
+_OPENING_CHECK_S: Final = 0.002
+
+
+async def wait_for_opening(context: NodeContext, vm: str) -> None:
+    """Return when the interfaces of a VM that has just migrated here are open, so that its first frames pass."""
+    deadline_ms = context.clock.monotonic_ms() + _OPENING_LIMIT_MS
+    while context.clock.monotonic_ms() < deadline_ms:
+        spec = (await context.host.leases.observe()).get(vm, ObservedLease()).spec
+        if spec is None or not spec.closed:
+            return
+        await asyncio.sleep(_OPENING_CHECK_S)
 
 
 async def wait_for_old_guest(context: NodeContext, vm: str) -> None:

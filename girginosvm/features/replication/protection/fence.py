@@ -25,6 +25,7 @@ class ObservedFence(msgspec.Struct, frozen=True, kw_only=True):
     other_may_write: bool  # the other node can, or could again at any moment
     is_connected: bool  # the storage knows of nothing that separates the two nodes
     is_standby_current: bool  # the other node has every write, and cannot write itself
+    is_mirrored: bool = False  # the other node has every write, also if it may write as the target of a migration
     is_armed: bool  # this node completes no write that the standby node would lack
     is_suspended: bool  # writes wait because of that
     needs_standby: bool  # this node has lost the other one, and cannot go on alone

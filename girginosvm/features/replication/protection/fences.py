@@ -54,6 +54,6 @@ async def observe(context: NodeContext) -> dict[str, ObservedFence]:
 
 
 def hurry(context: NodeContext) -> None:
-    """Let this node take the steps of a takeover without a pause."""
+    """Let this node take the steps of a takeover, or of the end of a migration, without a pause."""
     for fence in FENCES:
         context.hurry(fence.feature)

@@ -4,7 +4,7 @@ Two rules keep a VM from running twice, and from losing a write (``commands.py``
 log calls the VM protected. And it lifts a restriction, or begins to write, only after an entry of its own.
 
 The standby node keeps the VM's interfaces closed. After a takeover the VM starts at once, and they open when the old
-guest can no longer have a lease.
+guest can no longer have a lease. After a live migration they open at once, since the old guest has ended.
 
 The plan of the storage asks ``plan_old_guest`` first, and then ``plan_removal`` or ``plan``. It has its own steps only
 when these have none.
@@ -89,6 +89,8 @@ class DesiredProtection(msgspec.Struct, frozen=True, kw_only=True):
     is_protected: bool
     epoch: int
     is_moving: bool = False  # a live migration needs both nodes to write
+    moves_protected: bool = False  # from feature level 5, the standby node keeps its part during that migration
+    has_arrived: bool = False  # the last change of the VM was a migration to this node, which has ended the old guest
     is_handed_over: bool = False  # the VM is off and moves to the other node, so neither node may write
     is_stopping: bool = False
     # A failover has given the VM to this node, or to the other one, which has not reported yet that it may write.
@@ -151,13 +153,20 @@ def must_be_closed(desired: DesiredProtection, fence: ObservedFence | None, leas
     if not desired.closes_interfaces:
         return False
     if not desired.has_vm:
-        return not desired.is_moving
+        return desired.moves_protected or not desired.is_moving
     if desired.other_may_grant:
         return True
+    if desired.has_arrived:
+        return False
     is_in_use = desired.is_new or (fence is not None and fence.may_write)
     if is_in_use and not (lease.spec and lease.spec.closed):  # a guest that has migrated here has left the other host
         return False
     return (lease.spec is not None and lease.spec.role == "grant") or granted_left_ms(desired, lease, now_ms) > 0
+
+
+def has_current_standby(desired: DesiredProtection, fence: ObservedFence) -> bool:
+    """Return whether the standby node has every write. During a migration and just after it, it may write, too."""
+    return fence.is_standby_current or (fence.is_mirrored and (desired.is_protected or desired.moves_protected))
 
 
 def must_wait_for_lease(desired: DesiredProtection, lease: ObservedLease, now_ms: int) -> bool:
@@ -184,7 +193,7 @@ def _plan_protection(
         # This node cannot continue alone, so the standby node keeps its right to the VM. Writes are suspended only if
         # another disk still works. Completing them would leave no node with all data, but QEMU cannot end before.
         return (EndProtection(False), ResumeWrites()) if fence.is_suspended and desired.is_stopping else ()
-    if desired.wants_protection and fence.is_standby_current and lease.is_fresh(now_ms):
+    if desired.wants_protection and has_current_standby(desired, fence) and lease.is_fresh(now_ms):
         if not desired.is_protected:
             return (SetFencing(True), SetLease("enforce", closed), BeginProtection())
         if fence.is_armed:
@@ -206,7 +215,7 @@ def plan_closing(desired: DesiredProtection, lease: ObservedLease) -> tuple[Step
 def _plan_lease(
     desired: DesiredProtection, fence: ObservedFence, lease: ObservedLease, *, closed: bool
 ) -> tuple[Step, ...]:
-    if closed and fence.may_write and not desired.has_vm:  # the old guest may still run here
+    if closed and fence.may_write and not (desired.has_vm or desired.is_moving):  # the old guest may still run here
         return plan_closing(desired, lease)
     role: LeaseRole = "none"
     if fence.is_armed:

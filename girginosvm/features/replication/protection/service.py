@@ -56,6 +56,16 @@ def is_protected(db: Database, vm: str) -> bool:
     return protection is not None and protection.protected
 
 
+@since(level=5, before=lambda db, vm: False)
+def can_migrate_protected(db: Reader | Tx, vm: str) -> bool:
+    """Return whether the guest of a VM is on its way to another node, which need not end the protection.
+
+    The guest that arrives is paused until the log has moved the VM, and a takeover discards it.
+    """
+    sql = "SELECT 1 FROM vm_migration WHERE vm = ? AND source <> target AND NOT is_offline"
+    return db.one(f"{sql} AND vm NOT IN (SELECT vm FROM vm_handover)", (vm,)) is not None
+
+
 def is_without_copies(db: Database, vm: str) -> bool:
     """Return whether a VM is prepared on shared pools, or was, and a node has yet to clean up."""
     return db.one(f"{SHARED_VMS} AND vm = ?", (vm,)) is not None
@@ -120,6 +130,12 @@ def _record_absent_voters(tx: Tx, vm: str) -> None:
     votes = count_votes(tx)
     names = () if votes.has_spare else sorted(nodes.node_name(tx, member) for member in votes.absent)
     tx.execute("UPDATE replica_set SET absent_voters = ? WHERE vm = ?", (", ".join(names), vm))
+
+
+@since(level=5)
+def raise_epoch(tx: Tx, vm: str) -> None:
+    """Let a protection begin anew without a gap, so that what was measured or proposed before has no effect."""
+    tx.execute("UPDATE replica_set SET epoch = epoch + 1 WHERE vm = ? AND protected", (vm,))
 
 
 def end_all_protections(tx: Tx) -> None:

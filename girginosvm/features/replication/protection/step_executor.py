@@ -42,7 +42,7 @@ async def run_step(context: NodeContext, fence: Fence, desired: DesiredProtectio
                 await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=False))
         case plans.BeginProtection():
             # The standby node is checked again, since it may have been lost before the fence was armed.
-            if (observed := (await fence.observe(context)).get(vm)) and observed.is_standby_current:
+            if (observed := (await fence.observe(context)).get(vm)) and plans.has_current_standby(desired, observed):
                 await context.propose(ReportProtected(vm=vm, node=context.node, epoch=desired.epoch))
         case plans.EndProtection(connected):
             await context.propose(ReportUnprotected(vm=vm, node=context.node, connected=connected))

@@ -44,8 +44,26 @@ def describe_doubt(vm_name: str) -> HostError:
     return HostError("replica-detached", detail)
 
 
-def describe_boot_wait(vm_name: str, seconds: int) -> HostError:
+def describe_wait_for_last_write(vm_name: str) -> HostError:
+    """Return why a VM waits without a time limit after a boot."""
+    detail = phrase(
+        "the host went off just as it got the VM, so its copy may lack the last write; the VM waits until the other "
+        "host is back; to start without that write: girginosvm drbd recover {vm} --force",
+        vm=vm_name,
+    )
+    return HostError("replica-not-ready", detail)
+
+
+def describe_boot_wait(vm_name: str, seconds: int, *, may_lose_write: bool) -> HostError:
     """Return why a VM does not start at once after a boot without the standby node."""
+    if may_lose_write:
+        warning = phrase(
+            "the host went off just as it got the VM, so its copy may lack the last write; the VM waits up to "
+            "{seconds} s for the other host, and then starts without that write; to wait longer: "
+            "girginosvm safeguard set last-write --enabled",
+            seconds=seconds,
+        )
+        return HostError("replica-not-ready", warning)
     detail = phrase(
         "after a boot the VM waits up to {seconds} s for the other copy, which may have newer writes; "
         "to start without it: girginosvm drbd recover {vm} --force",

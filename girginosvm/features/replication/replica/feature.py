@@ -71,6 +71,7 @@ MANIFEST: Final = Feature(
         ),
         Holding("replica_incomplete", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
         Holding("replica_diverged", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
+        Holding("replica_last_write", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
         Holding("replica_found", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
         Holding(
             "replica_disk",

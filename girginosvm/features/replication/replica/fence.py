@@ -22,6 +22,7 @@ def as_fence(replica: ObservedReplica) -> ObservedFence:
         other_may_write=any(peer.primary or peer.connection == "connecting" for peer in replica.peers),
         is_connected=replica.is_connected,
         is_standby_current=replica.has_current_secondary,
+        is_mirrored=replica.peer_disk == "up-to-date",
         is_armed=replica.fencing,
         is_suspended=replica.suspended,
         needs_standby=replica.disk != "up-to-date" and bool(replica.peers) and not replica.is_connected,
@@ -45,7 +46,7 @@ class DrbdFence:
     def record_takeover(self, tx: Tx, vm: str, *, old: str, new: str, was_protected: bool, force: bool) -> None:
         """Only a protected VM is known to have no acknowledged write on its old node alone. Otherwise a user has to
         choose the copy that is overwritten."""
-        replicas.discard_copy(tx, vm, old if was_protected and not force else "")
+        replicas.discard_copy(tx, vm, old if was_protected and not force else "", has_last_write=True)
         replicas.force_primary(tx, vm, new if force else "")
 
     def distrust_log(self, tx: Tx) -> None:

@@ -8,12 +8,14 @@ import msgspec
 
 from girginosvm.core.host.replica_types import ReplicaDisk, ReplicaNode, ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
+from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.features.replication.protection.load_desired import load_protections
 from girginosvm.features.replication.protection.plan import DesiredProtection
 from girginosvm.features.replication.replica.addresses import replication_addresses
 from girginosvm.features.replication.replica.disks import changes_volumes, volumes_on
 from girginosvm.features.replication.replica.plan import DesiredReplica
 from girginosvm.features.replication.replica.records import ObservedCopy, ReplicaSet
+from girginosvm.features.replication.replica.service import has_abandoned_guest
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
@@ -122,6 +124,12 @@ def _is_promoted_by_user(reader: Reader, row: _OwnCopy) -> bool:
     return not reader.one(sql, (row.vm, row.vm_node)) and _last_move(reader, row) == "vm.promote"
 
 
+def _may_lack_last_write(reader: Reader, row: _OwnCopy) -> bool:
+    """Return whether the VM has moved, and its new node has neither gone on alone nor found equal copies."""
+    sql = "SELECT 1 FROM replica_last_write WHERE vm = ? AND node = ?"
+    return bool(row.discards) and reader.one(sql, (row.vm, row.discards)) is not None
+
+
 def _with_port_of(host: str, member_address: str) -> str:
     """Return an address of the replication network with the port of Raft, on which leases are exchanged there too."""
     port = parse_host_port(member_address)[1]
@@ -168,6 +176,8 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, protection: De
         is_removed=protection.is_removed or row.is_replaced,
         wants_protection=protection.wants_protection and not changes_volumes(reader, vm),
     )
+    is_promoted_by_user = protection.has_vm and not protection.is_taken_over and _is_promoted_by_user(reader, row)
+    may_lack_last_write = protection.has_vm and not is_promoted_by_user and _may_lack_last_write(reader, row)
     return DesiredReplica(
         **msgspec.structs.asdict(protection),
         spec=spec,
@@ -186,6 +196,9 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, protection: De
         other_is_behind=other is None or other.detached or _has_written_alone(reader, row, protection),
         other_may_lack_write=not protection.has_vm and (protection.is_taken_away or not _is_other_alone(reader, row)),
         can_end_discarding=_can_end_discarding(reader),
-        is_promoted_by_user=protection.has_vm and not protection.is_taken_over and _is_promoted_by_user(reader, row),
+        is_promoted_by_user=is_promoted_by_user,
         is_held=row.is_held and not row.forced,
+        has_abandoned_guest=protection.has_vm and has_abandoned_guest(reader, vm, context.node),
+        may_lack_last_write=may_lack_last_write,
+        waits_for_last_write=may_lack_last_write and is_safeguard_on(reader, "last-write"),
     )

@@ -108,6 +108,9 @@ class DesiredReplica(protection.DesiredProtection, frozen=True, kw_only=True):
     can_end_discarding: bool = False  # from feature level 4, the VM's node can end ``discarded_node``, too
     is_promoted_by_user: bool = False  # `drbd promote` has chosen this copy as it is, and it is not the primary yet
     is_held: bool = False  # the VM has returned after a restore without a guest, so the other copy may be newer
+    has_abandoned_guest: bool = False  # the VM waits for the removal of that guest, which makes this node a secondary
+    may_lack_last_write: bool = False  # this node has just got the VM, and may have had that write only in a cache
+    waits_for_last_write: bool = False  # the safeguard ``last-write`` forbids a start without it
 
     @property
     def has_two_primaries(self) -> bool:
@@ -144,9 +147,9 @@ def plan(
         return (*first, *(_plan_deletion(desired, observed) if may_remove else ()))
     if observed is None or fence is None:
         return (Ensure(),)
-    if not desired.is_protected and _has_old_connection(desired, observed, state):
+    if desired.has_abandoned_guest or (not desired.is_protected and _has_old_connection(desired, observed, state)):
         desired = msgspec.structs.replace(desired, wants_protection=False)
-    can_take_over = _can_take_over(desired, observed, state, now_ms)
+    can_take_over = not desired.has_abandoned_guest and _can_take_over(desired, observed, state, now_ms)
     if first := protection.plan(desired, fence, lease, now_ms, can_take_over=can_take_over):
         return (*first, Promote(False)) if protection.ConfirmTakeover() in first else first
     if observed.primary and (desired.is_handed_over or not (desired.has_vm or desired.has_two_primaries)):
@@ -156,7 +159,7 @@ def plan(
         return steps
     if desired.has_two_primaries and _must_change_addresses_first(desired, observed, state):
         return (Ensure(),)
-    waits = waits_after_boot(desired, observed, state, now_ms)
+    waits = desired.has_abandoned_guest or waits_after_boot(desired, observed, state, now_ms)
     promotion = () if waits else _plan_promotion(desired, observed, lease, now_ms)
     return (*_plan_connection(desired, observed, state, now_ms), *promotion)
 
@@ -189,11 +192,12 @@ def waits_after_boot(desired: DesiredReplica, observed: ObservedReplica, state: 
     """Return whether the VM has to wait until its copy is compared with the other one.
 
     This copy may have failed just before the host went off, so that no report says so and only the other one has the
-    last writes.
+    last writes. The wait has a limit, unless the log knows that the host went off just as it got the VM.
     """
     if not desired.has_vm or desired.is_new or desired.other_is_behind or desired.is_forced:
         return False
-    return observed.known_disk == "consistent" and not observed.is_connected and now_ms < state.boot_wait_ends_ms
+    is_in_doubt = observed.known_disk == "consistent" and not observed.is_connected
+    return is_in_doubt and (desired.waits_for_last_write or now_ms < state.boot_wait_ends_ms)
 
 
 def _plan_deletion(desired: DesiredReplica, observed: ObservedReplica | None) -> tuple[Step, ...]:

@@ -31,6 +31,7 @@ from girginosvm.features.replication.replica.failures import (
     describe_boot_wait,
     describe_doubt,
     describe_failure,
+    describe_wait_for_last_write,
     next_failure,
     reported_failure,
 )
@@ -76,8 +77,9 @@ class ReplicaReconciler:
         "node_away",
         "ha_policy",
         "cluster_restore",
+        "safeguard",
         *own_vms("replica", "replica_set", "replica_disk", "replica_replaced", "replica_address", "disk_change"),
-        *own_vms("vm", "vm_nic", "vm_migration", "ha_vm"),
+        *own_vms("vm", "vm_nic", "vm_migration", "vm_leftover", "ha_vm"),
     )
     resync_s = 30.0
 
@@ -112,6 +114,8 @@ class ReplicaReconciler:
     async def _reconcile_copies(self, rows: ReplicaRows, active: frozenset[str], queue: WorkQueue) -> float | None:
         observation = asyncio.ensure_future(self._observe(rows, queue))
         try:
+            if any(desired.has_arrived for desired in rows.desired):  # its guest is paused until then
+                active |= self._open_interfaces(rows, await self._context.host.leases.observe(), active, queue)
             while await self._leases.opening_is_due_before(observation):
                 active |= self._open_interfaces(rows, await self._context.host.leases.observe(), active, queue)
             observed = await observation
@@ -217,7 +221,7 @@ class ReplicaReconciler:
             now_ms = context.clock.monotonic_ms()
             problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
             with contextlib.suppress(PreconditionFailed):  # a newer report has overtaken it, in the log
-                await context.propose(_report(context.node, vm, replica, problem))
+                await context.propose(_report(desired, replica, problem))
         rows: ReplicaRows = await context.read(partial(load_replicas, context=context, vm=vm))
         return any(permissions.is_unchanged(desired, now) for now in rows.desired)
 
@@ -236,7 +240,7 @@ class ReplicaReconciler:
         is_reported = not desired.is_removed or desired.is_restorable
         if not is_reported or subject in queue.active() or (replica is None and problem is None):
             return
-        report = _report(self._context.node, vm, replica, problem)
+        report = _report(desired, replica, problem)
         # A late report of the other node can mark this copy as detached when it has caught up already.
         has_caught_up = desired.was_detached and not desired.is_removed and report.shows_current_copy()
         ends_permission = False
@@ -275,7 +279,9 @@ def _lasting_problem(
     if waits:
         return describe_doubt(desired.name)
     if plans.waits_after_boot(desired, replica, state, now_ms):
-        return describe_boot_wait(desired.name, plans.BOOT_WAIT_S)
+        if desired.waits_for_last_write:
+            return describe_wait_for_last_write(desired.name)
+        return describe_boot_wait(desired.name, plans.BOOT_WAIT_S, may_lose_write=desired.may_lack_last_write)
     return None
 
 
@@ -284,13 +290,13 @@ def _differs(report: ReportReplica, before: ObservedCopy) -> bool:
     return any(getattr(before, name) not in (getattr(report, name), None) for name in _REPORTED)
 
 
-def _report(node: str, vm: str, replica: ObservedReplica | None, problem: Problem | None) -> ReportReplica:
+def _report(desired: DesiredReplica, replica: ObservedReplica | None, problem: Problem | None) -> ReportReplica:
     peers = replica.peers if replica else ()
     percent = min((peer.synced_percent for peer in peers), default=100)
     return ReportReplica(
-        vm=vm,
-        node=node,
-        is_primary=bool(replica and replica.primary),
+        vm=desired.vm,
+        node=desired.spec.node,
+        is_primary=bool(replica and replica.primary) and not desired.has_abandoned_guest,
         disk=replica.known_disk if replica else "missing",
         connection=replica.connection if replica else "",
         synced_percent=percent if percent in (0, 100) else percent // _PERCENT_STEP * _PERCENT_STEP,

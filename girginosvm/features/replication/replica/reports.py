@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
+import msgspec
+
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.texts.messages import event_text, message
@@ -53,6 +55,8 @@ class ReportReplica(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> dict[str, bool]:
         nodes.require_own_node(tx, self.node)
         copy = (self.vm, self.node)
+        if self._has_role_of_migration(tx):
+            return msgspec.structs.replace(self, is_primary=False).apply(tx)
         if not replacement.is_reported(tx, *copy):
             return {"accepted": False}
         nodes.reject_stale_report(tx, self.node, f"replica {self.vm}", self.sequence)
@@ -74,6 +78,13 @@ class ReportReplica(Command, frozen=True, kw_only=True):
         if row is not None and replicas.uses_replicas(tx, self.vm):
             self._record_change(tx, row, before["connection"] if before else "")
         return {"accepted": True}
+
+    def _has_role_of_migration(self, tx: Tx) -> bool:
+        """Return whether the node is still the primary from a migration that its takeover has ended. It has not cut the
+        old node off yet, so that role must not count as the end of the takeover."""
+        if not (self.is_primary and replicas.has_abandoned_guest(tx, self.vm, self.node)):
+            return False
+        return tx.one("SELECT 1 FROM vm WHERE id = ? AND node = ?", (self.vm, self.node)) is not None
 
     def _store(self, tx: Tx) -> None:
         tx.execute(
@@ -179,6 +190,8 @@ class ReportReplica(Command, frozen=True, kw_only=True):
         copy = (self.vm, self.node)
         if self.is_primary and tx.one("SELECT 1 FROM vm WHERE id = ? AND node = ?", copy):
             self._track_lone_writes(tx)
+            if self.connection != "connected":
+                replicas.forget_last_write(tx, self.vm)
         if self.disk == "missing" and (self.is_primary or self.problem_code in failures.PROBLEM_CODES):
             _set_detached(tx, *copy, detached=True)
         elif self.shows_current_copy():

@@ -128,4 +128,16 @@ END;
     ),
     # ``sizes``: a JSON object with the size of each volume of a replaced copy, by its path.
     SchemaChange(5, "ALTER TABLE replica_replaced ADD COLUMN sizes TEXT;", level=3),
+    # The node that a VM has left, while only its copy is sure to have the last write. A row counts only as long as
+    # ``replica_set.discards`` names that node.
+    SchemaChange(
+        6,
+        """
+CREATE TABLE replica_last_write (vm TEXT PRIMARY KEY, node TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TRIGGER last_write_deleted AFTER DELETE ON replica BEGIN
+  DELETE FROM replica_last_write WHERE vm = old.vm AND node = old.node;
+END;
+""",
+        level=5,
+    ),
 )

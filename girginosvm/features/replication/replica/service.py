@@ -22,6 +22,7 @@ from girginosvm.state.versions import since
 PORTS: Final = range(7789, 7989)
 SECRET_BYTES: Final = 24  # DRBD takes at most 63 characters
 _FIRST_MINOR: Final = 1000
+_NOT_ARRIVED, _TAKEN_OVER = 0, 2  # kinds of leftovers
 
 
 def device_path(minor: int) -> str:
@@ -151,12 +152,37 @@ def record_lone_writes(tx: Tx, vm: str) -> None:
     tx.execute("UPDATE replica_set SET wrote_alone = 1 WHERE vm = ? AND port > 0", (vm,))
 
 
-def discard_copy(tx: Tx, vm: str, node: str) -> None:
+@since(level=5, before=lambda db, vm, node: False)
+def has_abandoned_guest(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a node has yet to remove a guest that will never continue, and the VM is or may come there.
+
+    Such a node may still be DRBD's primary, as the target of a migration is, while the other node writes.
+    """
+    sql = "SELECT 1 FROM vm_leftover l JOIN vm ON vm.id = l.vm WHERE l.vm = ? AND l.node = ? AND l.moved = "
+    is_left = db.one(f"{sql} iif(vm.node = l.node, {_TAKEN_OVER}, {_NOT_ARRIVED})", (vm, node)) is not None
+    return is_left and uses_replicas(db, vm)
+
+
+def discard_copy(tx: Tx, vm: str, node: str, *, has_last_write: bool = False) -> None:
     """Connect the copies again, and overwrite the one on ``node`` where they differ.
 
-    With an empty ``node`` neither copy is overwritten.
+    With an empty ``node`` neither copy is overwritten. ``has_last_write``: the guest has written on ``node`` until now,
+    and the other host may have the last write only in a cache.
     """
+    _note_last_write(tx, vm, node if has_last_write else "")
     tx.execute("UPDATE replica_set SET attempt = attempt + 1, discards = ? WHERE vm = ? AND port > 0", (node, vm))
+
+
+@since(level=5)
+def _note_last_write(tx: Tx, vm: str, node: str) -> None:
+    forget_last_write(tx, vm)
+    if node and uses_replicas(tx, vm) and has_copy(tx, vm, node):
+        tx.insert("replica_last_write", vm=vm, node=node)
+
+
+def forget_last_write(tx: Tx, vm: str) -> None:
+    """Record that the VM's node has the last write of its former node on its own disk."""
+    tx.execute("DELETE FROM replica_last_write WHERE vm = ?", (vm,))
 
 
 def reconnect(tx: Tx, vm: str) -> int:

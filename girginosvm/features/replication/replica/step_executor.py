@@ -20,6 +20,7 @@ from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ReplicaSpec
 from girginosvm.core.parsing.host_port import parse_host_port
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.network.encryption.this_host import host_encryption
 from girginosvm.features.replication.protection import step_executor as protection_steps
 from girginosvm.features.replication.protection.own_takeovers import own_takeovers
@@ -28,8 +29,10 @@ from girginosvm.features.replication.replica.fence import DRBD
 from girginosvm.features.replication.replica.load_desired import load_replicas
 from girginosvm.features.replication.replica.plan import DesiredReplica, LocalState
 from girginosvm.features.replication.replica.reports import ReportKeptCopy, ReportReplicaRemoved
+from girginosvm.features.replication.replica.service import has_abandoned_guest
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.hypervisor.storage import pool_users
+from girginosvm.state.reader import Reader
 
 _SOURCE_RETRY_S: Final = 0.3
 _OTHER_HOLDERS: Final = """SELECT node FROM replica WHERE vm = ?1 AND node <> ?2 AND (keeps OR NOT removing)
@@ -38,7 +41,7 @@ UNION SELECT node FROM disk_kept WHERE node <> ?2 AND substr(?3, -length(path)) 
 
 @once_per_agent
 def resource_locks(context: NodeContext) -> defaultdict[str, asyncio.Lock]:
-    """Return a lock for each VM, which is held while DRBD may be getting a further disk of it."""
+    """Return a lock for each VM, which is held while DRBD may be getting a further disk or a second primary."""
     return defaultdict(asyncio.Lock)
 
 
@@ -57,12 +60,17 @@ async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.St
         case plans.TakeDown():
             await replicas.remove(vm)
         case plans.AllowTwoPrimaries(allowed):
+            is_target = partial(_is_target, context, vm)  # an old database may have a migration that has ended
+            if allowed and not desired.has_vm and not await read_after_own_entry(context, is_target):
+                return
             await replicas.allow_two_primaries(vm, allowed=allowed)
             state.two_primaries = allowed
         case plans.SkipFirstSync():
             await replicas.skip_first_sync(vm)
-        case plans.Promote(force):
+        case plans.Promote(force) if desired.has_vm:
             await _promote(context, desired, force=force)
+        case plans.Promote():
+            await _promote_target(context, vm)
         case plans.Demote():
             await replicas.demote(vm)
         case plans.Reconnect(discard):
@@ -85,9 +93,6 @@ async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool
     except HostError as error:
         if error.code != "replica-refused":
             raise
-        if not desired.has_vm:  # the source of the migration does not allow two primaries yet
-            await asyncio.sleep(_SOURCE_RETRY_S)
-            return
         advice = phrase(
             "if VM {vm} was on another host that has failed, make sure that this host is off", vm=desired.name
         )
@@ -95,6 +100,35 @@ async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool
     finally:
         own_takeovers(context).end(desired.vm)
     context.hurry("vm")
+
+
+def _is_target(context: NodeContext, vm: str, reader: Reader) -> bool:
+    sql = "SELECT 1 FROM vm_migration WHERE vm = ? AND target = ? AND source <> target"
+    return reader.one(sql, (vm, context.node)) is not None
+
+
+async def _promote_target(context: NodeContext, vm: str) -> None:
+    """Make the target of a migration the second primary, unless ``end_second_primary`` may have run since the plan."""
+    try:
+        async with resource_locks(context)[vm]:
+            if await context.read(partial(_is_target, context, vm)):
+                await context.host.replicas.promote(vm)
+    except HostError as error:
+        if error.code != "replica-refused":
+            raise
+        await asyncio.sleep(_SOURCE_RETRY_S)  # the source does not allow two primaries yet
+
+
+async def end_second_primary(context: NodeContext, vm: str) -> None:
+    """Make this node a secondary when it has removed a guest that was to migrate here.
+
+    A VM boots on any primary. So a takeover has to begin as a secondary, which first cuts the old node off.
+    """
+    async with resource_locks(context)[vm]:
+        if not await context.read(partial(has_abandoned_guest, vm=vm, node=context.node)):
+            return
+        if any(replica.vm == vm and replica.primary for replica in await context.host.replicas.observe()):
+            await context.host.replicas.demote(vm)
 
 
 async def _has_dropped_disk(context: NodeContext, spec: ReplicaSpec) -> bool:

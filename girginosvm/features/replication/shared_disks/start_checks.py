@@ -73,9 +73,14 @@ async def _confirm_own_guest(context: NodeContext, vm: str) -> None:
 
 
 async def prepare_migration(context: NodeContext, vm: str) -> None:
-    """Return when the disks are free, and a target has opened the interfaces that it kept closed as a standby node."""
+    """Return when the disks are free, and a target has opened its interfaces, unless it stays the standby node."""
+
+    def is_ready(part: plans.Part, lease: ObservedLease, _: int) -> bool:
+        is_standby = part.moves_protected and not part.is_removed
+        return part.has_vm or is_standby or not (lease.spec and lease.spec.closed)
+
     await SHARED.cut_off(context, vm)
-    await _wait_for_lease(context, vm, lambda part, lease, _: part.has_vm or not (lease.spec and lease.spec.closed))
+    await _wait_for_lease(context, vm, is_ready)
 
 
 async def _wait_for_lease(

@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.own_entry import read_after_own_entry
+from girginosvm.features.replication.replica.step_executor import end_second_primary
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.settled_domain import settled_domain
 from girginosvm.features.storage.pool.records import is_shared_path
@@ -64,6 +65,7 @@ async def delete_leftover(context: NodeContext, row: Leftover) -> None:
         await wait_until_unanswered(context, vm)
     if kind is not LeftoverKind.DISKS_REPLACED:
         await host.migrations.discard(vm, generation=row.generation, keep_tpm=is_kept)
+        await end_second_primary(context, vm)
         await host.seeds.remove(str(context.seed_path(vm)))
         serial_log.remove(context.serial_log_path(vm))
     elif _may_be_needed(row):

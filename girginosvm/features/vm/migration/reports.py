@@ -3,6 +3,8 @@
 Until ``CompleteMigration`` is in the log, the target never resumes the VM. Afterwards, the source never does. After
 ``EndMigration`` the target deletes what it has. The source sends one of both. While data is copied, the target ends a
 migration only if the source does not answer; the entry that comes first decides.
+
+A protected VM stays protected until ``CompleteMigration``. A failover before that entry makes it fail.
 """
 
 from __future__ import annotations
@@ -18,8 +20,9 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
-from girginosvm.features.replication.shared_disks.service import note_end_of_guest
+from girginosvm.features.replication.shared_disks.service import note_end_of_guest, set_standby
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import find_pool
 from girginosvm.features.vm.migration import legacy
@@ -160,6 +163,8 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         pools = {disk.n: disk.pool for disk in disks_of(tx, self.vm)} | {disk.number: disk.pool for disk in new}
         move_snapshots(tx, self.vm, target, pools, new_memory_paths(tx, migration, row.generation))
         rows.next_generation(tx, self.vm, node=target)
+        if is_live := protections.can_migrate_protected(tx, self.vm):
+            _swap_parts(tx, get_vm(tx, self.vm), self.node)
         tx.execute("DELETE FROM vm_migration WHERE vm = ?", (self.vm,))  # releases its cores on the other node
         for disk in new:
             is_whole = target == self.node or not disk.stays_linked
@@ -178,7 +183,7 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
             return {"accepted": True}
         # The source's copy gives way in a conflict: DRBD takes two primaries that lose their connection for a split
         # brain, although only one has written.
-        replicas.discard_copy(tx, self.vm, self.node)
+        replicas.discard_copy(tx, self.vm, self.node, has_last_write=is_live)
         names = {"source": nodes.node_name(tx, self.node), "target": nodes.node_name(tx, target)}
         arrived = "step.arrived-stopped" if migration.is_offline or is_handover else "step.arrived"
         operations.set_step(tx, self.vm, message(arrived, node=names["target"]))
@@ -201,6 +206,14 @@ class CompleteMigration(Command, frozen=True, kw_only=True):
         else:
             kind, values = "vm.disks-moved", {"pool": storage.get_pool(tx, new[0].pool).name}
         tx.event(kind, "vm", self.vm, event_text(kind, name=name, **values))
+
+
+def _swap_parts(tx: Tx, row: Vm, source: str) -> None:
+    """Make the source the standby node of a prepared VM that has moved. Its new node has to protect it anew."""
+    if protections.has_shared_standby(tx, row.id) and row.node not in protections.nodes_of(tx, row.id):
+        set_standby(tx, row, source)
+    else:
+        protections.end_protection(tx, row.id)
 
 
 @action(
@@ -288,6 +301,7 @@ def fail_migration(tx: Tx, migration: Migration, code: str, problem: str, proble
         _leave(tx, row, target, (*_incomplete_disks(tx, migration, new), *memory, *former), kind)
     if target != migration.source:
         replicas.discard_copy(tx, row.id, target)  # the VM never ran there
+        protections.raise_epoch(tx, row.id)  # an automatic failback waits before it tries again
     elif any(disk.is_replicated for disk in new):
         replicas.remove_replicas(tx, row.id)
     # A new generation lets the source check the VM, and resume it if libvirt has left it paused.

@@ -112,6 +112,7 @@ def _start_one(
         target,
         pools,
         () if standby else copied_disks(tx, row, pools),
+        is_live=is_live,
         state="copying" if is_handover else "preparing",
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
@@ -196,6 +197,7 @@ def start_disk_copy(
         row.node,
         pools,
         pools,
+        is_live=False,
         state="copying",
         detect_zeroes=int(detect_zeroes),
         bandwidth_mib_s=bandwidth_mib_s,
@@ -218,15 +220,16 @@ def _keep_guest_off(tx: Tx, row: Vm) -> Vm:
 
 
 def _insert_migration(
-    tx: Tx, row: Vm, target: str, pools: dict[int, str], booked: Collection[int], **columns: str | int
+    tx: Tx, row: Vm, target: str, pools: dict[int, str], booked: Collection[int], *, is_live: bool, **columns: str | int
 ) -> None:
     """Insert the rows of a migration. ``pools`` has the pool of each new disk, by its number, and ``booked`` the
-    numbers of those that need space."""
+    numbers of those that need space. ``is_live``: a guest moves to another node."""
     require_no_task(tx, row)
     removals.make_way(tx, row.id, "vm.migrate")
-    protections.end_protection(tx, row.id)
-    if protections.has_shared_standby(tx, row.id) and target not in protections.nodes_of(tx, row.id):
-        shared_disks.set_standby(tx, row, target)  # the two nodes swap their parts, as with replicated disks
+    if not (is_live and _stays_protected(tx, row)):
+        protections.end_protection(tx, row.id)
+        if protections.has_shared_standby(tx, row.id) and target not in protections.nodes_of(tx, row.id):
+            shared_disks.set_standby(tx, row, target)  # the two nodes swap their parts, as with replicated disks
     disk_bytes = _insert_disks(tx, row, target, pools, booked)
     tx.insert(
         "vm_migration",
@@ -242,6 +245,12 @@ def _insert_migration(
         at_ms=tx.log_time_ms,
         **columns,
     )
+
+
+@since(level=5, before=lambda tx, row: False)
+def _stays_protected(tx: Tx, row: Vm) -> bool:
+    """A protected VM keeps its standby node until it has moved: a change of that node would end the protection."""
+    return protections.is_protected(tx, row.id)
 
 
 @since(level=3, before=legacy.insert_disks)

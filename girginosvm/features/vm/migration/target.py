@@ -15,6 +15,8 @@ from girginosvm.core.host.vm_types import SnapshotFiles
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.kvm import kvm_status
+from girginosvm.features.replication.protection import fences
+from girginosvm.features.replication.protection.closed_interfaces import wait_for_opening
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image.service import get_image, has_arrived
 from girginosvm.features.vm.migration.channel_process import Channels
@@ -99,10 +101,12 @@ class Arrival:
             return
         if not await self._context.read(self._has_arrived):
             return
+        fences.hurry(self._context)
         with contextlib.suppress(Problem):
             access = disk_access(self._context, vm.id, vm.disks)
             if await access.may_write():
                 await access.confirm_resume()
+                await wait_for_opening(self._context, vm.id)
                 await host.domains.start(vm.id, generation=self.row.generation, may_boot=False)
                 self._context.log.info("migration.resumed", vm=vm.name)
         self._context.hurry("vm")  # its report ends the operation

@@ -14,13 +14,14 @@ from girginosvm.features.ha.planned_move.failback_commands import FailBack
 from girginosvm.features.ha.planned_move.lost_devices_commands import ReportLostUplinks
 from girginosvm.features.ha.shared_standby.commands import PromoteVm, ReplaceStandby
 from girginosvm.features.network.network.commands import ReportNetwork
-from girginosvm.features.replication.protection.commands import ReportProtected
+from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
 from girginosvm.features.replication.replica.queries import ListReplicas
 from girginosvm.features.replication.reserve.commands import SetReserve
 from girginosvm.features.replication.shared_disks.load_desired import load_parts
 from girginosvm.features.storage.shared_pool.records import FenceProof
 from girginosvm.features.vm.hardware.disks import AddDisk
 from girginosvm.features.vm.migration.commands import MigrateVm
+from girginosvm.features.vm.migration.reports import CompleteMigration, EndMigration, ReportTargetReady
 from girginosvm.features.vm.vm.service import get_vm
 from tests.support.feature_engine import NODE
 from tests.support.member_records import FIRST, SECOND, THIRD
@@ -144,7 +145,27 @@ def test_vm_can_return_to_a_failed_node_that_was_replaced_as_its_standby(engine,
     assert engine.run(FailBack(node=FIRST))["vms"] == ["web"]
 
 
-def test_target_of_a_migration_becomes_the_standby_node(engine, vm):
+def test_protected_vm_keeps_its_standby_node_until_it_has_migrated(engine, vm):
+    engine.run(MigrateVm(vm=vm, target=THIRD))
+    row, generation = load_vm(engine.reader, vm), get_vm(engine.reader, vm).generation
+    assert (row.standby, row.protected) == (SECOND, True)
+    engine.run(ReportTargetReady(vm=vm, node=THIRD, generation=generation, port=49152), node=THIRD)
+    engine.run(CompleteMigration(vm=vm, node=FIRST, generation=generation), node=FIRST)
+    row = load_vm(engine.reader, vm)
+    assert (row.node, row.standby, row.protected) == (THIRD, FIRST, False)
+
+
+def test_failed_migration_leaves_the_protection_and_begins_a_new_epoch(engine, vm):
+    """The time until an automatic failback begins again with each epoch."""
+    before, generation = load_vm(engine.reader, vm), get_vm(engine.reader, vm).generation
+    engine.run(MigrateVm(vm=vm, target=THIRD))
+    engine.run(EndMigration(vm=vm, node=FIRST, generation=generation, problem_code="x", problem="x"), node=FIRST)
+    row = load_vm(engine.reader, vm)
+    assert (row.standby, row.protected, row.epoch) == (SECOND, True, before.epoch + 1)
+
+
+def test_target_of_a_migration_becomes_the_standby_node_of_an_unprotected_vm(engine, vm):
+    engine.run(ReportUnprotected(vm=vm, node=FIRST, connected=True), node=FIRST)
     engine.run(MigrateVm(vm=vm, target=THIRD))
     row = load_vm(engine.reader, vm)
     assert (row.standby, row.protected) == (THIRD, False)

@@ -16,7 +16,7 @@ from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, wait_for_operation
 from girginosvm.cli.errors import CliError
 
-_PREVIEW_COLUMNS = ("name", "project", "backup_at", "backup", "problem")
+_PREVIEW_COLUMNS = ("name", "project", "backup_at", "backup", "disks", "problem")
 _RESULTS_INTERVAL_S = 2.0
 _MAX_ASKED_VMS = 20  # each costs a request, to learn whether it waits for its start order
 
@@ -152,7 +152,9 @@ def _preview_all(invocation: Invocation, client: Client) -> dict[str, Any]:
     query = {name: ",".join(value) if isinstance(value, list | tuple) else value for name, value in given.items()}
     preview: dict[str, Any] = client.get(invocation.command["preview_path"], query).value
     if invocation.is_table:
-        return {"items": [{name: item.get(name) for name in _PREVIEW_COLUMNS} for item in preview["items"]]}
+        has_disks = any(item.get("disks") for item in preview["items"])
+        columns = [name for name in _PREVIEW_COLUMNS if name != "disks" or has_disks]
+        return {"items": [{name: item.get(name) for name in columns} for item in preview["items"]]}
     return preview
 
 
@@ -162,7 +164,8 @@ def _ask_for_all(invocation: Invocation, client: Client, console: Console) -> No
         raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
     items = _preview_all(invocation, client)["items"]
     for item in items:
-        outcome = f"will be refused: {item['problem']}" if item["problem"] else f"backup of {item['backup_at']}"
+        source = "its intact disks, with all its writes" if item.get("disks") else f"backup of {item['backup_at']}"
+        outcome = f"will be refused: {item['problem']}" if item["problem"] else source
         console.stderr.write(f"{item['project']}/{item['name']}: {outcome}\n")
     console.stderr.write("\nIf their originals still run, these VMs will run twice. Restore them? [y/N] ")
     console.stderr.flush()

@@ -117,6 +117,13 @@ class NoCopy(enum.Enum):
     BY_COMMAND = enum.auto()  # the command writes them itself
 
 
+class WithDisks(enum.Enum):
+    """When a lost VM that returns with its disks in shared pools gets rows back."""
+
+    ANY = enum.auto()
+    SAME = enum.auto()  # only if no disk was added, removed or replaced since
+
+
 LEFT_OUT: Final = NoCopy.LEFT_OUT
 BY_COMMAND: Final = NoCopy.BY_COMMAND
 Rule = Delete | Block | Call | Keep
@@ -161,6 +168,10 @@ class Holding(msgspec.Struct, frozen=True):
     # What a VM that is restored in the place of a lost one gets. Each table with a rule ``vm`` needs it. ``LEFT_OUT``
     # is for what no user has set, such as observed state. ``BY_COMMAND``: ``VmSpec`` or the files of a backup have it.
     backup: Save | Lose | NoCopy | None = None
+    # For rows that no backup has, but that a lost VM gets back if it returns with its disks in shared pools.
+    with_disks: WithDisks | None = None
+    # ``node_loss(tx, node)`` saves what does not depend on the host of a node, before that node is removed as lost.
+    node_loss: Callable[[Any, str], object] | None = None
     # What happens when the VM leaves its customer, alone or with its project. Each table with a rule ``vm`` needs it.
     # The next customer must not read what the former one has written, nor get what was granted to the former one.
     # ``Keep`` is for observed state, for what belongs to the disks, and for what no tenant sees.

@@ -88,6 +88,13 @@ def make_way(tx: Tx, vm: str, kind: str) -> None:
             holding.give_way(tx, vm, kind)
 
 
+def rescue_from(tx: Tx, node: str) -> None:
+    """Let other features save what does not depend on the host of a node that is about to be removed as lost."""
+    for holding in tx.holdings:
+        if holding.node_loss is not None:
+            holding.node_loss(tx, node)
+
+
 def follow_host(tx: Tx, former: str, node: str) -> None:
     """Let the rows of other features follow a host that returns as another node. It can be repeated."""
     for holding in tx.holdings:

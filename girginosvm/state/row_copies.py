@@ -36,7 +36,7 @@ def clone_rows(tx: Tx, source: str, clone: str) -> None:
     originals = [
         (holding.table, rule, row)
         for holding, rule in _copied_tables(tx, tx.holdings, lambda holding: holding.clone)
-        for row in _rows_of(tx, holding.table, rule, source)
+        for row in rows_of(tx, holding.table, source, rule.where)
     ]
     new_ids = {row["id"]: tx.new_id() for _, _, row in originals if "id" in row}
     for table, rule, row in originals:
@@ -72,7 +72,7 @@ def rows_to_bring(
             network=reader.value("SELECT name FROM network WHERE id = ?", (row.get("network"),)) or "",
         )
         for holding, rule in _copied_tables(reader, holdings, lambda holding: holding.join)
-        for row in _rows_of(reader, holding.table, rule, vm)
+        for row in rows_of(reader, holding.table, vm, rule.where)
     )
 
 
@@ -119,10 +119,15 @@ def _copied_tables(
             yield holding, rule
 
 
-def _rows_of(db: Reader | Tx, table: str, rule: Copy, vm: str) -> list[Row]:
+def rows_of(db: Reader | Tx, table: str, vm: str, condition: str = "true") -> list[Row]:
     """Return the rows of a VM in a table, sorted by all columns, which is the same order on every node."""
     positions = ", ".join(str(n + 1) for n in range(len(db.column_names(table))))
-    return db.all(f"SELECT * FROM {table} WHERE vm = ? AND ({rule.where}) ORDER BY {positions}", (vm,))
+    return db.all(f"SELECT * FROM {table} WHERE vm = ? AND ({condition}) ORDER BY {positions}", (vm,))
+
+
+def insert_row(tx: Tx, table: str, values: Row) -> None:
+    """Insert a row with those of the values for which the table has a column."""
+    _store(tx, table, Copy(), values)
 
 
 def _store(tx: Tx, table: str, rule: Copy, values: Row) -> None:

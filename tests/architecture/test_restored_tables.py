@@ -32,8 +32,8 @@ HARMLESS = {
 # Their rows go with those of the VMs, the nodes or the running operations, by a trigger or a function.
 EMPTIED = """
 backup_check backup_copy backup_run backup_scan disk_change failback_vm former_node ha_vm image_copy replica_address
-replica_disk replica_diverged replica_found replica_incomplete replica_replaced replica_set reprotection_hold
-start_order vm_handover vm_leftover vm_migration vm_migration_disk vm_migration_file
+replica_disk replica_diverged replica_found replica_incomplete replica_last_write replica_replaced replica_set
+reprotection_hold start_order vm_handover vm_leftover vm_migration vm_migration_disk vm_migration_file
 """
 # Settings, accounts, history and observed state.
 FACTS = """
@@ -44,17 +44,17 @@ center_certificate center_challenge checklist_dismissal cluster_key cluster_rest
 comparison_report customer customer_end_check default_quota destination device device_check device_mapping device_use
 disk_origin encryption ended_import enforced_group event event_anchor external_user ha_decision ha_policy
 identity_provider image image_detail join_token lease lease6 lease_history line_ancestor line_seen liveness_policy
-lost_settings machine_state mail mail_count mail_language mail_request mail_settings maintenance maintenance_node
-maintenance_told member member_gone member_successor member_trust member_vote migration module module_key network node
-node_domain node_overcommit node_place node_release node_tag offer operation package_check passkey passkey_challenge pin
-placement_check placement_node placement_rule plan plan_content pool pool_orphan pool_overcommit pool_unknown_client
-port_offer portal portal_acme portal_certificate processor_default project quota rack recovered_disk recovery_code
-rehearsal released_address replacement_policy replication_address repository_schedule request reservation reserve_policy
-restore_test restore_test_status safeguard safeguard_default second_factor second_factor_role second_site security_group
-selftest_part selftest_run selftest_step shared_pool sign_in_attempt sign_in_settings sign_in_source site ssh_key
-start_order_check strict_contracts suspension_check tenant_recovery_code tenant_second_factor tenant_session_use
-tenant_token tenant_user token traffic traffic_volume update_mirror usage_change usage_interval user user_group
-vm_list_change vm_owner
+lost_row lost_settings machine_state mail mail_count mail_language mail_request mail_settings maintenance
+maintenance_node maintenance_told member member_gone member_successor member_trust member_vote migration module
+module_key network node node_domain node_overcommit node_place node_release node_tag offer operation package_check
+passkey passkey_challenge pin placement_check placement_node placement_rule plan plan_content pool pool_orphan
+pool_overcommit pool_unknown_client port_offer portal portal_acme portal_certificate processor_default project quota
+rack recovered_disk recovery_code rehearsal released_address replacement_policy replication_address repository_schedule
+request reservation reserve_policy restore_test restore_test_status safeguard safeguard_default second_factor
+second_factor_role second_site security_group selftest_part selftest_run selftest_step shared_pool sign_in_attempt
+sign_in_settings sign_in_source site ssh_key start_order_check strict_contracts suspension_check tenant_recovery_code
+tenant_second_factor tenant_session_use tenant_token tenant_user token traffic traffic_volume update_mirror usage_change
+usage_interval user user_group vm_list_change vm_owner
 """
 _SUSPECT = re.compile("delet|purge|doom|remov|discard|destroy|wipe")
 

@@ -669,10 +669,16 @@ CREATE TABLE line_ancestor (line_s INTEGER PRIMARY KEY, until_ms INTEGER NOT NUL
 CREATE TABLE line_seen (
   cluster TEXT NOT NULL, line_s INTEGER NOT NULL, last_ms INTEGER NOT NULL, PRIMARY KEY (cluster, line_s)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE listed_pool (pool TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE liveness_node_setting (node TEXT PRIMARY KEY, dead_after_ms INTEGER) STRICT, WITHOUT ROWID;
 CREATE TABLE liveness_policy (
   id INTEGER PRIMARY KEY CHECK (id = 1), dead_after_ms INTEGER, is_inherited INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE lost_row (
+  vm TEXT NOT NULL, part TEXT NOT NULL, n INTEGER NOT NULL, content TEXT NOT NULL, created_index INTEGER NOT NULL,
+  PRIMARY KEY (vm, part, n)
+) STRICT;
+CREATE INDEX lost_row_disk ON lost_row (content ->> 'path') WHERE part = 'vm_disk';
 CREATE TABLE lost_settings (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL, settings TEXT NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TRIGGER availability_lost_uplink_added AFTER INSERT ON lost_uplink WHEN true BEGIN
   INSERT INTO availability_change SELECT 'vm', n.vm FROM network CROSS JOIN vm_nic n ON n.network = network.id
@@ -1553,6 +1559,10 @@ CREATE TABLE traffic_volume (
   throttled_mbit_s INTEGER NOT NULL
 , period TEXT NOT NULL DEFAULT 'month') STRICT, WITHOUT ROWID;
 CREATE TABLE traffic_warning (vm TEXT PRIMARY KEY, from_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE unused_disk (
+  pool TEXT NOT NULL, path TEXT PRIMARY KEY, creator TEXT NOT NULL, size_bytes INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX unused_disk_creator ON unused_disk (creator);
 CREATE TABLE update_mirror (one INTEGER PRIMARY KEY CHECK (one = 1), url TEXT NOT NULL) STRICT;
 CREATE TABLE update_node (
   node TEXT PRIMARY KEY, state TEXT NOT NULL, request TEXT NOT NULL, is_rollback INTEGER NOT NULL,

@@ -13,12 +13,13 @@ from girginosvm.features.backup.cluster_restore.arrival import Return
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
 from girginosvm.features.backup.cluster_restore.copies import ReportCopyEnded, ReturnCopy
-from girginosvm.features.backup.cluster_restore.origin import KeepArchivedSettings, RecordOrigin
+from girginosvm.features.backup.cluster_restore.origin import KeepArchivedRows, KeepArchivedSettings, RecordOrigin
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.second_site.commands import RemoveSecondSite, SetSecondSite
 from girginosvm.features.backup.second_site.steps import ContinueSecondSite
 from girginosvm.features.network.firewall.rules import FirewallRule
 from girginosvm.features.replication.replica.returning_copies import CopiedDisk, ReturningCopy
+from girginosvm.features.vm.expected_vm.lost_rows import to_rows
 from tests.support.center_archives import archive_facts
 from tests.support.log_recorder import ADA, LogRecorder
 from tests.support.member_records import VM_ID, add_member, import_vm
@@ -60,6 +61,8 @@ def _record_rehearsal(log: LogRecorder) -> None:
     log.run(site, actor=ADA)
     log.run(RecordOrigin(line_s=0, rehearsal=True), node=_FIRST)
     log.run(KeepArchivedSettings(settings={_SECOND: {"api_access": [{}]}}), node=_FIRST)
+    if log.engine.reader.level >= 5:
+        log.run(KeepArchivedRows(rows=tuple(to_rows(_SECOND, "vm", [{"name": "db", "project": "shop"}]))), node=_FIRST)
     log.expect_refusal("cluster-rehearsal", site)
     log.run(ContinueSecondSite(destination=destination, node=_FIRST), node=_FIRST)
     batch = log.run(RestoreVms(), actor=ADA)["operation"]

@@ -8,6 +8,7 @@ from girginosvm.features.storage.pool.commands import ForgetDisk
 from girginosvm.features.storage.shared_pool import commands
 from girginosvm.features.storage.shared_pool.records import FenceProof, OrphanDisk, UnknownClient
 from girginosvm.features.storage.shared_pool.reports import ReportPoolSurvey, ReportSharedPool
+from girginosvm.features.storage.shared_pool.unused_disks import ReportUnusedDisks
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 from tests.support.shared_pools import CEPH, PROVED, pool_command, report_shared_pool
@@ -27,5 +28,7 @@ def record_shared_pools(log: LogRecorder) -> None:
     orphans = tuple(OrphanDisk(path=f"rbd:archive/{pool}-{n}", size_bytes=2**30) for n in range(2))
     client = UnknownClient(path=orphans[1].path, address="192.0.2.9:0/1")
     log.run(ReportPoolSurvey(pool=pool, node=NODE, orphans=orphans, clients=(client,)))
+    if log.engine.reader.level >= 5:
+        log.run(ReportUnusedDisks(pool=pool, node=NODE, revision=4, found=orphans, gone=(client.path,)))
     disk = log.run(commands.StoreOrphan(pool=pool, revision=4, path=orphans[0].path, size_bytes=2**30))["disk"]
     log.run(ForgetDisk(disk=disk))

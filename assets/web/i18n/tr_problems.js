@@ -106,6 +106,7 @@ export default {
   "title.disk-too-small": "Disk imajdan küçük",
   "title.disk-unsupported": "Bu işlem bu diskle yapılamaz",
   "title.disk-not-fenced": "Başka bir sunucu disklere hâlâ yazabilir",
+  "title.disks-intact": "Sanal makinenin yedeğinden daha yeni diskleri var",
   "title.disk-locked": "Diski başka bir sunucu kilitlemiş",
   "title.domain-disks-differ": "Duraklatılan sanal makinenin diskleri tanımındakilerden farklı",
   "title.domain-exists": "Hedefte aynı kimlikte bir libvirt sanal makinesi var",

@@ -183,11 +183,13 @@ def _restore_notes(result: dict[str, Any]) -> list[str]:
         "A destination may have newer backups of the missing VMs. Find them before you restore one: "
         "girginosvm backup scan DESTINATION. Then restore them: girginosvm vm backup restore-all"
     )
+    disks = "Ceph or NFS still has the disks of some VMs, with all their writes: girginosvm vm backup restore-all"
     other = "Another line has newer backups of some VMs, perhaps a rehearsal: girginosvm explain backup-other-line"
     return [
         *([other] if any(vm.get("other_line") for vm in result.get("missing", ())) else []),
         *([join] if result["absent_nodes"] and not result.get("rehearsal") else []),
         *([scan] if result["vms_missing"] else []),
+        *([disks] if any(vm.get("found") == "disks" for vm in result.get("missing", ())) else []),
         "Schedules and backup policies are paused. Check the lists, then: girginosvm cluster restored --confirm",
     ]
 

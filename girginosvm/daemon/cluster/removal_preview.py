@@ -44,7 +44,10 @@ class RemovalPreviewer:
         await self._query_database(lambda reader: removal_preview.removed_name(reader, request.member))
         preview = await self._preview(request.member, check)
         vms = await self._query_database(lambda reader: removal_preview.recoverable_vms(reader, request.member))
-        warning = removal_preview.describe_recovery(preview.name, vms) if request.lost else ""
+        moving = vms if request.lost else []
+        warning = await self._query_database(
+            lambda reader: removal_preview.describe_recovery(reader, preview.name, moving)
+        )
         refused = preview.refused or await self._refusal_for_copies(request)
         return msgspec.structs.replace(preview, refused=refused, recoverable=vms, warning=warning)
 

@@ -202,7 +202,7 @@ class RestoreService:
             # The new key encrypts from now on; the old ones stay for the secrets in the database.
             "pki/cluster.key": encode_keys(*cluster.keyring.with_fresh_key().keys).encode(),
             "raft/member.json": msgspec.json.encode(NodeIdentity(member, cluster.id, self._context.clock.wall_ms())),
-            f"raft/{PLAN_FILE}": msgspec.json.encode(RestorePlan(entry, actor, origin, cluster.settings)),
+            f"raft/{PLAN_FILE}": msgspec.json.encode(RestorePlan(entry, actor, origin, cluster.settings, cluster.rows)),
         }
         return files | ({"pki/restored-settings.toml": archive.files.settings} if archive.files.settings else {})
 

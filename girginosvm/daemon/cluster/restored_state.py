@@ -18,11 +18,13 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.secrets import Keyring, load_keyring
 from girginosvm.features.administration.cluster.service import key_fingerprint
 from girginosvm.features.backup.cluster_restore.queries import TENANT_TOKENS, TENANTS
+from girginosvm.features.backup.recovery.lost_vms import describe_all
 from girginosvm.features.cluster.membership import service as members
 from girginosvm.features.cluster.membership.records import MemberRow
 from girginosvm.features.cluster.membership.votes import reported_voters
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.restore_pause import is_rehearsal, present_line
+from girginosvm.features.vm.expected_vm.lost_rows import LostRow
 from girginosvm.raft.consensus.recovery import TERM_GAP
 from girginosvm.raft.log.disk import DirectoryDisk
 from girginosvm.raft.log.journal import Journal
@@ -39,7 +41,8 @@ from girginosvm.state.sqlite import Row
 class ArchivedCluster(msgspec.Struct, frozen=True, kw_only=True):
     """What the database of an archive says. ``users`` and ``tokens`` are those that can sign in, with their roles.
 
-    ``settings`` has those of its VMs if its feature level has no table that keeps them.
+    ``settings`` has those of its VMs if its feature level has no table that keeps them. ``rows`` has what its VMs
+    need to return with their disks in shared pools.
     """
 
     id: str
@@ -55,6 +58,7 @@ class ArchivedCluster(msgspec.Struct, frozen=True, kw_only=True):
     line_s: int
     is_rehearsal: bool
     settings: dict[str, Settings]
+    rows: tuple[LostRow, ...] = ()
 
 
 def examine(database: Path, archive: OpenedArchive, random_source: RandomSource, now_ms: int) -> ArchivedCluster:
@@ -89,6 +93,7 @@ def examine(database: Path, archive: OpenedArchive, random_source: RandomSource,
             tenant_tokens=_with_roles(reader.all(TENANT_TOKENS, (reader.applied_index + 1, now_ms))),
             line_s=present_line(reader),
             is_rehearsal=is_rehearsal(reader),
+            rows=tuple(describe_all(reader)),
             settings={}
             if reader.has_table("lost_settings")
             else read_settings(reader, reader.holdings, "SELECT id FROM vm"),

@@ -6,7 +6,7 @@ deleted last: the next start completes an interrupted restore.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +21,8 @@ from girginosvm.core.system.durable_files import fsync_path
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.center_backup.reports import RecordRestore
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
-from girginosvm.features.backup.cluster_restore.origin import KeepArchivedSettings, RecordOrigin
+from girginosvm.features.backup.cluster_restore.origin import KeepArchivedRows, KeepArchivedSettings, RecordOrigin
+from girginosvm.features.vm.expected_vm.lost_rows import LostRow
 from girginosvm.state.saved_settings import Settings
 
 PLAN_FILE: Final = "restore"
@@ -34,6 +35,7 @@ class RestorePlan(msgspec.Struct, frozen=True):
     actor: Actor
     origin: RecordOrigin | None = None
     settings: dict[str, Settings] = {}
+    rows: tuple[LostRow, ...] = ()
 
 
 def load_plan(directory: Path) -> RestorePlan | None:
@@ -87,6 +89,10 @@ async def complete_restore(
     ):
         for command in (plan.origin, *_in_entries(plan.settings)):
             await run(command, level)
+    for part in (
+        rows_in_entries(plan.rows) if feature_levels.newest_version(KeepArchivedRows.action.levels, level) else ()
+    ):
+        await run(part, level)
     failpoint("restore.recorded:before")
     (directory / PLAN_FILE).unlink()
     fsync_path(directory)
@@ -104,3 +110,18 @@ def _in_entries(settings: dict[str, Settings]) -> Iterator[KeepArchivedSettings]
         part[vm], part_bytes = rows, part_bytes + size
     if part:
         yield KeepArchivedSettings(settings=part)
+
+
+def rows_in_entries(rows: Iterable[LostRow]) -> Iterator[KeepArchivedRows]:
+    """Yield commands with these rows, each of which fits into a log entry."""
+    part: list[LostRow] = []
+    part_bytes = 0
+    for row in rows:
+        size = len(codec.encode(row))
+        if part and part_bytes + size > codec.MAX_COMMAND_BYTES // 2:
+            yield KeepArchivedRows(rows=tuple(part))
+            part, part_bytes = [], 0
+        part.append(row)
+        part_bytes += size
+    if part:
+        yield KeepArchivedRows(rows=tuple(part))

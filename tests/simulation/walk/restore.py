@@ -6,7 +6,9 @@ import itertools
 from typing import NamedTuple
 
 from girginosvm.core.log_entries import Entry
+from girginosvm.daemon.raft_process.restore import rows_in_entries
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.recovery.lost_vms import describe_all
 from girginosvm.features.cluster.membership.removal import RemoveMember
 from tests.simulation.walk import join
 from tests.simulation.walk.cluster import Cluster
@@ -17,10 +19,11 @@ class Backup(NamedTuple):
     """The log up to the time of a backup, from which the same database arises."""
 
     entries: list[Entry]
+    at_ms: int
 
 
 def back_up(run):
-    return Backup(list(run.cluster.engine.log))
+    return Backup(list(run.cluster.engine.log), run.cluster.engine.log[-1].timestamp_ms)
 
 
 def lose_cluster(run, exports=()):
@@ -34,30 +37,46 @@ def lose_cluster(run, exports=()):
     return hosts
 
 
-async def restore(run, backup, node, exported):
-    """Restore a backup on a host, which brings its own VMs. ``run`` continues with the restored cluster."""
-    world, old = run.world, run.cluster
-    cluster = Cluster(world)
+def _continue_from(run, backup):
+    """Let ``run`` continue with a cluster that has the database of a backup, and no hosts yet."""
+    old, cluster = run.cluster, Cluster(run.world)
     cluster.keyring, engine = old.keyring, cluster.engine
     for entry in backup.entries[len(engine.log) :]:
         engine._apply(entry)
     engine._numbers = itertools.count(backup.entries[-1].index + 1)
+    engine.ahead_ms = run.world.monotonic_ms()
     old.engine.close()
-    old.nodes, member = [], world.new_id()
-    run.cluster = cluster
+    old.nodes, run.cluster = [], cluster
     run.audit._checked_index[cluster] = backup.entries[-1].index
+    return cluster
+
+
+def forget_later_entries(run, backup, survivor):
+    """Let the cluster continue with the database of a node that has no entry from after a backup."""
+    run._read_results()
+    run.cluster.leader.kill()
+    survivor.cluster = _continue_from(run, backup)
+    survivor.cluster.nodes = [survivor]
+
+
+async def restore(run, backup, node, exported):
+    """Restore a backup on a host, which brings its own VMs. ``run`` continues with the restored cluster."""
+    world, cluster = run.world, _continue_from(run, backup)
+    engine, member = cluster.engine, world.new_id()
+    rows = describe_all(engine.reader)
     first = RestoreCluster(
         member=member,
         name=node.name,
         restore=world.new_id(),
         backup="b",
-        backup_at_ms=1,
+        backup_at_ms=backup.at_ms,
         backup_index=1,
         former=node.id,
     )
-    engine.ahead_ms = world.monotonic_ms()
     request = run.audit.new_request("RecordRecovery")  # like that, it ends the work of others
     engine.run(first, node=member, actor=request.user, reason=request.reason)
+    for command in rows_in_entries(rows):
+        engine.run(command, node=member)
     addresses = {"address": "192.0.2.250:1995", "api": "192.0.2.250:1996"}
     await cluster.report("DescribeMember", member=cluster.witness, name="new-witness", witness=True, **addresses)
     await join.arrive(world, node, cluster, member, exported)

@@ -28,6 +28,13 @@ def stored(run):
     return set(run.world.storage.section("volumes"))
 
 
+async def create_vm_that_no_node_can_take(run, kind):
+    """The VM "db" on h2 leaves the list with that node, since h1 gets no VMs. Returns the path of its disk."""
+    path = await create_vm(run, kind)
+    await step(run, "CordonNode", node="h1")
+    return path
+
+
 @both_kinds
 def test_retained_disks_outlive_their_node(kind):
     async def sequence(run):
@@ -52,7 +59,7 @@ def test_retained_disks_outlive_their_node(kind):
 def test_orphan_is_deleted_only_by_an_administrator(kind):
     async def sequence(run):
         await create_pool(run, kind)
-        path = await create_vm(run, kind)
+        path = await create_vm_that_no_node_can_take(run, kind)
         assert (await refusal(ask(run, "RetainOrphan", path=path))).code == "disk-taken"
         await run.do("cut_power", node="h2", seconds=7)
         assert await run.do("RemoveMember", member="h2", lost=True) == ""
@@ -73,7 +80,7 @@ def test_orphan_is_deleted_only_by_an_administrator(kind):
 def test_end_of_a_customer_deletes_the_disks_of_a_vm_that_was_lost_with_its_node(kind):
     async def sequence(run):
         await create_pool(run, kind)
-        path = await create_vm(run, kind)
+        path = await create_vm_that_no_node_can_take(run, kind)
         assert await run.do("CreateCustomer", name="acme", email="ops@acme.io") == ""
         await step(run, "ChangeVm", vm="db", project="acme")
         await run.do("cut_power", node="h2", seconds=7)
@@ -92,7 +99,7 @@ def test_end_of_a_customer_deletes_the_disks_of_a_vm_that_was_lost_with_its_node
 def test_host_that_was_declared_lost_takes_its_retained_disk_back_when_it_joins(kind):
     async def sequence(run):
         await create_pool(run, kind)
-        path = await create_vm(run, kind)
+        path = await create_vm_that_no_node_can_take(run, kind)
         node = run.cluster.node("h2")
         exported = join.detach(node)
         run.cluster.engine.run(REGISTRY.commands["RemoveMember"](member=node.id, lost=True))

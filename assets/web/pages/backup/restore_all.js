@@ -29,7 +29,7 @@ export async function siteFields(names, values, { isRestore = false } = {}) {
 
 /** The button for the `count` VMs of a second site, or without a `site` for the missing ones. */
 export function restoreAllButton(count, site) {
-  const names = ["networks", "pools", "left_out", "other_lines", "before", "start"];
+  const names = ["networks", "pools", "only", "left_out", "other_lines", "before", "despite_disks", "start"];
   const { destination = "", other_lines: otherLines = "refuse", networks = [], pools = [] } = site ?? {};
   const show = (overrides) =>
     keyedDialog("RestoreVms", "restore-all", { n: number(count) }, { fixed: { destination }, formOptions: { overrides }, danger: true });

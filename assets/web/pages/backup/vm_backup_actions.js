@@ -45,8 +45,8 @@ export const backUp = (vm) =>
 function restoreRemarks(backup) {
   const element = h("span", { class: "remarks", role: "status" });
   let lastQuery = null;
-  async function load({ name, node, pool, replace, other_customer, networks = [], disks = [] }) {
-    const fields = Object.entries({ name, node, pool, replace, other_customer, networks: networks.join(), disks: disks.join() });
+  async function load({ name, node, pool, replace, other_customer, despite_disks, networks = [], disks = [] }) {
+    const fields = Object.entries({ name, node, pool, replace, other_customer, despite_disks, networks: networks.join(), disks: disks.join() });
     const query = String(new URLSearchParams(fields.filter(([, value]) => value)));
     if (query === lastQuery) return;
     lastQuery = query;
@@ -79,7 +79,7 @@ async function networkChoices(backup) {
     const others = Object.entries(values).filter(([name]) => !(name in fields));
     return { ...Object.fromEntries(others), ...(pairs.length > 0 && { networks: pairs }) };
   }
-  return { fields, toPairs, isOfOtherCustomer: preview.other_customer };
+  return { fields, toPairs, isOfOtherCustomer: preview.other_customer, hasNewerDisks: preview.refused?.endsWith("(disks-intact)") };
 }
 
 /** The field that allows a backup of another customer, if one is needed. */
@@ -107,17 +107,18 @@ async function restoreAsNew(backup) {
   if (!networks) return;
   const text = t(backup.vm_exists ? "backup-restore.say" : "backup-restore.say.deleted", wordsOf(backup));
   dialogFor(backup, "RestoreBackup", "backup-restore", {
-    text: [await recoveryOffer(backup), text, remarks.element],
+    text: [await recoveryOffer(backup), text, networks.hasNewerDisks ? ` ${t("backup-restore.newer-disks")}` : "", remarks.element],
     extraFields: networks.fields,
     adjust: networks.toPairs,
     formOptions: {
-      only: ["name", "node", "pool", ...Object.keys(networks.fields), "start", "live", ...consent(networks.isOfOtherCustomer && !backup.vm_exists)],
+      only: ["name", "node", "pool", ...Object.keys(networks.fields), "start", "live", ...consent(networks.isOfOtherCustomer && !backup.vm_exists), ...(networks.hasNewerDisks ? ["despite_disks"] : [])],
       preset: { name: backup.vm_exists ? `${backup.vm_name.slice(0, 54)}-restored` : backup.vm_name },
       onChange: (values) => remarks.load(networks.toPairs(values)),
       overrides: {
         pool: { "x-form": { hint: "restore-pool", empty: "backup-restore.same-pool" } },
         start: named("restore-start"),
         live: named("restore-live"),
+        despite_disks: named("site-despite_disks"),
       },
     },
   });

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated, Final
 
 import msgspec
@@ -20,6 +21,8 @@ from girginosvm.features.backup.recovery.service import start_recovery
 from girginosvm.features.backup.second_site import absent_vms
 from girginosvm.features.backup.second_site.absent_vms import AbsentVm, LeftOut, Networks, Pools
 from girginosvm.features.backup.second_site.records import Mapping, find_site
+from girginosvm.features.backup.vm_restore.commands import DESPITE_DISKS
+from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan, return_from_disks
 from girginosvm.features.backup.vm_restore.request import RestoreStarted
 from girginosvm.features.backup.vm_restore.service import start_restore
 from girginosvm.features.cluster.node.service import require_own_node
@@ -45,13 +48,17 @@ class _Order(Mapping, frozen=True, kw_only=True, tag="restore"):
     destination: str
     start: bool
     before_ms: int
+    despite_disks: bool | msgspec.UnsetType = msgspec.UNSET  # it is stored only if it is set
 
     def begin(self, tx: Tx, vm: str) -> RestoreStarted:
         """Begin the restore of one VM."""
         if present := find_vm(tx, vm):  # the restore would make a copy
             raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=present.name))
-        request = absent_vms.to_request(tx, Lines(tx, self.before_ms), vm, self.destination, self)
-        return start_restore(tx, msgspec.structs.replace(request, start=request.start and self.start))
+        lines, despite_disks = Lines(tx, self.before_ms), bool(self.despite_disks or self.before_ms)
+        way = absent_vms.choose_way(tx, lines, vm, self.destination, self, despite_disks=despite_disks)
+        if isinstance(way, ReturnPlan):
+            return return_from_disks(tx, way, start=self.start)
+        return start_restore(tx, msgspec.structs.replace(way, start=way.start and self.start))
 
 
 class RecoveryOrder(msgspec.Struct, frozen=True, kw_only=True, tag="recover"):
@@ -93,9 +100,12 @@ def _to_mapping(db: Database, request: RestoreVms | PreviewRestores) -> Mapping:
     )
 
 
-def _wanted(db: Database, destination: str, mapping: Mapping) -> list[AbsentVm]:
+def _wanted(db: Database, destination: str, mapping: Mapping, only: Sequence[str]) -> list[AbsentVm]:
     """Return the VMs to restore. Raises NotFound if there are none."""
+    chosen = Mapping(left_out=absent_vms.parse_names(tuple(only)))
+    absent_vms.require_known(db, destination, chosen.left_out, "/only")
     vms = [vm for vm in absent_vms.absent_vms(db, destination) if not mapping.leaves_out(vm.id, vm.name, vm.project)]
+    vms = [vm for vm in vms if not chosen.left_out or chosen.leaves_out(vm.id, vm.name, vm.project)]
     if not vms:
         raise absent_vms.nothing_to_restore(db, destination)
     return vms
@@ -109,7 +119,7 @@ def _wanted(db: Database, destination: str, mapping: Mapping) -> list[AbsentVm]:
     audit="restore all VMs",
     response=BatchStarted,
     status=202,
-    levels=(4,),
+    levels=(4, 5),
     destructive=True,
     preview_path="/v1/batches/restore/preview",
     examples=(
@@ -119,9 +129,10 @@ def _wanted(db: Database, destination: str, mapping: Mapping) -> list[AbsentVm]:
     ),
 )
 class RestoreVms(Command, frozen=True, kw_only=True):
-    """Each VM comes from its newest intact backup, with its ID, its name, its settings and, where they are free, its
-    addresses. All nodes work at once. If one VM fails, the others continue, and the command can be repeated. A second
-    site adds its stored networks and pools. Make sure that the originals are off, or the VMs run twice."""
+    """A VM whose disks are still on Ceph or NFS gets those, with all its writes. Any other one comes from its newest
+    intact backup. Each has its ID, its name, its settings and, where they are free, its addresses. All nodes work at
+    once. If one VM fails, the others continue, and the command can be repeated. A second site adds its stored networks
+    and pools. Make sure that the originals are off, or the VMs run twice."""
 
     destination: Source = ""
     networks: Networks = None
@@ -130,6 +141,8 @@ class RestoreVms(Command, frozen=True, kw_only=True):
     other_lines: Annotated[OtherLines | None, field(absent_vms.OTHER_LINES_HELP)] = None
     before: Before = ""
     start: Annotated[bool, field("Start each VM that was on at the time of its backup.")] = False
+    only: absent_vms.Only = None
+    despite_disks: Annotated[bool, field(DESPITE_DISKS, since=2)] = False
 
     def apply(self, tx: Tx) -> BatchStarted:
         mapping = _to_mapping(tx, self)
@@ -138,11 +151,12 @@ class RestoreVms(Command, frozen=True, kw_only=True):
             pools=absent_vms.parse_pairs("/pools", self.pools or ()),
         )
         absent_vms.require_targets(tx, given)  # a stored name that is gone concerns only the VMs that need it
-        vms = _wanted(tx, self.destination, mapping)
+        vms = _wanted(tx, self.destination, mapping, self.only or ())
         order = _Order(
             destination=self.destination,
             start=self.start,
             before_ms=_parse_before(self.before),
+            despite_disks=self.despite_disks or msgspec.UNSET,
             **msgspec.structs.asdict(mapping),
         )
         tx.event("cluster.restore-all-asked", "cluster", "", event_text("cluster.restore-all-asked", count=len(vms)))
@@ -232,12 +246,16 @@ def give_up(tx: Tx, batch: str) -> bool:
 
 
 class PlannedRestore(msgspec.Struct, frozen=True, kw_only=True):
-    """A VM and the backup that it would come from. ``problem``: why it would be refused, apart from a lack of room."""
+    """A VM and the backup that it would come from. ``problem``: why it would be refused, apart from a lack of room.
+
+    ``disks``: the paths of its intact disks in shared pools, if it would get those in place of a backup.
+    """
 
     name: str
     project: str
     backup: str
     backup_at: str | None
+    disks: list[str] = []
     problem: str
     problem_said: Message | None
     id: str
@@ -265,18 +283,24 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
     left_out: Annotated[str, field("VMs that are not wanted, separated by commas.", max_length=8192)] = ""
     other_lines: Annotated[OtherLines | None, field(absent_vms.OTHER_LINES_HELP)] = None
     before: Before = ""
+    only: Annotated[str, field("The only VMs that are wanted, separated by commas.", max_length=8192)] = ""
+    despite_disks: Annotated[bool, field(DESPITE_DISKS)] = False
 
     def fetch(self, reader: Reader) -> PlannedRestores:
         mapping, lines, items = _to_mapping(reader, self), Lines(reader, _parse_before(self.before)), []
-        for vm in _wanted(reader, self.destination, mapping):
-            backup = absent_vms.newest_backup(lines, vm.id, self.destination, mapping)
-            refusal = absent_vms.find_refusal(reader, lines, vm.id, self.destination, mapping)
+        despite_disks = self.despite_disks or bool(self.before)
+        for vm in _wanted(reader, self.destination, mapping, self.only.split(",")):
+            result = absent_vms.foresee(reader, lines, vm.id, self.destination, mapping, despite_disks=despite_disks)
+            disks = [disk.path for disk in result.disks.values()] if isinstance(result, ReturnPlan) else []
+            backup = None if disks else absent_vms.newest_backup(lines, vm.id, self.destination, mapping)
+            refusal = result if isinstance(result, Problem) else None
             items.append(
                 PlannedRestore(
                     name=vm.name,
                     project=vm.project,
                     backup=backup.id if backup else "",
                     backup_at=rfc3339(backup.taken_at_ms) if backup else None,
+                    disks=disks,
                     problem=refusal.detail if refusal else "",
                     problem_said=phrase("{reason}", reason=refusal.cause) if refusal else None,
                     id=vm.id,

@@ -23,11 +23,12 @@ from girginosvm.features.vm.expected_vm import service as expected
 from girginosvm.features.vm.expected_vm.records import find_expected
 from girginosvm.features.vm.migration.takeover import discard_guest
 from girginosvm.features.vm.vm.desired_state import ImportedDisk
-from girginosvm.features.vm.vm.records import Vm, disks_of
+from girginosvm.features.vm.vm.records import Vm, disks_of, has_only_shared_disks
 from girginosvm.features.vm.vm.rows import retain_disk
 from girginosvm.features.vm.vm.tasks import has_guest
 from girginosvm.state import removals, row_copies
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 class Return(msgspec.Struct, frozen=True, kw_only=True):
@@ -52,6 +53,8 @@ def replaces(tx: Tx, present: Vm, node: str, found: Return) -> bool:
     if row is None or present.node == node or is_moving:
         raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=present.name))
     is_used = row.is_used or (present.power == "on" if row.state == "restored" else present.node != row.brought_to)
+    if is_used and _has_shared_disks(tx, present.id):
+        return False
     runs = has_guest(tx, present.id) or present.power == "on"
     claim = Claim(generation=row.brought_generation, has_guest=runs, is_used=is_used)
     if not newcomer_wins(claim, Claim(generation=found.generation, has_guest=found.has_guest)):
@@ -65,6 +68,12 @@ def replaces(tx: Tx, present: Vm, node: str, found: Return) -> bool:
     expected.put_back(tx, row)
     _end_guest(tx, present, loser=present.node, winner=node, generation=max(present.generation, row.brought_generation))
     return True
+
+
+@since(level=5, before=lambda *_: False)
+def _has_shared_disks(tx: Tx, vm: str) -> bool:
+    """The guest on a returning host may have the same disks, and its memory no longer fits what was written there."""
+    return has_only_shared_disks(tx, vm)
 
 
 def give_way(tx: Tx, present: Vm, node: str, found: Return, disks: tuple[ImportedDisk, ...]) -> None:

@@ -19,6 +19,7 @@ MANIFEST: Final = Feature(
         commands.RestoreCluster,
         origin.RecordOrigin,
         origin.KeepArchivedSettings,
+        origin.KeepArchivedRows,
         queries.ShowRestore,
         confirmation.ConfirmRestore,
         copies.ReturnCopy,

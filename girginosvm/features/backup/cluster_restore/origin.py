@@ -13,7 +13,7 @@ from girginosvm.features.backup.destination.records import all_destinations
 from girginosvm.features.backup.destination.service import make_read_only
 from girginosvm.features.replication.shared_disks.service import disown_clients
 from girginosvm.features.shared.restore_pause import is_rehearsal
-from girginosvm.features.vm.expected_vm import lost_settings
+from girginosvm.features.vm.expected_vm import lost_rows, lost_settings
 from girginosvm.state import restores
 from girginosvm.state.records import Database
 from girginosvm.state.saved_settings import Settings
@@ -67,6 +67,24 @@ class KeepArchivedSettings(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, bool]:
         lost_settings.keep(tx, tx.value("SELECT max(backup_at_ms) FROM cluster_restore") or 0, self.settings)
+        return {"recorded": True}
+
+
+@action(
+    "POST /v1/cluster/restore/rows",
+    permission="cluster.report",
+    summary="Keep what missing VMs need to return with their disks in shared pools",
+    audit="keep the rows of missing VMs",
+    response=dict[str, bool],
+    levels=(5,),
+)
+class KeepArchivedRows(Command, frozen=True, kw_only=True):
+    """The restoring node reads them from the archive, whose feature level may have no table for them."""
+
+    rows: Annotated[tuple[lost_rows.LostRow, ...], field("The rows.")]
+
+    def apply(self, tx: Tx) -> dict[str, bool]:
+        lost_rows.keep(tx, self.rows)
         return {"recorded": True}
 
 

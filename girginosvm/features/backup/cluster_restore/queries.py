@@ -18,6 +18,7 @@ from girginosvm.features.backup.cluster_restore.responses import (
     StoppedVm,
     WorkingLogin,
 )
+from girginosvm.features.backup.vm_restore.intact_disks import find_intact_disks
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
@@ -110,7 +111,7 @@ class ShowRestore(Query, frozen=True, kw_only=True):
             vms_missing=count_missing(reader),
             vms_changed=reader.value(f"SELECT count(*) FROM ({_CHANGED})"),
             vms_stopped=len(stopped),
-            missing=tuple(_missing_vm(row, lines) for row in reader.load(_MissingRow, _MISSING, (self.limit,))),
+            missing=tuple(_missing_vm(reader, row, lines) for row in reader.load(_MissingRow, _MISSING, (self.limit,))),
             changed=msgspec.convert(changed, tuple[ChangedVm, ...]),
             stopped=tuple(stopped[: self.limit]),
             settings=msgspec.convert(notes, tuple[DifferingSetting, ...]),
@@ -122,9 +123,10 @@ class ShowRestore(Query, frozen=True, kw_only=True):
         )
 
 
-def _missing_vm(row: _MissingRow, lines: Lines) -> MissingVm:
+def _missing_vm(db: Database, row: _MissingRow, lines: Lines) -> MissingVm:
     backup, other = lines.newest(row.id)
     found = "unmanaged" if row.domain_on else "copy" if row.copy_on else "was-being-deleted" if row.was_deleted else ""
+    found = found or ("disks" if find_intact_disks(db, row.id) else "")
     return MissingVm(
         name=row.name,
         project=row.project,

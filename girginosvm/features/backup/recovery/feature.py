@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import LEFT_OUT, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.backup.recovery import commands, former_node, queries, schema
+from girginosvm.features.backup.recovery import commands, former_node, lost_vms, queries, schema
 from girginosvm.features.backup.recovery.records import forget_recovery_from_own_node
 
 
@@ -27,6 +27,7 @@ MANIFEST: Final = Feature(
             join=LEFT_OUT,
             move=Call(forget_recovery_from_own_node),
             restore=Delete(),
+            node_loss=lost_vms.rescue_vms,
             backup=LEFT_OUT,
             customer_change=Keep(),
         ),
@@ -36,6 +37,7 @@ MANIFEST: Final = Feature(
         "vm.recovery-asked": "VM {name} is being recovered on {node} from backup {backup}; its disks on {old} are "
         "retained",
         "vm.recovery-remark": "VM {name} is being recovered; {remark}",
+        "vm.rescued": "VM {name} has outlasted its host with its disks in shared pools; it is on {node} now, and off",
         "vm.recovered": "VM {name} of node {old} was recovered on {node} from backup {backup}",
         "vm.recovery-undone": "VM {name} was not recovered, and is back on {node} with its old disks",
         "vm.recovery-incomplete": "VM {name} was not recovered, and has no usable disks; restore a backup with "

@@ -42,7 +42,7 @@ def start_recovery(tx: Tx, vm: str, request: RecoveryRequest) -> RecoveryStarted
         operation = PromoteReplica(vm=vm).apply(tx).operation
         return RecoveryStarted(vm=vm, operation=operation, node=plan.node, way="promotion")
     if isinstance(plan, Takeover):
-        return _take_over(tx, row, plan)
+        return take_over(tx, row, plan)
     if find_pending(tx, vm):  # the target of its last recovery has failed, too
         problem = phrase("the VM is being recovered on another node")
         tasks.cancel_task(tx, vm, "overtaken", problem.text, problem)
@@ -71,7 +71,7 @@ def _log_remarks(tx: Tx, vm: Vm, remarks: tuple[Message, ...]) -> None:
         tx.event("vm.recovery-remark", "vm", vm.id, event_text("vm.recovery-remark", name=vm.name, remark=[remark]))
 
 
-def _take_over(tx: Tx, vm: Vm, plan: Takeover) -> RecoveryStarted:
+def take_over(tx: Tx, vm: Vm, plan: Takeover) -> RecoveryStarted:
     """Give a VM on shared pools to the node of the plan."""
     store_options(tx, vm.id, former_node.with_isos_of(tx, plan.node, get_options(tx, vm.id)))
     operation = promote(tx, vm, plan.node).operation

@@ -16,10 +16,15 @@ from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.second_site.records import Mapping, all_sites
 from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.backup.vm_backup.scan_results import scan_failure
+from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan, plan_from_disks
+from girginosvm.features.backup.vm_restore.intact_disks import find_intact_disks, require_pools_seen
 from girginosvm.features.backup.vm_restore.new_vm_plan import plan_new_vm
 from girginosvm.features.backup.vm_restore.request import RestoreRequest
+from girginosvm.features.storage.shared_pool.records import shared_pools
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
+from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _Pairs = Annotated[tuple[Annotated[str, msgspec.Meta(max_length=127)], ...], msgspec.Meta(max_length=500)]
 Networks = Annotated[
@@ -31,6 +36,8 @@ Pools = Annotated[
 LeftOut = Annotated[
     _Pairs | None, field("VMs that are not wanted, by name, project/name or ID.", flag="leave-out", separated=True)
 ]
+ONLY_HELP: Final = "Take only these VMs, by name, project/name or ID."
+Only = Annotated[_Pairs | None, field(ONLY_HELP, separated=True, since=2)]
 OTHER_LINES_HELP: Final = (
     "If a rehearsal or another restored cluster has a newer backup of a VM: refuse, skip or use that."
 )
@@ -48,7 +55,11 @@ _LOST: Final = """SELECT vm AS id, name, project FROM expected_vm WHERE state = 
 # ``?1`` is a name, project/name or ID, and ``?2`` the same without the project.
 _IS_KNOWN: Final = """SELECT 1 FROM vm_backup WHERE vm = ?1
   UNION ALL SELECT 1 FROM vm_backup WHERE vm_name = ?2 AND ?1 IN (vm_name, lower(project) || '/' || vm_name)
-  UNION ALL SELECT 1 FROM expected_vm WHERE ?1 IN (vm, name, lower(project) || '/' || name) LIMIT 1"""
+  UNION ALL SELECT 1 FROM expected_vm WHERE ?1 IN (vm, name, lower(project) || '/' || name)
+  UNION ALL SELECT 1 FROM lost_row WHERE part = 'vm'
+    AND ?1 IN (vm, content ->> 'name', lower(content ->> 'project') || '/' || (content ->> 'name')) LIMIT 1"""
+_KEPT: Final = """SELECT vm AS id, content ->> 'name' AS name, content ->> 'project' AS project FROM lost_row
+  WHERE part = 'vm' AND vm NOT IN (SELECT id FROM vm) ORDER BY vm"""
 
 
 class AbsentVm(Record, frozen=True, kw_only=True):
@@ -63,7 +74,11 @@ def absent_vms(db: Database, destination: str) -> list[AbsentVm]:
     """Return the VMs with a backup at a destination, or without one those that were lost. No user has deleted them."""
     source, values = (_AT_DESTINATION, (destination,)) if destination else (_LOST, ())
     sql = f"SELECT * FROM ({source}) WHERE id NOT IN (SELECT id FROM vm) ORDER BY name, project, id"
-    return db.load(AbsentVm, sql, (own_cluster(db), *values))
+    vms = db.load(AbsentVm, sql, (own_cluster(db), *values))
+    listed = {vm.id for vm in vms}
+    kept = [vm for vm in ([] if destination else db.load(AbsentVm, _KEPT)) if vm.id not in listed]
+    vms += [vm for vm in kept if find_intact_disks(db, vm.id)]  # they were lost with their node, and have no backup
+    return sorted(vms, key=lambda vm: (vm.name, vm.project, vm.id))
 
 
 def parse_pairs(pointer: str, pairs: tuple[str, ...]) -> dict[str, str]:
@@ -89,12 +104,12 @@ def unknown_names(db: Database, destination: str, names: Iterable[str]) -> list[
     return [name for name in names if not db.one(_IS_KNOWN, (name, name.rpartition("/")[2]))]
 
 
-def require_known(db: Database, destination: str, names: Iterable[str]) -> None:
-    """Raise Invalid for a misspelled VM among those to leave out: the one that was meant would be restored."""
+def require_known(db: Database, destination: str, names: Iterable[str], pointer: str = "/left_out") -> None:
+    """Raise Invalid for a misspelled VM. Among those to leave out, the one that was meant would be restored."""
     if unknown := unknown_names(db, destination, names):
         detail = phrase("no backup is listed for a VM named {name}", name=unknown[0])
         hint = "girginosvm vm backup list"
-        raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/left_out", detail),))
+        raise Invalid("body-invalid", detail, hint=hint, errors=(field_error(pointer, detail),))
 
 
 def nothing_to_restore(db: Database, destination: str) -> NotFound:
@@ -151,11 +166,45 @@ def to_request(db: Database, lines: Lines, vm: str, destination: str, mapping: M
     return RestoreRequest(backup=chosen.id, networks=networks, pools=mapping.pools, start=spec.was_on is not False)
 
 
-def find_refusal(reader: Reader, lines: Lines, vm: str, destination: str, mapping: Mapping) -> Problem | None:
-    """Return why a VM could not be restored now, apart from a lack of room."""
+def choose_way(
+    db: Reader | Tx, lines: Lines, vm: str, destination: str, mapping: Mapping, *, despite_disks: bool = False
+) -> ReturnPlan | RestoreRequest:
+    """Return how a VM comes back: with the disks that it has left in shared pools, or else from a backup."""
+    if not despite_disks and (plan := _plan_from_disks(db, lines, vm, destination, mapping)):
+        return plan
+    return msgspec.structs.replace(to_request(db, lines, vm, destination, mapping), despite_disks=despite_disks)
+
+
+def _no_plan(*_: object) -> ReturnPlan | None:
+    return None
+
+
+@since(level=5, before=_no_plan)
+def _plan_from_disks(db: Reader | Tx, lines: Lines, vm: str, destination: str, mapping: Mapping) -> ReturnPlan | None:
+    if not shared_pools(db):
+        return None
+    newest = newest_backup(lines, vm, destination, mapping)
+    backup = get_backup(db, newest.id) if newest else None
+    request = RestoreRequest(backup="", networks=mapping.networks, pools=mapping.pools)
+    require_pools_seen(db, vm, backup.spec if backup else None, request)
+    return plan_from_disks(db, vm, backup, request)
+
+
+def foresee(
+    reader: Reader, lines: Lines, vm: str, destination: str, mapping: Mapping, *, despite_disks: bool = False
+) -> ReturnPlan | Problem | None:
+    """Return the plan of a VM that would get its disks, or why it could not return, apart from a lack of room."""
     try:
-        request = to_request(reader, lines, vm, destination, mapping)
-        plan_new_vm(reader, get_backup(reader, request.backup), request)
+        way = choose_way(reader, lines, vm, destination, mapping, despite_disks=despite_disks)
+        if isinstance(way, ReturnPlan):
+            return way
+        plan_new_vm(reader, get_backup(reader, way.backup), way)
     except Problem as problem:
         return problem
     return None
+
+
+def find_refusal(reader: Reader, lines: Lines, vm: str, destination: str, mapping: Mapping) -> Problem | None:
+    """Return why a VM could not be restored now, apart from a lack of room."""
+    result = foresee(reader, lines, vm, destination, mapping)
+    return result if isinstance(result, Problem) else None

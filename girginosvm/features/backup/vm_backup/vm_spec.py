@@ -19,9 +19,10 @@ from girginosvm.features.vm.vm.records import Vm, disks_of, nics_of
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.saved_settings import read_settings
+from girginosvm.state.tx import Tx
 
 
-def load_spec(reader: Reader, vm: Vm) -> VmSpec:
+def load_spec(reader: Reader | Tx, vm: Vm) -> VmSpec:
     """Return the present settings of a VM that was not adopted."""
     processor, stored_firewall = get_settings(reader, vm.id), find_firewall(reader, vm.id)
     firewall = stored_firewall.confirmed_policy if stored_firewall else None

@@ -41,6 +41,7 @@ NetworkPair = Annotated[str, field("", max_length=127)]
 DiskNumber = Annotated[int, field("", ge=0, le=255)]
 Purge = Annotated[bool, field("With --replace: delete the old disks, with all data on them.")]
 OTHER_CUSTOMER: Final = "Allow a backup that belongs to another customer than its VM."
+DESPITE_DISKS: Final = "Take the backup of a lost VM even if Ceph or NFS still has its disks, which are newer."
 Start = Annotated[bool, field("Start the VM when it is restored.")]
 Live = Annotated[bool, field("Start the new VM at once; it reads from the backup until its disks are complete.")]
 
@@ -86,7 +87,7 @@ def with_disks(request: RestoreRequest, disks: tuple[int, ...]) -> RestoreReques
     audit="restore backup {backup}",
     response=RestoreStarted,
     status=202,
-    levels=(3, 4),
+    levels=(3, 4, 5),
     destructive=True,
     preview_path="/v1/vm-backups/{backup}/restore",
     examples=(
@@ -130,6 +131,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         ),
     ] = ()
     other_customer: Annotated[bool, field(OTHER_CUSTOMER, since=2)] = False
+    despite_disks: Annotated[bool, field(DESPITE_DISKS, since=3)] = False
 
     def validate(self) -> None:
         self._request()
@@ -148,7 +150,10 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
             start=self.start,
             live=self.live,
         )
-        return with_disks(replace(request, purge=self.purge, other_customer=self.other_customer), self.disks)
+        request = replace(
+            request, purge=self.purge, other_customer=self.other_customer, despite_disks=self.despite_disks
+        )
+        return with_disks(request, self.disks)
 
 
 @action(

@@ -67,6 +67,7 @@ MANIFEST: Final = Feature(
     handlers=_handlers,
     reconcilers=_reconcilers,
     event_messages={
+        "vm.back-from-disks": "VM {name} is back on {node}, with the disks that it had left in shared pools",
         "vm.restore-asked": "a restore of VM {name} from backup {backup} was requested",
         "vm.restored": "VM {name} was created from backup {backup}",
         "vm.restored.purged": "VM {name} was restored from backup {backup}; its old disks are deleted",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Sequence
 from itertools import product
 
 from msgspec.structs import replace
@@ -28,6 +29,7 @@ from girginosvm.features.backup.vm_restore.request import (
 )
 from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.node.placement_types import PlacementResult
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.ha.guest_probe.service import set_probe
@@ -119,14 +121,33 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     vm, generation = tx.new_id(), 1
     if plan.returns:
         expected_vms.take_over(tx, spec.id)
-        # Above every generation that the VM has had. Hosts may still know those, and retained disks have them in
-        # their paths.
-        vm, generation = spec.id, max(tx.log_time_ms // 1000, tx.index)
+        vm, generation = spec.id, generation_after_return(tx)
     placement = nodes.place(tx, *placement_inputs(tx, backup, plan, request.node))
+    insert_planned_vm(tx, vm, generation, replace(plan, spec=spec), placement, new_disks(tx, vm, plan.pools))
+    task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
+    if plan.returns:
+        remarks = complete_return(tx, plan, backup.taken_at_ms)
+    else:
+        assign_missing(tx, vm, spec.options.plan)  # a VM that returns is not refused for want of free addresses
+        remarks = [*plan.remarks, *_lost_trunks(tx, plan), *restore_devices_of_plan(tx, vm, spec.options.plan)]
+    if has_changed_hands(tx, backup):
+        removals.leave_customer(tx, vm)
+    return get_vm(tx, vm), task, remarks
+
+
+def generation_after_return(tx: Tx) -> int:
+    """Return a generation above all that a VM has had. Hosts may still know those, and paths of disks have them."""
+    return max(tx.log_time_ms // 1000, tx.index)
+
+
+def insert_planned_vm(
+    tx: Tx, vm: str, generation: int, plan: NewVmPlan, placement: PlacementResult, disks: list[Disk]
+) -> None:
+    """Insert a VM that is off, with its disks, its interfaces and the settings of the plan."""
     save_placement(tx, vm, placement.node, generation, placement.candidates)
-    _insert_vm(tx, vm, spec, placement.node, generation)
+    _insert_vm(tx, vm, plan.spec, placement.node, generation)
     forget_recovery_from_own_node(tx, vm)
-    for disk in new_disks(tx, vm, plan.pools):
+    for disk in disks:
         rows.insert_disk(tx, disk)
     for nic, network in plan.networks.items():
         lease = _lease(tx, vm, plan, nic, network)
@@ -136,20 +157,23 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     pinnings.book(tx, vm, placement.node, plan.demand)
     _store_settings(tx, vm, plan)
     locations.settle(tx, vm, placement.node, plan.locations)
-    if not plan.returns:  # a VM that returns is not refused for want of free addresses
-        assign_missing(tx, vm, spec.options.plan)
-    task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
-    remarks = [*plan.remarks, *_lost_trunks(tx, plan)]
-    if plan.returns:
-        remarks += _lost_addresses(tx, spec)
-        remarks += lost_settings.give_to_restored(tx, vm, spec.settings, backup.taken_at_ms)
-        lost_settings.record_remarks(tx, vm, remarks)
-        if spec.nics and is_rehearsal(tx):
-            remarks.append(phrase("it has the addresses of its original: start it only in a network that is cut off"))
-    remarks += restore_devices_of_plan(tx, vm, spec.options.plan)  # after the saved ones, which keep their numbers
-    if has_changed_hands(tx, backup):
-        removals.leave_customer(tx, vm)
-    return get_vm(tx, vm), task, remarks
+
+
+def complete_return(tx: Tx, plan: NewVmPlan, at_ms: int, except_for: Sequence[Message] = ()) -> list[Message]:
+    """Give a VM that has its ID back the settings of other features. ``at_ms`` is the time of those in the plan.
+
+    Returns all remarks for the user, except for the given ones.
+    """
+    spec = plan.spec
+    remarks = [*plan.remarks, *_lost_trunks(tx, plan), *_lost_addresses(tx, spec)]
+    remarks += [
+        each for each in lost_settings.give_to_restored(tx, spec.id, spec.settings, at_ms) if each not in except_for
+    ]
+    lost_settings.record_remarks(tx, spec.id, remarks)
+    if spec.nics and is_rehearsal(tx):
+        remarks.append(phrase("it has the addresses of its original: start it only in a network that is cut off"))
+    # These come after the saved devices, which keep their numbers.
+    return [*remarks, *restore_devices_of_plan(tx, spec.id, spec.options.plan)]
 
 
 def _insert_vm(tx: Tx, vm: str, spec: VmSpec, node: str, generation: int) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import Final
 
 import msgspec
@@ -15,6 +16,7 @@ from girginosvm.features.access.customer.vm_external_ids import taken_remark
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import needed_node
+from girginosvm.features.backup.vm_restore.intact_disks import require_no_newer_disks
 from girginosvm.features.backup.vm_restore.live_requirements import require_possible
 from girginosvm.features.backup.vm_restore.ownership import (
     has_changed_hands,
@@ -98,6 +100,29 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
         spec = _with_present_plan(db, spec)
     if has_changed_hands(db, backup):
         remarks.append(phrase("the project has changed its customer, so the VM lacks the settings of the former one"))
+    if returns:
+        remarks += require_no_newer_disks(db, spec, request)
+    return _fit_into_cluster(db, spec, request, remarks, returns=returns, live=backup if request.live else None)
+
+
+def plan_return(db: Reader | Tx, spec: VmSpec, request: RestoreRequest, remarks: list[Message]) -> NewVmPlan:
+    """The same for a lost VM with these settings, whose disks exist."""
+    require_uefi(spec.firmware, spec.options)
+    _returns(db, spec, request)
+    _require_free_name(db, spec, returns=True)
+    return _fit_into_cluster(db, spec, request, remarks, returns=True)
+
+
+def _fit_into_cluster(
+    db: Reader | Tx,
+    spec: VmSpec,
+    request: RestoreRequest,
+    remarks: list[Message],
+    *,
+    returns: bool,
+    live: StoredBackup | None = None,
+) -> NewVmPlan:
+    """``live`` is the backup from which the VM is to run at once."""
     for adapt in (_adapt_external_id, _adapt_plan, _adapt_firewall, _adapt_machine_type, _adapt_cpu_model):
         if adapted := adapt(db, spec):
             spec = adapted[0]
@@ -109,8 +134,8 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     pools = choose_pools(
         db, spec.disks, {disk.number: request.pool or _mapped_pool(db, disk, request) for disk in spec.disks}
     )
-    if request.live:
-        require_possible(backup, pools.values())
+    if live:
+        require_possible(live, pools.values())
     locations, about_location = locations_for(db, spec.id, spec.options.plan, spec.settings)
     return NewVmPlan(
         locations=() if request.is_isolated else locations,
@@ -127,8 +152,14 @@ def placement_inputs(
     db: Reader | Tx, backup: StoredBackup, plan: NewVmPlan, node: str
 ) -> tuple[PlacementRequest, dict[str, PoolSpace], dict[str, GroupMembers]]:
     """Return the arguments for placement."""
-    spec, needs = plan.spec, bytes_by_pool(plan.pools)
-    node = _required_node(db, backup, node)
+    return placement_for(db, plan, _required_node(db, backup, node), bytes_by_pool(plan.pools))
+
+
+def placement_for(
+    db: Reader | Tx, plan: NewVmPlan, node: str, needs: Counter[str]
+) -> tuple[PlacementRequest, dict[str, PoolSpace], dict[str, GroupMembers]]:
+    """The same for a VM that needs these bytes, by the ID of their pool."""
+    spec = plan.spec
     request = PlacementRequest(
         memory_bytes=spec.memory_bytes,
         disk_bytes=needs.total(),

@@ -15,6 +15,7 @@ from girginosvm.features.backup.vm_backup.manifest import SavedDisk
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import BackupRef, get_readable_backup
 from girginosvm.features.backup.vm_restore.commands import (
+    DESPITE_DISKS,
     OTHER_CUSTOMER,
     InPlace,
     Live,
@@ -88,6 +89,7 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
         field("Numbers of the only disks to restore, separated by commas.", pattern=r"^(\d{1,3}(,\d{1,3}){0,63})?$"),
     ] = ""
     other_customer: Annotated[bool, field(OTHER_CUSTOMER)] = False
+    despite_disks: Annotated[bool, field(DESPITE_DISKS)] = False
 
     def fetch(self, reader: Reader) -> RestorePreview:
         request = to_request(
@@ -100,7 +102,9 @@ class PreviewRestore(Query, frozen=True, kw_only=True):
             start=self.start,
             live=self.live,
         )
-        request = msgspec.structs.replace(request, purge=self.purge, other_customer=self.other_customer)
+        request = msgspec.structs.replace(
+            request, purge=self.purge, other_customer=self.other_customer, despite_disks=self.despite_disks
+        )
         request = with_disks(request, tuple(int(number) for number in self.disks.split(",") if number))
         backup = get_readable_backup(reader, self.backup)
         preview = RestorePreview(

@@ -27,6 +27,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     A VM that ``is_isolated`` is always a copy, and has no interface and no dedicated cores. It suits a test.
     ``disks`` has the numbers of the only disks that a restore in place replaces. ``other_customer`` allows a backup
     that the VM's present or last customer does not own. ``for_tenant``: the restore must not change what was sold.
+    ``despite_disks`` allows the backup of a lost VM that has left newer disks in shared pools.
     """
 
     backup: str
@@ -43,6 +44,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     is_isolated: bool = False
     other_customer: bool = False
     for_tenant: bool = False
+    despite_disks: bool = False
 
 
 class Remark(msgspec.Struct, frozen=True):

@@ -8,3 +8,8 @@ from girginosvm.state.tx import Tx
 def name_no_members(tx: Tx) -> tuple[str, ...]:
     """Leave the unreachable members out of the answer to a removal."""
     return ()
+
+
+def name_no_vms(tx: Tx, node: str) -> tuple[str, ...]:
+    """Before version 3 of ``RemoveMember``, all VMs of a lost node went with it."""
+    return ()

@@ -119,10 +119,16 @@ def recoverable_vms(reader: Reader, member: str) -> list[str]:
     )
 
 
-def describe_recovery(node_name: str, vms: list[str]) -> str:
-    """Return the warning that these VMs need not be lost with their node, or an empty text if there are none."""
+def describe_recovery(db: Reader, node_name: str, vms: list[str]) -> str:
+    """Return what becomes of these VMs if their node is declared lost, or an empty text if there are none."""
     if not vms:
         return ""
+    if db.has_table("lost_row"):
+        return (
+            f"these VMs have all their disks in shared pools, and move to other nodes: {format_names(tuple(vms))}. "
+            f"They stay off; to have them started, first run: girginosvm node recover {node_name}. A VM that no node "
+            "can take now leaves the list, and girginosvm vm backup restore-all brings it back with its disks"
+        )
     return (
         f"--lost deletes VMs whose disks are all in shared pools, and outlast the host: {format_names(tuple(vms))}. "
         f"To keep them with their data, first run: girginosvm node recover {node_name}"

@@ -206,12 +206,14 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 class RemovalResult(msgspec.Struct, frozen=True, omit_defaults=True):
     """The removed node. ``lost``: VMs that were removed with it. ``keys_wait``: unreachable members that the CA
-    rotation waits for; until then, the cluster still accepts the keys of the removed node."""
+    rotation waits for; until then, the cluster still accepts the keys of the removed node. ``moved``: VMs on shared
+    pools that other nodes have now. They are off."""
 
     member: str
     name: str
     lost: tuple[str, ...]
     keys_wait: tuple[str, ...] = ()
+    moved: tuple[str, ...] = ()
 
 
 class DrainResult(msgspec.Struct, frozen=True):
@@ -242,7 +244,7 @@ class RemovalPreview(msgspec.Struct, frozen=True, kw_only=True):
     """What the cluster loses with a node. ``refused``: why the request would be refused now; empty if it would succeed.
     ``disks``: retained disks on the node. ``images``: images that no other node has. ``center``: its public URL, if it
     is a center. ``vote`` and ``keys``: the effects on quorum and keys, as text. ``recoverable``: the VMs whose disks
-    are all in shared pools, and that `node recover` would keep. ``warning`` says so."""
+    are all in shared pools, and so outlast the host. ``warning`` says what becomes of them."""
 
     member: str
     name: str

@@ -20,6 +20,7 @@ from girginosvm.features.network.network.definition import prefixes
 from girginosvm.features.network.network.node_addresses import all_node_addresses
 from girginosvm.features.network.network.records import get_network, interfaces
 from girginosvm.state.reader import Reader
+from girginosvm.state.tx import Tx
 
 Rules = tuple[FirewallRule, ...]
 T = TypeVar("T")
@@ -59,7 +60,7 @@ class Expansions:
 class EffectiveRules:
     """Computes the rules of interfaces for one state of the database. What many VMs share is computed once."""
 
-    def __init__(self, reader: Reader, expansions: Expansions | None = None) -> None:
+    def __init__(self, reader: Reader | Tx, expansions: Expansions | None = None) -> None:
         self._reader = reader
         self._expansions = expansions or Expansions()
         self._group_rules = cache(self._load_group_rules)

@@ -118,7 +118,7 @@ def revisions(reader: Reader, condition: str, node: str) -> dict[str, int]:
     return reader.mapping(sql, (node,))
 
 
-def policy_without_groups(reader: Reader, vm: str) -> FirewallPolicy | None:
+def policy_without_groups(reader: Reader | Tx, vm: str) -> FirewallPolicy | None:
     """Return a policy with the same effect in another cluster, whose groups may have the same names and other rules."""
     firewall = find_firewall(reader, vm)
     if firewall is None:

@@ -9,10 +9,10 @@ from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.cluster.membership import service as membership
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.network.network.records import all_networks
-from girginosvm.state.reader import Reader
+from girginosvm.state.records import Database
 
 
-def member_endpoints(reader: Reader) -> list[tuple[str, int]]:
+def member_endpoints(reader: Database) -> list[tuple[str, int]]:
     """Return address and port of Raft and of the API, for each member."""
     return [
         parse_host_port(host_port)
@@ -22,7 +22,7 @@ def member_endpoints(reader: Reader) -> list[tuple[str, int]]:
     ]
 
 
-def all_node_addresses(reader: Reader) -> tuple[str, ...]:
+def all_node_addresses(reader: Database) -> tuple[str, ...]:
     """Return the addresses of the members, those that nodes have reported, and the gateways that nodes have."""
     texts = [address for address, _ in member_endpoints(reader)]
     for node in reader.column("SELECT id FROM node ORDER BY id"):

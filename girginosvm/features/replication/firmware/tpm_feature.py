@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding, Keep
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding, Keep, WithDisks
 from girginosvm.core.registry import Feature
 from girginosvm.features.replication.firmware import tpm_commands, tpm_schema
 
@@ -19,7 +19,15 @@ MANIFEST: Final = Feature(
     schema=tpm_schema.CHANGES,
     # A clone, and a VM that joins, have the file on their host.
     holdings=(
-        Holding("vm_tpm", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=BY_COMMAND, customer_change=Keep()),
+        Holding(
+            "vm_tpm",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=LEFT_OUT,
+            backup=BY_COMMAND,
+            with_disks=WithDisks.ANY,
+            customer_change=Keep(),
+        ),
     ),
     reconcilers=_reconcilers,
 )

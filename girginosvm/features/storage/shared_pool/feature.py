@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.holdings import LEFT_OUT, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.storage.shared_pool import commands, reports, requests, schema, service
+from girginosvm.features.storage.shared_pool import commands, reports, requests, schema, service, unused_disks
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -34,11 +34,14 @@ MANIFEST: Final = Feature(
         commands.StoreOrphan,
         reports.ReportSharedPool,
         reports.ReportPoolSurvey,
+        unused_disks.ReportUnusedDisks,
     ),
     schema=schema.CHANGES,
     holdings=(
         Holding("shared_pool", pool=Delete(), restore=Call(service.unclaim), sealed=("key",)),
         Holding("shared_pool_node", pool=Delete(), node=Delete(), restore=Delete()),
+        Holding("unused_disk", pool=Delete(), restore=Delete()),
+        Holding("listed_pool", pool=Delete(), restore=Delete()),
         Holding("pool_orphan", pool=Delete()),
         Holding("pool_unknown_client", pool=Delete()),
         Holding(

@@ -41,4 +41,16 @@ CREATE TABLE pool_silent_client (
 """,
         level=5,
     ),
+    # listed_pool has the pools whose rows in unused_disk are complete. ``creator`` is the VM in the name of a disk.
+    SchemaChange(
+        3,
+        """
+CREATE TABLE unused_disk (
+  pool TEXT NOT NULL, path TEXT PRIMARY KEY, creator TEXT NOT NULL, size_bytes INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE INDEX unused_disk_creator ON unused_disk (creator);
+CREATE TABLE listed_pool (pool TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+""",
+        level=5,
+    ),
 )

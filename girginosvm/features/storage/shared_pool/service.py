@@ -146,6 +146,8 @@ def unclaim(tx: Tx, pool: str = "") -> None:
         tx.execute("UPDATE shared_pool_node SET lost_at_ms = ? WHERE pool = ?", (tx.log_time_ms, row.id))
         set_problem_on_all_nodes(tx, row.id, UNCLAIMED, unclaimed_reason(row.name).text)
         forget_findings(tx, row.id)
+        tx.execute("DELETE FROM unused_disk WHERE pool = ?", (row.id,))
+        tx.execute("DELETE FROM listed_pool WHERE pool = ?", (row.id,))
 
 
 def disconnected_vms(db: Database, pool: str) -> list[str]:

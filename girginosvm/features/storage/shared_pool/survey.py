@@ -24,6 +24,7 @@ from girginosvm.features.storage.shared_pool.records import (
     UnknownClient,
 )
 from girginosvm.features.storage.shared_pool.reports import ReportPoolSurvey
+from girginosvm.features.storage.shared_pool.unused_disks import ReportUnusedDisks, next_reports
 from girginosvm.state.reader import Reader
 from girginosvm.state.versions import since
 
@@ -146,3 +147,16 @@ async def survey(
             for path, address in sorted({(each.path, each.address) for each in clients})
         ),
     )
+
+
+async def report_unused_disks(context: NodeContext, pool: SharedPool, volumes: Sequence[ObservedVolume]) -> None:
+    """Report the changes among the disks of ours that no row names. A file with saved memory is no disk."""
+
+    def load(reader: Reader) -> list[ReportUnusedDisks]:
+        known = load_known_disks(reader, pool.id)
+        ours = (each for each in volumes if creator_of(each.path) and not each.path.endswith(".memory"))
+        unused = {each.path: each.size_bytes for each in ours if each.path not in known.sizes}
+        return next_reports(reader, pool.id, context.node, pool.revision, unused)
+
+    for report in await context.read(load):
+        await context.propose(report)

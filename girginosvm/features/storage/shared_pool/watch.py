@@ -26,7 +26,7 @@ from girginosvm.features.storage.shared_pool.reports import (
     ReportSharedPool,
     is_operation_over,
 )
-from girginosvm.features.storage.shared_pool.survey import may_test_locks, survey
+from girginosvm.features.storage.shared_pool.survey import may_test_locks, report_unused_disks, survey
 from girginosvm.features.storage.shared_pool.trial_leftovers import TrialLeftovers
 from girginosvm.state.reader import Reader
 
@@ -214,6 +214,7 @@ class PoolWatch:
         if not (is_due or has_shrunk):
             return
         volumes = await context.host.volumes.observe(pool.path)
+        await report_unused_disks(context, pool, volumes)
         found = await survey(context, pool, volumes, with_clients=is_due and may_ask)
         if not may_ask:
             found = msgspec.structs.replace(found, clients=clients)

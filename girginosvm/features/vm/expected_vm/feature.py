@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from girginosvm.core.holdings import LEFT_OUT, Block, Call, Holding, Keep
+from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.expected_vm import lost_settings, schema, service
@@ -30,6 +30,17 @@ MANIFEST: Final = Feature(
             "lost_settings",
             vm=Keep(),
             node=Call(lost_settings.keep_for_node),
+            restore=Keep(),
+            backup=LEFT_OUT,
+            customer_change=Keep(),
+        ),
+        Holding(
+            "lost_row",
+            vm=Keep(),
+            project=Delete(
+                where="vm IN (SELECT vm FROM lost_row WHERE part = 'vm' "
+                "AND content ->> 'project' = (SELECT name FROM project WHERE id = ?1))"
+            ),
             restore=Keep(),
             backup=LEFT_OUT,
             customer_change=Keep(),

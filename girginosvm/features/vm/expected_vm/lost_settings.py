@@ -58,6 +58,7 @@ def keep(tx: Tx, at_ms: int, settings: Mapping[str, Settings]) -> None:
 def forget(tx: Tx, vm: str) -> None:
     """Forget what was kept for a VM that is back."""
     tx.execute("DELETE FROM lost_settings WHERE vm = ?", (vm,))
+    tx.execute("DELETE FROM lost_row WHERE vm = ?", (vm,))
 
 
 @since(level=4, before=lambda *_: [])

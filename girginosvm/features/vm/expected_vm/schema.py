@@ -12,6 +12,7 @@ that join later.
 
 ``lost_settings`` has what a VM had in the tables of other features (``state.saved_settings``) at the time ``at_ms``:
 that of the backup of the center, or that at which its node was declared lost. A row goes when its VM is back.
+``lost_row`` has further rows from that time for each VM with a disk in a shared pool (``lost_rows.py``).
 """
 
 from typing import Final
@@ -46,5 +47,16 @@ END;
 CREATE TABLE lost_settings (vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL, settings TEXT NOT NULL) STRICT, WITHOUT ROWID;
 """,
         level=4,
+    ),
+    SchemaChange(
+        3,
+        """
+CREATE TABLE lost_row (
+  vm TEXT NOT NULL, part TEXT NOT NULL, n INTEGER NOT NULL, content TEXT NOT NULL, created_index INTEGER NOT NULL,
+  PRIMARY KEY (vm, part, n)
+) STRICT;
+CREATE INDEX lost_row_disk ON lost_row (content ->> 'path') WHERE part = 'vm_disk';
+""",
+        level=5,
     ),
 )

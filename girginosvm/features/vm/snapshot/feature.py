@@ -2,7 +2,7 @@
 
 from typing import Any, Final
 
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Call, Copy, Delete, Holding, Keep, Lose
+from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Call, Copy, Delete, Holding, Keep, Lose, WithDisks
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.snapshot import (
@@ -66,10 +66,17 @@ MANIFEST: Final = Feature(
             join=BY_COMMAND,
             move=Call(takeovers.follow_shared_vm, level=4),
             backup=Lose(phrase("it had snapshots, which no backup contains")),
+            with_disks=WithDisks.SAME,
             customer_change=Call(customer_change.hide_snapshots),
         ),
         Holding(
-            "snapshot_later_disk", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT, customer_change=Keep()
+            "snapshot_later_disk",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(),
+            backup=LEFT_OUT,
+            with_disks=WithDisks.SAME,
+            customer_change=Keep(),
         ),
         Holding(
             "snapshot_part",
@@ -78,6 +85,7 @@ MANIFEST: Final = Feature(
             clone=LEFT_OUT,
             join=Copy(),
             backup=LEFT_OUT,
+            with_disks=WithDisks.SAME,
             customer_change=Keep(),
         ),
         Holding(
@@ -87,6 +95,7 @@ MANIFEST: Final = Feature(
             join=Copy(),
             restore=Delete(),
             backup=LEFT_OUT,
+            with_disks=WithDisks.SAME,
             customer_change=Keep(),
         ),
         Holding(
@@ -96,9 +105,18 @@ MANIFEST: Final = Feature(
             join=Copy(),
             sealed=("user_data",),
             backup=LEFT_OUT,
+            with_disks=WithDisks.SAME,
             customer_change=Call(customer_change.forget_logins),
         ),
-        Holding("snapshot_instance", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=LEFT_OUT, customer_change=Keep()),
+        Holding(
+            "snapshot_instance",
+            vm=Delete(),
+            clone=LEFT_OUT,
+            join=Copy(),
+            backup=LEFT_OUT,
+            with_disks=WithDisks.SAME,
+            customer_change=Keep(),
+        ),
         Holding(
             "snapshot_standby",
             vm=Delete(),

@@ -90,6 +90,7 @@ MANIFEST: Final = Feature(
         "vm.problem": "VM {name} has a problem: {why}",
         "vm.task-failed": "{what} of VM {name} failed: {why}",
         "vm.external-id-dropped": "VM {name} has lost its external ID {id}, which another VM has",
+        "vm.lost.kept": "VM {name} was lost with its host; its disks in shared pools are retained",
         "vm.lost": "VM {name} was lost with its host; only a backup can bring it back",
         "vm.destroyed": "VM {name} was deleted",
         "vm.stray.unknown": "VM {domain} ({power}) was found on {node}, but is not part of the cluster",

@@ -5,7 +5,19 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import Invalid
-from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Block, Call, Copy, Delete, Follow, Holding, Keep, Save
+from girginosvm.core.holdings import (
+    BY_COMMAND,
+    LEFT_OUT,
+    Block,
+    Call,
+    Copy,
+    Delete,
+    Follow,
+    Holding,
+    Keep,
+    Save,
+    WithDisks,
+)
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.features.vm.vm import tasks
@@ -149,7 +161,15 @@ HOLDINGS: Final = (
         backup=Save(msgspec.Struct, lambda tx, vm, _: set_delete_protection(tx, vm, is_on=True)),
         customer_change=Keep(),
     ),
-    Holding("vm_excluded_disk", vm=Delete(), clone=LEFT_OUT, join=Copy(), backup=BY_COMMAND, customer_change=Keep()),
+    Holding(
+        "vm_excluded_disk",
+        vm=Delete(),
+        clone=LEFT_OUT,
+        join=Copy(),
+        backup=BY_COMMAND,
+        with_disks=WithDisks.SAME,
+        customer_change=Keep(),
+    ),
     Holding("vm_foreign", node=Delete()),
     Holding(
         "placement",

@@ -169,6 +169,14 @@ def assume_state(tx: Tx, vm: str, state: str, reason: str) -> None:
     tx.execute("UPDATE vm_found SET state = ?, reason = ? WHERE vm = ?", (state, reason, vm))
 
 
+def assume_disks_exist(tx: Tx, vm: str) -> None:
+    """Let a new VM count as one that was ready before, so that its node replaces no missing disk by an empty one."""
+    sql = (
+        "INSERT INTO vm_found SELECT id, 'stopped', 'host failed', generation, 0, '', 0, '', '', ? FROM vm WHERE id = ?"
+    )
+    tx.execute(sql, (tx.log_time_ms, vm))
+
+
 def set_delete_protection(tx: Tx, vm: str, *, is_on: bool) -> None:
     """Protect a VM against deletion, or end that."""
     if not is_on:

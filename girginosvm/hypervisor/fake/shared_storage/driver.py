@@ -172,7 +172,7 @@ class FakeSharedPools(StorageLink):
                         raise _denied(path)
                     del servers.blocked_until_s[address]
             servers.block(addresses, FENCE_S)
-            for disk in disks:
+            for disk in map(self.stored_name, disks):
                 if servers.locks.get(disk, "") in addresses:
                     del servers.locks[disk]
 

@@ -123,4 +123,7 @@ async def test_preview_names_the_vms_that_shared_pools_would_save(cluster_of_two
     run_vm(cluster_of_two, "shop", node=OTHER, pool=pool)
     preview = await previewer.preview_removal(request)
     assert preview.recoverable == ["shop"]
-    assert preview.warning.endswith(": shop. To keep them with their data, first run: girginosvm node recover n2")
+    assert (
+        "other nodes: shop. They stay off; to have them started, first run: girginosvm node recover n2."
+        in preview.warning
+    )

@@ -91,6 +91,7 @@ from girginosvm.features.storage.pool.commands import ImportDisk, ReportDisk, Re
 from girginosvm.features.storage.pool.expiry import ExpireDisks
 from girginosvm.features.storage.pool_disks.commands import ReportDiskWork
 from girginosvm.features.storage.shared_pool.reports import ReportPoolSurvey, ReportSharedPool
+from girginosvm.features.storage.shared_pool.unused_disks import ReportUnusedDisks
 from girginosvm.features.tenants.availability.gaps import ReportAbsence
 from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd
 from girginosvm.features.tenants.usage.commands import AdjustThrottle, ReportTraffic
@@ -190,6 +191,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportAdoptedVm": lambda: ReportAdoptedVm(vm="v", node=NODE, disks=()),
     "ReportSharedPool": lambda: ReportSharedPool(pool="p", node=NODE, revision=1),
     "ReportPoolSurvey": lambda: ReportPoolSurvey(pool="p", node=NODE),
+    "ReportUnusedDisks": lambda: ReportUnusedDisks(pool="p", node=NODE, revision=1),
     "ReportAcceptance": lambda: ReportAcceptance(pool="p", node=NODE, request=1),
     "BeginHostShutdown": lambda: BeginHostShutdown(node=NODE),
     "MoveBeforeShutdown": lambda: MoveBeforeShutdown(vm="v", node=NODE),

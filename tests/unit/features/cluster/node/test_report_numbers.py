@@ -83,6 +83,7 @@ UNNUMBERED = {
     "ReportDrill",  # names the log index of its request
     "ReportAnnouncement",  # names the request that it answers
     "ReportPoolSurvey",  # is repeated until the database has it
+    "ReportUnusedDisks",  # is repeated until the database has it
     "ReportAcceptance",  # names the log index of its request
     "ReportAdoptedVm",  # is sent once
     "ReportStartWait",  # is only shown, names its generation, and the node keeps the wait by itself

@@ -128,8 +128,16 @@ def test_handover_admits_no_guest_and_fences_what_has_not_ended(engine, pool, vm
 def test_clients_of_a_lost_node_are_fenced_before_any_vm_can_use_their_disks(engine, pool, vm):
     other = run_vm(engine, "other", node=SECOND, pool=pool)
     engine.run(ReportReachability(node=FIRST, away=True))
+    for row in engine.rows("SELECT id FROM node"):  # so that no node takes the VM, and its disk is retained
+        engine.run(CordonNode(node=row["id"]))
     engine.run(RemoveMember(member=FIRST, lost=True))
     assert [client.address for client in awaited_clients(engine.reader, other)] == ["old"]
+
+
+def test_vm_that_moves_from_a_lost_node_waits_for_the_fence(engine, vm):
+    engine.run(ReportReachability(node=FIRST, away=True))
+    assert len(engine.run(RemoveMember(member=FIRST, lost=True))["moved"]) == 1
+    assert [client.address for client in awaited_clients(engine.reader, vm)] == ["old"]
 
 
 def test_start_on_nfs_waits_for_the_locks_of_this_takeover(engine, pool):

@@ -12,9 +12,10 @@ import asyncio
 from girginosvm.hypervisor.shared_storage.nfs import mount_table, mounting
 point = mount_table.MOUNT_POINTS / "nas@1"
 point.mkdir(parents=True)
+source = "nas:/Ali's(a:b)&/" + chr(36) + "HOME"  # systemd-run would replace a variable in this script
 for kind in ("unknown", "tmpfs"):
-    print(repr(asyncio.run(mounting.run_on_host("mount", "-t", kind, "--", "nas:/vms", str(point)))))
-print("rw" in mount_table.options_of(point))
+    print(repr(asyncio.run(mounting.run_on_host("mount", "-t", kind, "--", source, str(point)))))
+print("rw" in mount_table.options_of(point) and f" {source} " in open("/proc/self/mountinfo").read())
 asyncio.run(mounting.unmount(point))
 print(mount_table.mount_points())
 """

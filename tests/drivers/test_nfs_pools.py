@@ -11,6 +11,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import VolumeSpec
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.storage.shared import nfs_pool_path
+from girginosvm.features.storage.shared_pool.given_settings import parse_export
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.lab.lab_node import CHECKOUT
 from tests.support.lab.namespaces import wait_until
@@ -114,6 +115,24 @@ def test_silent_server_fails_calls_and_lets_the_process_restart(connected: Lab) 
             client.connect("nas", "/vms")
     wait_until(lambda: not error_of(client, "observe", POOL), 200, "the server")
     assert [volume["path"] for volume in client.call("observe", POOL, [disk])] == [disk]
+
+
+def test_mount_by_a_name_takes_any_allowed_path_and_tells_when_the_name_has_moved(lab: Lab) -> None:
+    server, client, _ = lab
+    directory = "Ali's $HOME (a:b) & ş=@+~"
+    server.host.run("mkdir", "-m", "755", f"/srv/nfs/vms/{directory}")
+    settings = parse_export(f"nas.test:/vms/{directory}")
+    client.shell(f"echo {server.host.address} nas.test >/etc/hosts")
+    path = client.connect("named", settings.export, settings.server)
+    client.call("write_note", path, "cluster", "ours")
+    assert server.files(f"vms/{directory}")
+    with server.silent_for(client.address):
+        client.shell("echo 127.0.0.1 nas.test >/etc/hosts")
+        with pytest.raises(HostError, match=rf"not answer at {server.host.address}, .* now leads to 127\.0\.0\.1;"):
+            client.connect("named", settings.export, settings.server)
+    wait_until(lambda: not error_of(client, "probe", path), 200, "the server")
+    client.call("disconnect", path)
+    server.host.run("rm", "-r", f"/srv/nfs/vms/{directory}")
 
 
 @pytest.mark.parametrize(

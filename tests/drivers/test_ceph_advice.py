@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import re
 import secrets
 import shlex
@@ -14,12 +15,12 @@ import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.parsing.units import MIB
-from girginosvm.core.storage.sources import Rbd
+from girginosvm.core.storage.sources import Rbd, qemu_address
 from girginosvm.features.storage.shared_pool.given_settings import parse_credentials, parse_monitors
 from girginosvm.hypervisor.shared_storage.ceph import fencing, librbd
 from tests.drivers.ceph_hosts import POOL, fake_node, image_file, real_node, refusal
 from tests.support.lab.ceph import Ceph, new_key
-from tests.support.lab.namespaces import wait_until
+from tests.support.lab.namespaces import run_command, wait_until
 
 real = pytest.mark.host
 both = pytest.mark.parametrize("site", ["fake", pytest.param("real", marks=real)], indirect=True)
@@ -175,6 +176,30 @@ async def test_missing_data_pool_is_a_problem_of_the_space_and_leaves_the_disks_
     assert "names the pool gone" in (await site.node.volumes.facts(POOL)).problem
     await site.node.pools.open_trial(disk)
     assert await site.node.pools.write_trial(disk)
+
+
+@real
+async def test_job_from_before_a_change_of_the_user_still_opens_disks(site, ceph):
+    await site.node.pools.connect(site.node.spec)
+    disk = Rbd(await site.node.new_disk())
+    of_job = qemu_address(disk)
+    settings = replace(site.node.spec.settings, user=site.user)
+    await site.node.pools.connect(replace(site.node.spec, settings=settings, key=ceph.add_user(site.user)))
+    assert qemu_address(disk).options["user"] == site.user != of_job.options["user"]
+    for address in (of_job, qemu_address(disk)):
+        assert "16 MiB" in run_command(["qemu-img", "info", "-f", "raw", address.name], True, 60).stdout
+
+
+@real
+async def test_advised_commands_remove_the_lock_of_an_unknown_client(site, ceph):
+    await site.node.pools.connect(site.node.spec)
+    disk = await site.node.new_disk()
+    await site.node.pools.open_trial(disk)
+    assert await site.node.pools.write_trial(disk)
+    image = f"vms/{Rbd(disk).image}"
+    (lock,) = json.loads(ceph.run_as_admin(f"rbd lock ls {image} --format json"))
+    ceph.run_as_admin(shlex.join(("rbd", "lock", "rm", image, lock["id"], lock["locker"])))
+    assert not any(client.has_lock for client in await site.node.pools.clients(disk))
 
 
 @real

@@ -28,12 +28,12 @@ _KEY_HEADER_BYTES: Final = 12  # type, time, and in the last two the length of w
 _CONFIG: Final = """\
 [global]
 mon_host = {monitors}
-key = {key}
 keyring = /dev/null
 client_mount_timeout = 15
 rados_mon_op_timeout = 60
 rados_osd_op_timeout = 600
 """
+_KEY_SECTION: Final = re.compile(r"^\[client\.(.+)\]\nkey = (.+)$", re.MULTILINE)
 
 
 def checked_settings(spec: SharedPoolSpec) -> CephSettings:
@@ -60,10 +60,15 @@ def access_of(directory: Path, spec: SharedPoolSpec) -> CephAccess:
 
 
 def save(access: CephAccess, spec: SharedPoolSpec) -> None:
-    """Write the configuration for QEMU's programs, and the spec for the next start of the agent."""
+    """Write the configuration for QEMU's programs, and the spec for the next start of the agent.
+
+    The keys of former users stay: a worker has the user from the start of its job, and may open a further disk."""
     config = Path(access.config_file)
-    text = _CONFIG.format(monitors=",".join(access.settings.monitors), key=spec.key)
+    text = _CONFIG.format(monitors=",".join(access.settings.monitors))
     try:
+        keys = dict(_KEY_SECTION.findall(config.read_text() if config.exists() else ""))
+        keys[access.settings.user] = spec.key
+        text += "".join(f"[client.{user}]\nkey = {key}\n" for user, key in keys.items())
         config.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         for file, data in ((config, text.encode()), (config.with_suffix(".json"), msgspec.json.encode(spec))):
             write_file(file.with_suffix(".new"), data)

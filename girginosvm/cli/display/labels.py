@@ -17,6 +17,7 @@ _SPELLINGS: Final = {
         *(
             "API",
             "CA",
+            "Ceph",
             "CPU",
             "CPUs",
             "DHCP",

@@ -98,7 +98,7 @@ const encodeHeader = (text) => (/^[\x20-\x7e]*$/.test(text) ? text : encodeURICo
  */
 export const hasNoIdempotencyKey = (path, method = "") =>
   /^PATCH \/v1\/pools\/[^/]+$/.test(`${method} ${path}`) ||
-  /^\/v1\/(auth\/(?!settings)|admin\/|witness$|selftest$|cluster\/(recover|replace-database)$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(path) ||
+  /^\/v1\/(auth\/(?!settings)|admin\/|host\/|witness$|selftest$|cluster\/(recover|replace-database)$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(path) ||
   /^\/v1\/(pools\/[^/]+\/(check|claim|disks)|removed-pools\/[^/]+\/release|disks\/retain)$/.test(path) ||
   /^\/v1\/(import-(uploads|links|previews|hosts\/(scan|start))|images\/download$)/.test(path) ||
   /^\/v1\/(backup-keys\/show|backup-destinations\/[^/]+\/test|backups\/(restore|[^/]+\/download))$/.test(path) ||

@@ -1470,7 +1470,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist dismiss alerts --why "Prometheus alerts us"',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1486,7 +1486,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist restore alerts',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -5706,7 +5706,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm safeguard set join-level --no-enabled',
         ],
         'fields': [
-            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['join-level', 'last-write'], 'required': True},
+            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'join-level', 'last-write'], 'required': True},
             {'name': 'enabled', 'help': 'Whether the rule holds.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,
@@ -7673,7 +7673,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'GET',
         'path': '/v1/host/vms',
         'kind': 'query',
-        'summary': 'Ask the host of this node which VMs run or are frozen',
+        'summary': 'Ask the host of this node which VMs run, are frozen or wait for a quorum',
         'doc': 'The answer comes from libvirt, DRBD and the leases of the connected node, and needs no quorum.',
         'positionals': [],
         'examples': [
@@ -8227,6 +8227,24 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'timeout_s', 'help': 'Seconds after which the VM starts anyway; at first 300.', 'flag': 'limit', 'type': 'int', 'optional': True, 'unit': 'seconds'},
         ],
         'idempotent': True,
+    },
+    {
+        'name': 'vm start-waiting',
+        'method': 'POST',
+        'path': '/v1/host/waiting-vms/start',
+        'kind': 'command',
+        'summary': 'Start the VMs of this host that wait for a quorum',
+        'doc': 'After a boot without a quorum, VMs on local disks wait, since they may have been recovered or moved elsewhere. Such a VM runs twice after this command. Run the command on the host of the VMs. The event log records it when the quorum is back. VMs on replicated or shared disks keep waiting.',
+        'positionals': [],
+        'examples': [
+            'girginosvm vm start-waiting --dry-run',
+            'girginosvm vm start-waiting',
+        ],
+        'fields': [
+            {'name': 'confirm', 'help': 'Confirms that none of these VMs runs on another node.', 'flag': 'confirm', 'type': 'bool', 'default': False},
+        ],
+        'destructive': True,
+        'preview_path': '/v1/host/waiting-vms/start',
     },
     {
         'name': 'vm stop',

@@ -123,6 +123,7 @@ FEATURES: Final = (
     "vm.placement_rule.feature",
     "access.passkey.feature",
     "cluster.safeguard.feature",
+    "vm.boot_wait.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

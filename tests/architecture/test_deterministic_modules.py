@@ -105,6 +105,7 @@ SINGLE_NODE_FILES = (
     "log_rotation.py",
     "own_entry.py",
     "plan_runner.py",
+    "start_gate.py",
     "step_executor.py",
     "vm_reporter.py",
     "history_files.py",

@@ -64,6 +64,7 @@ REASONS = {
     "has_quorum": "asks the raft process for the newest index, and changes nothing",
     "context.has_leader": "asks the raft process for its status, and changes nothing",
     "context.propose": PROPOSES,
+    "start_gate(self._context).waiting_vms": READS_DATABASE,
     "seen.is_database_behind": READS_DATABASE,
     "self._run_checks": "the checks of doctor read the database and the host, and change nothing",
     "hand_over_before_stop": "a leader that is killed during it is replaced by an election, as at any other time",

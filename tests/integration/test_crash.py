@@ -59,6 +59,7 @@ from tests.integration.test_vm_backups import BACKUP_FAILPOINTS
 from tests.integration.test_vm_exports import EXPORT_FAILPOINTS
 from tests.integration.test_vm_restores import VM_RESTORE_FAILPOINTS
 from tests.integration.test_warm_standbys import WARM_STANDBY_FAILPOINTS
+from tests.integration.test_without_quorum import OVERRIDE_FAILPOINTS
 from tests.support import node_audit, snapshot_failpoints, syntax_trees
 from tests.support.crash_cases import (
     CRASH_CASES,
@@ -135,6 +136,7 @@ def test_every_failpoint_is_covered_by_a_crash_case() -> None:
         *CHANNEL_FAILPOINTS,
         *LEADERLESS_FAILPOINTS,
         *RETURN_FAILPOINTS,
+        *OVERRIDE_FAILPOINTS,
         *PORTAL_FAILPOINTS,
         *JOIN_FAILPOINTS,
         *COPY_FAILPOINTS,

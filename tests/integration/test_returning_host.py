@@ -126,6 +126,7 @@ def test_host_without_a_leader_ends_its_guest_on_the_word_of_a_member(directory:
 
 def test_host_that_boots_without_a_leader_starts_only_its_other_vm_and_gets_the_first_back(directory: Path) -> None:
     with run_cluster(directory) as cluster:
+        assert cluster.old.call("PATCH", "/v1/safeguards/boot-quorum", {"enabled": False})["state"] == "off"
         cluster.recover(keeps_guests=False)
         last_event = cluster.old.last_domain_event()
         with cluster.without_leader():

@@ -68,6 +68,7 @@ def shut_down(nodes, vms):
 def test_order_holds_after_a_power_failure_of_all_hosts_and_in_reverse_for_their_shutdown(start_node):
     nodes = start_voters(start_node, 3)
     nodes["n1"].upload_image("tiny", create_qcow2(nodes["n1"].root / "tiny.qcow2"))
+    assert nodes["n1"].call("PATCH", "/v1/safeguards/boot-quorum", {"enabled": False})["state"] == "off"
     places = {"db": "n2", "app": "n2", "web": "n1", "impatient": "n1"}
     vms = {name: run_on(nodes[node], name, node) for name, node in places.items()}
     for vm, after, terms in (

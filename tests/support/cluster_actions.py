@@ -34,6 +34,7 @@ CLUSTER_ACTIONS = {
     "monitoring": """
         AcknowledgeAlert EndSilence ExportMetrics ListAlertRules ListHostLoad ListLocalVms ListNodeLoad ListNodeMarks
         ListSilences ShowChecklist ShowDoctor ShowIncident ShowNodeHistory ShowQuorum SilenceAlerts
+        ShowWaitingVms
     """,
     "network": """
         ShowObservedFirewall

@@ -9,6 +9,7 @@ from girginosvm.features.backup.vm_backup.commands import RunVmBackup
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
 from girginosvm.features.cluster.node.commands import ConfirmNode, ReportReachability
 from girginosvm.features.storage.pool.commands import ReportPool
+from girginosvm.features.vm.boot_wait.reports import ReportStartWithoutQuorum
 from girginosvm.features.vm.migration.former_host.reports import ReportOldGuest
 from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE, Engine
@@ -58,3 +59,4 @@ def record_recoveries(log: LogRecorder) -> None:
     cluster.delete_vm(vm)
     if log.engine.reader.level >= 5:
         log.run(ConfirmNode(node=NODE))
+        log.run(ReportStartWithoutQuorum(node=NODE, user="root", requested_ms=1_000, vms="recovered"))

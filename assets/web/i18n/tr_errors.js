@@ -1967,6 +1967,8 @@ export default {
   "cannot delete {path}: VM {users} uses it": "{path} silinemiyor: {users} sanal makinesi kullanıyor",
   "{path} is already in the list of retained disks": "{path} zaten saklanan diskler listesinde",
   "several nodes have a retained disk {value}; use the ID: {names}": "{value} saklanan diski birden çok düğümde var; kimliğini kullanın: {names}",
+  "a VM that was recovered or moved to another node meanwhile will run twice, with the same addresses, and what it writes here will be missing there": "bu arada başka bir düğümde kurtarılmış ya da oraya taşınmış bir sanal makine aynı adreslerle iki kez çalışır ve burada yazdıkları orada bulunmaz",
+  "no VM was started, since the risk is not confirmed: {risk}": "risk onaylanmadığı için hiçbir sanal makine başlatılmadı: {risk}",
   "this node may not know the newest requests: {reason}": "bu düğüm en son istekleri almamış olabilir: {reason}",
   "no disk is deleted while libvirt does not describe {unknown}": "libvirt {unknown} hakkında bilgi vermediği sürece hiçbir disk silinmez",
   "cannot delete {path}: the unmanaged VM {user} uses it": "{path} silinemiyor: yönetilmeyen {user} sanal makinesi kullanıyor",

@@ -19,7 +19,7 @@ _HOURS: Final = ("", "running_", "vcpu_", "memory_gb_", "disk_gb_")
 COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "vm list": ("name", "state", "node", "vcpu", "memory_mb", "disk_gb", "addresses", "image", "id"),
     "cluster encryption status": ("node", "state", "tunnels", "working_tunnels", "unfragmented_mtu", "problem"),
-    "vm local": ("name", "state", "frozen_since", "writes_wait", "network_waits", "id"),
+    "vm local": ("name", "state", "waits_for_quorum", "frozen_since", "writes_wait", "network_waits", "id"),
     "vm top": ("name", "node", "cpu_percent", *_WAITS, "memory_bytes", *(f"{name}_bytes_s" for name in _RATES)),
     "vm address list": ("address", "primary", "interface", "network", "mac"),
     "vm snapshot list": ("name", "created_at", "consistency", "reserved_bytes", "nodes", "note"),

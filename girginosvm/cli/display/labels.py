@@ -110,6 +110,7 @@ LABELS: Final = {
     "level_reason": "Why this level",
     "libvirt": "libvirt",
     "machines": "VMs",
+    "may_run_twice": "May run twice",
     "machines_there": "VMs on lost nodes",
     "macs": "MAC addresses",
     "max_nodes_per_min": "Node failovers a minute, at most",

@@ -18,6 +18,10 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     },
     "vm order rm": "{vm} has nothing beyond its plan any more. Its disk keeps its size.",
     "vm address rm": "{vm} no longer has the address {address}.[ The guest {guest}]",
+    "vm start-waiting": {
+        "vms": "{node} starts these VMs without a quorum: {vms}.",
+        "": "No VM on {node} waits for a quorum.",
+    },
     "vm adopt": "{vm} is now managed by girginosvm[ and {status}].",
     "vm clone": "{name} was cloned from {vm}[ and {status}].",
     "vm cloud-init set": "The user-data of {vm} was stored. The next rebuild uses it.",

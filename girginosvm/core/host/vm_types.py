@@ -100,6 +100,7 @@ class VmOnHost(msgspec.Struct, frozen=True, kw_only=True):
     writes_wait: bool = False
     network_waits: bool = False
     frozen_since_ms: int = 0
+    waits_for_quorum: bool = False  # it is off, and its node may not start it yet
 
 
 class CopyOnHost(msgspec.Struct, frozen=True):

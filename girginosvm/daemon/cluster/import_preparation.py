@@ -14,7 +14,7 @@ from girginosvm.daemon.cluster.node_import import ImportPlan
 from girginosvm.daemon.cluster.returning_host import as_returning, is_returning
 from girginosvm.features.administration.join.commands import JoinVm
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.replication.replica.abandoned_copies import abandon_copy
+from girginosvm.features.replication.replica.lease_reconciler import abandon_copy
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image.file_users import DiskFile, delete_unused
 from girginosvm.features.storage.pool.commands import AddPool, ImportDisk

@@ -226,6 +226,7 @@ class RecoveryService:
             possible=True,
             rejoin=_names_of(verdict.rejoin, names),
             may_be_lost=data_loss_notes(view, verdict, unapplied=facts.status.last_index - facts.status.applied_index),
+            may_run_twice=second_guest_note(len(view.voters), lost_names),
             centers=center_notes(facts.centers, names, view.member),
             sentence=confirmation_sentence(lost_names),
             command=f'girginosvm cluster recover {options} --proof "HOW YOU KNOW IT"',
@@ -256,6 +257,15 @@ def data_loss_notes(view: recovery.RecoveryView, plan: recovery.RecoveryPlan, *,
             "completed"
         )
     return notes
+
+
+def second_guest_note(voter_count: int, lost: list[str]) -> str:
+    """Say when a lost host starts its VMs again. One of two voters does not wait for a quorum after a boot."""
+    when = "as one of two voting nodes, it does" if voter_count == 2 else "if the safeguard boot-quorum is off, it does"
+    return (
+        f"the VMs of {', '.join(lost)}, if that host boots and reaches no other node: {when} not wait for a quorum. "
+        "Keep it switched off, or erase its disks"
+    )
 
 
 def center_notes(centers: tuple[CenterRow, ...], names: dict[str, str], node: str) -> list[str]:

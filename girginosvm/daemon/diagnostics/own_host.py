@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, TypeVar
 
+from msgspec.structs import replace
+
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.leases import ObservedLease
@@ -15,6 +17,7 @@ from girginosvm.features.monitoring.diagnostics.responses import LocalVm, LocalV
 from girginosvm.features.monitoring.diagnostics.vm_checks import host_sentences
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.vm.boot_wait.start_gate import start_gate
 from girginosvm.state.reader import Reader, Viewpoint
 from girginosvm.state.records import Record
 
@@ -90,6 +93,7 @@ class OwnHost:
                 writes_wait=vm.writes_wait,
                 network_waits=vm.network_waits,
                 frozen_since=rfc3339(vm.frozen_since_ms) if vm.frozen_since_ms else None,
+                waits_for_quorum=vm.waits_for_quorum,
             )
             for vm in view.vms
             if vm.is_managed
@@ -138,11 +142,13 @@ class OwnHost:
         now_ms = self._context.clock.monotonic_ms()
         try:
             stored = await self._context.read(load)
+            waiting = {} if answers.domains is None else await start_gate(self._context).waiting_vms(answers.domains)
         except Problem as problem:
             return HostView(problem=problem.detail)
         # DRBD does not say since when writes wait, so that is remembered while the host is asked again and again.
         earlier = self._view.frozen if self._age_ms() < _MAX_AGE_MS else {}
         vms = tuple(self._describe_vm(vm, answers, earlier.get(vm.id), now_ms) for vm in stored)
+        vms = tuple(replace(vm, waits_for_quorum=True) if vm.id in waiting else vm for vm in vms)
         if answers.replicas is None:
             return HostView(vms=vms, problem=answers.problem)
         copies = tuple(CopyOnHost(each.vm, each.known_disk, each.connection) for each in answers.replicas.values())

@@ -27,6 +27,7 @@ from girginosvm.features.registry import REGISTRY
 from girginosvm.features.replication.firmware.tpm_reconciler import TpmReconciler
 from girginosvm.features.replication.firmware.uefi_reconciler import UefiReconciler
 from girginosvm.features.replication.liveness.monitor import silent_nodes
+from girginosvm.features.replication.replica.lease_reconciler import LeaseReconciler
 from girginosvm.features.replication.replica.reconciler import ReplicaReconciler
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.image.service import file_name
@@ -58,6 +59,7 @@ RECONCILERS = (
     AnnouncementReconciler,
     VmReconciler,
     ReplicaReconciler,
+    LeaseReconciler,
     MigrationReconciler,
     FailoverReconciler,
     FailedStartReconciler,

@@ -19,6 +19,7 @@ from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.simulation.failover import lost_processes, planned_moves
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, repair, repair_node
 from tests.simulation.failover.interruption import Interruption
+from tests.simulation.failover.lone_boots import check_local_vm, lone_boot_actions
 from tests.simulation.failover.simulated_cluster import simulate
 from tests.support.member_records import SECOND
 from tests.support.node_records import add_node
@@ -105,8 +106,7 @@ async def cause_random_faults(cluster):
     )
 
     cluster.links[vm].read().marks_failed_copies = True  # see the limits in docs/development/failover.md
-    for node in cluster.nodes:  # lost flushes are harmless only while the database knows of the replication (ADR 0083)
-        node.write_database_back()
+    local_vm = await cluster.create_vm("local", replicated=False)
 
     def send_request():
         for node in filter(cluster.reaches_leader, cluster.nodes):
@@ -144,6 +144,9 @@ async def cause_random_faults(cluster):
     }
     weights = [3 if name.endswith(("power", "isolated")) else 1 for name in FAULTS] + [16, 4, 6, 3, 12, 4, 3, 10, 6]
     weights += [5, 10]
+    for name, (weight, action) in lone_boot_actions(cluster, local_vm).items():
+        actions[name] = action
+        weights.append(weight)
     for name in random.choices(list(actions), weights, k=25):
         cluster.steps.append(f"{cluster.now_s:.2f} {name}")
         actions[name]()
@@ -151,6 +154,7 @@ async def cause_random_faults(cluster):
         await cluster.run_for(random.choice((0.25, 1, 4, 8, 20, 26)))
     cluster.run(ArmHa())
     await check_recovery(cluster, vm)
+    await check_local_vm(cluster, local_vm)
     await random.choice(lost_processes.ENDINGS_WITH_COPIES)(cluster, vm)
     await check_recovery(cluster, vm)
     return cluster.answering(vm)

@@ -35,7 +35,7 @@ _EVENTS_OF_NODES = {
     *("vm.copies-connected", "vm.copies-separated", "vm.copies-differ", "vm.protected", "vm.unprotected"),
     *("vm.copy-lost", "vm.replacement-held", "vm.old-copy-restored", "vm.old-copy-retained"),
     "vm.new-copy-given-up",
-    "vm.old-guest-ended",
+    *("vm.old-guest-ended", "node.started-without-quorum"),
     "vm.standby-set",
     *("balance.planned", "balance.move-began"),
     "node.replication-address",

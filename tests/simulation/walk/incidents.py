@@ -11,7 +11,7 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.hypervisor.fake.pools import FakePlaces
-from tests.simulation.walk import balancing
+from tests.simulation.walk import balancing, lone_boots
 from tests.support.shared_pools import CEPH, NFS, pool_command
 
 
@@ -53,6 +53,10 @@ async def cut_power(run, node, seconds):
 async def cause_failover(run, vm):
     """Switch the host of a protected VM off for longer than a failover takes."""
     await cut_power(run, run.find_vm(vm).node, seconds=45)
+
+
+async def boot_without_quorum(run, **fields):
+    await lone_boots.boot_without_quorum(run, **fields)
 
 
 async def cut_witness(run, seconds):

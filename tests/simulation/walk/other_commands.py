@@ -21,6 +21,7 @@ SENT_BY_NODES = {
 LEFT_OUT = {
     "the nodes of the walk share one database": {"comparison"},
     "test_returning_host.py has the nodes with databases of their own that this needs": {"former_host"},
+    "it needs a node without a quorum; see test_boots_without_quorum.py": {"boot_wait"},
     "passkeys concern no VM": {"passkey"},
     "identity providers concern no VM": {"identity_provider"},
     "users, tokens, centers and the installation of hosts concern no VM": {"auth", "center", "installation"},

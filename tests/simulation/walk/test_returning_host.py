@@ -1,4 +1,7 @@
-"""The host h1 returns after its VM "db" was recovered on h2. Its VM "web" was not, and has to run on it again."""
+"""The host h1 returns after its VM "db" was recovered on h2. Its VM "web" was not, and has to run on it again.
+
+The safeguard ``boot-quorum`` is off, as in an upgraded cluster. ``test_boots_without_quorum.py`` switches it on.
+"""
 
 import asyncio
 import inspect
@@ -117,6 +120,7 @@ def with_scene(test):
             if parameters.get("stage") == "moved again":
                 run.cluster.nodes.append(IsolatedNode(run.world, run.cluster))
                 run.cluster.nodes[-1].start()
+            await step(run, "SetSafeguard", safeguard="boot-quorum", enabled=False)
             await step(run, "add_destination", name="nas")
             await step(run, "AddNetwork", name="public", bridge="br-public", kind="routed", cidr="10.9.0.0/24")
             fields = {"firmware": "uefi", "tpm": True, "disk_gb": 2, "network": "public"}

@@ -14,6 +14,7 @@ from tests.simulation.walk.backups import BACKUP_COMMANDS, BACKUP_REPORTS
 from tests.simulation.walk.balancing import BALANCE_COMMANDS, BALANCE_REPORTS
 from tests.simulation.walk.exports import EXPORT_COMMANDS
 from tests.simulation.walk.imports import IMPORT_COMMANDS, IMPORT_REPORTS
+from tests.simulation.walk.lone_boots import LONE_BOOTS
 from tests.simulation.walk.other_commands import LEFT_OUT, SENT_BY_NODES
 from tests.simulation.walk.rare_reports import SEQUENCES, reached_by
 from tests.simulation.walk.recoveries import RECOVERY_COMMANDS
@@ -31,7 +32,7 @@ SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", len(CI_SEEDS))))
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_invariants_hold_in_short_walk(seed):
-    assert walk(seed).world.succeeded
+    assert walk(seed, extra=LONE_BOOTS).world.succeeded
 
 
 @pytest.mark.soak
@@ -58,7 +59,7 @@ def test_every_report_and_result_occurs():
 def test_invariants_hold_in_long_walk(seed):
     """Fails if, after one of 200 random steps, an operation does not end, the cluster's lists or bookings differ from
     the hosts, or a disk loses its last write. The other checks of `Run.settle` apply, too."""
-    walk(seed, steps=200)
+    walk(seed, steps=200, extra=LONE_BOOTS)
 
 
 def test_every_command_is_in_the_walk_or_has_a_reason():

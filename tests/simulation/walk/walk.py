@@ -10,6 +10,7 @@ import sys
 from tests.simulation.walk.actions import COMMANDS, INCIDENTS, PREPARED_BY
 from tests.simulation.walk.choices import Choices, NoChoice
 from tests.simulation.walk.known_faults import KNOWN_FAULTS
+from tests.simulation.walk.lone_boots import LONE_BOOTS
 from tests.simulation.walk.run import Run
 from tests.simulation.walk.world import simulate
 
@@ -151,4 +152,4 @@ def walk(seed, steps=STEPS, extra=None, *, has_shared_pools=False, until_event=N
 
 
 if __name__ == "__main__":
-    print("\n".join(walk(int(sys.argv[1])).history))
+    print("\n".join(walk(int(sys.argv[1]), extra=LONE_BOOTS).history))

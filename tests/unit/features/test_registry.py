@@ -195,7 +195,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
     assert phases == [
         [
             *("network", "dhcp"),
-            *("vm", "metrics", "firewall", "ipam", "arpguard", "replica", "abandoned-copies", "selftest"),
+            *("vm", "metrics", "firewall", "ipam", "arpguard", "replica", "leases", "selftest"),
             "lost_devices",
             *("vm_backup", "backup-destinations", "center_backup", "daily-center-backup", "archive-presence"),
             *("update-coordinator", "update", "update-catch-up"),
@@ -257,6 +257,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "host_packages",
             *("host-run-coordinator", "host-run"),
             "passthrough",
+            "boot_wait",
         ],
     ]
 

@@ -22,6 +22,7 @@ export function confirm({
   body,
   button,
   danger = false,
+  needsQuorum = true,
   action,
   name = "",
   nameLabel = (name) => t("destroy.type", { name }),
@@ -33,9 +34,8 @@ export function confirm({
 }) {
   const error = errorBox();
   let isSending = false;
-  const submitButton = writeButton(
-    h("button", { type: "submit", class: danger ? "btn danger solid" : "btn primary" }, button),
-  );
+  const submitButton = h("button", { type: "submit", class: danger ? "btn danger solid" : "btn primary" }, button);
+  if (needsQuorum) writeButton(submitButton);
   const cancelButton = h("button", { type: "button", class: "btn", onclick: () => box.close() }, t("cancel"));
   const nameInput =
     name &&

@@ -11,7 +11,8 @@ import {
   quorumProblemText,
 } from "../../cluster_state.js";
 import { duration, number, t, timeOfDay } from "../../i18n.js";
-import { isUpgraded } from "../../lazy_modules.js";
+import { isUpgraded, lazyModule } from "../../lazy_modules.js";
+import { isAllowed } from "../../permissions.js";
 import { stream } from "../../store.js";
 import { h, icon, shape } from "../dom.js";
 
@@ -27,7 +28,9 @@ export function updateStatusBanner(container) {
       ...(kind === "lost"
         ? [h("div", { class: "disconnected" }, shape("attn"), t("live.lost"), h("span"), otherPanels())]
         : kind
-          ? [kind === "upgraded" ? upgradeBanner() : quorumBanner(kind)]
+          ? kind === "upgraded"
+            ? [upgradeBanner()]
+            : [quorumBanner(kind), waitingNote()]
           : []),
     );
   }
@@ -83,13 +86,33 @@ function quorumBanner(kind) {
   );
 }
 
+const waitingVms = () => (cluster.host?.items ?? []).filter((vm) => vm.waits_for_quorum);
+
+function firstNames(vms) {
+  const more = vms.length > MAX_NAMES ? ` (+${number(vms.length - MAX_NAMES)})` : "";
+  const names = vms.slice(0, MAX_NAMES).map((vm) => vm.name);
+  return names.join(", ") + more;
+}
+
+/** The note on the VMs that the connected node does not start. A sign-in without a quorum can only read. */
+function waitingNote() {
+  async function onclick() {
+    const { openStartWaiting } = await lazyModule("pages/incident/start_waiting_dialog.js").load();
+    const names = waitingVms().map((vm) => vm.name);
+    if (names.length) openStartWaiting(cluster.host.node, names);
+  }
+  const override = isAllowed("cluster.recover")
+    ? h("button", { type: "button", class: "btn compact", onclick }, t("quorum.waiting.start"))
+    : h("p", {}, t("quorum.waiting.root"), " ", h("code", {}, "girginosvm vm start-waiting"));
+  const text = h("p", {}, h("b"), " ", t("quorum.waiting.why"));
+  return h("div", { class: "status-note attn waiting-vms", hidden: true }, shape("attn"), h("div", {}, text, override));
+}
+
 function frozenText() {
   const vms = frozenVms();
   if (!vms.length) return "";
-  const more = vms.length > MAX_NAMES ? ` (+${number(vms.length - MAX_NAMES)})` : "";
-  const names = vms.slice(0, MAX_NAMES).map((vm) => vm.name);
   const time = timeOfDay(Date.parse(vms[0].frozen_since));
-  return t("quorum.frozen", { node: cluster.host.node, time, names: names.join(", ") + more });
+  return t("quorum.frozen", { node: cluster.host.node, time, names: firstNames(vms) });
 }
 
 function updateQuorumBanner(container, kind) {
@@ -109,5 +132,8 @@ function updateQuorumBanner(container, kind) {
   setText(container.querySelector("#no-quorum b"), quorumProblemText(kind));
   setText(container.querySelector("#no-quorum span"), t("quorum.known", { time: timeOfDay(dataTime()) }));
   setText(container.querySelector("#no-quorum .frozen"), frozenText());
+  const [note, waiting] = [container.querySelector(".waiting-vms"), waitingVms()];
+  note.hidden = !waiting.length;
+  if (waiting.length) setText(note.querySelector("b"), t("quorum.waiting", { node: cluster.host.node, names: firstNames(waiting) }));
   for (const line of container.querySelectorAll("[data-hint]")) setText(line, texts[line.dataset.hint]);
 }

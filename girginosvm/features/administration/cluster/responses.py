@@ -19,7 +19,8 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
     """The plan of a recovery, or with ``done`` its result. ``reason``: why it is not possible; empty if it is.
     ``last_entry``: the end of this node's log. ``gone``: nodes that are lost for good. ``rejoin``: nodes that have to
     join again. ``may_be_lost``: changes that may be lost. ``machines_there``: VMs on lost nodes. ``centers``: centers
-    that are closed, and how to open each again. ``command``: the next command."""
+    that are closed, and how to open each again. ``command``: the next command. ``may_run_twice``: when a lost host
+    would start its VMs again."""
 
     node: str
     cluster: str
@@ -36,3 +37,4 @@ class Recovery(msgspec.Struct, frozen=True, kw_only=True):
     centers: list[str]
     sentence: str
     command: str
+    may_run_twice: str = ""

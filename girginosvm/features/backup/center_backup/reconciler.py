@@ -22,8 +22,10 @@ from girginosvm.features.backup.center_backup.reports import (
 )
 from girginosvm.features.backup.center_backup.writing import write_archive
 from girginosvm.features.backup.destination.service import load_destination
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
+from girginosvm.state.reader import Reader
 
 _FILES: Final = "files"  # the subject of the report about the directory
 
@@ -72,6 +74,8 @@ class CenterBackupReconciler:
         state: Literal["running", "deleting"] = "running" if row.state == "running" else "deleting"
         report = partial(ReportCenterBackup, backup=row.id, state=state)
         archive = None
+        if state == "deleting" and not await read_after_own_entry(self._context, partial(_is_unchanged, row=row)):
+            return
         try:
             if row.state == "running":
                 archive = await self._write(row)
@@ -107,3 +111,8 @@ class CenterBackupReconciler:
         job = DeleteArchive(destination=destination, cluster=context.cluster, name=row.name)
         if not await context.workers.run(job) and not row.taken_at_ms:
             raise backup_missing(row.name)
+
+
+def _is_unchanged(reader: Reader, row: StoredBackup) -> bool:
+    sql = "SELECT 1 FROM center_backup WHERE id = ? AND state = ?"
+    return reader.one(sql, (row.id, row.state)) is not None

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from girginosvm.core.errors import HostError
 from girginosvm.features.backup.cluster_restore.copies import ReportCopyEnded, waiting_on
-from girginosvm.features.replication.replica.abandoned_copies import abandon_copy
+from girginosvm.features.replication.replica.lease_reconciler import abandon_copy
 from girginosvm.features.replication.replica.returning_copies import is_retained
 from girginosvm.features.replication.replica.service import has_copy
 from girginosvm.features.shared.context import NodeContext

@@ -7,11 +7,13 @@ node has applied an entry that it has just proposed, it has applied every earlie
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable
 from typing import TypeVar
 
 from girginosvm import __version__
-from girginosvm.core.errors import Conflict, Problem, Unavailable
+from girginosvm.core.action import Command
+from girginosvm.core.errors import Conflict, PreconditionFailed, Problem, Unavailable
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.commands import ConfirmNode, ReportRelease
@@ -21,13 +23,21 @@ from girginosvm.state.reader import Reader
 T = TypeVar("T")
 
 
-async def read_after_own_entry(context: NodeContext, fetch: Callable[[Reader], T]) -> T:
+async def read_after_own_entry(
+    context: NodeContext, fetch: Callable[[Reader], T], *, report: Command | None = None
+) -> T:
     """Return what ``fetch`` reads from a database that has every change which the cluster has made before this call.
 
     ``fetch`` has to read again whether the action is still wanted. Concurrent callers share one entry, and the only
     member of a cluster needs none. Raises Unavailable ``start-unsure`` if the log does not take the entry.
+
+    A ``report`` that the action needs anyway is the entry. Its problems are raised as they are.
     """
-    await _own_entries(context).pass_one()
+    if report is None:
+        await _own_entries(context).pass_one()
+    else:
+        with contextlib.suppress(PreconditionFailed):  # a newer report has overtaken it, in the log
+            await context.propose(report)
     return await context.read(fetch)
 
 

@@ -7,6 +7,7 @@ from typing import Final, Literal
 import msgspec
 
 SafeguardName = Literal[
+    "boot-quorum",
     "join-level",
     "last-write",
 ]
@@ -25,6 +26,11 @@ class Safeguard(msgspec.Struct, frozen=True, kw_only=True):
 
 
 SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
+    "boot-quorum": Safeguard(
+        level=5,
+        rule="after a boot without a quorum, VMs on local disks wait for the quorum",
+        risk="a host that boots without a quorum can start a VM that runs on another node by now",
+    ),
     "join-level": Safeguard(
         level=5,
         rule="a host with VMs does not join a cluster that has a lower feature level than the host",

@@ -39,6 +39,8 @@ MESSAGES: Final = {
     "changes are possible",
     "vms.frozen": "frozen on this host since {since}: {names}. Their writes or their network wait for their standby "
     "node or a quorum",
+    "vms.waiting": "waiting for a quorum on this host: {names}. They may have been recovered or moved to another node "
+    "meanwhile, and start by themselves when the quorum is back",
     "vms.unknown": "this host does not say what state its VMs are in ({why}); unknown: {names}",
     "vms.running": "VMs that run on this host and are not frozen: {running} of {count}. The state of VMs on other "
     "nodes is not known",
@@ -252,6 +254,8 @@ ADVICE: Final = {
     "raft.parted": "girginosvm membership status",
     "raft.lacking": "wait, then run the check again; girginosvm explain database-behind",
     "vms.frozen": "bring their standby nodes or a majority of the voting nodes back; girginosvm explain vm-frozen",
+    "vms.waiting": "bring a majority of the voting nodes back; only if these VMs run nowhere else, on this host: "
+    "girginosvm vm start-waiting",
     "vms.unknown": "virsh list --all; journalctl -u girginosvm -n 50",
     "raft.stands": "girginosvm quorum",
     "raft.unreached": "on these nodes: systemctl status girginosvm-raft",

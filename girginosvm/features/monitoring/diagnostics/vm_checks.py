@@ -14,16 +14,18 @@ _MAX_NAMES: Final = 20
 
 
 def check_vms(facts: Facts) -> list[Check]:
-    """No VM of this host is frozen."""
+    """No VM of this host is frozen, or waits for a quorum."""
     return [] if facts.host is None else describe_host(facts.host)
 
 
 def describe_host(host: HostView) -> list[Check]:
-    """Return which VMs are frozen, of which the host does not say it, and how many run. The worst comes first."""
+    """Return which VMs are frozen or wait, of which the host does not say it, and how many run, the worst first."""
     vms, results = [vm for vm in host.vms if vm.is_managed], []
     if frozen := list(host.frozen.values()):
         since = readable_time(min(vm.frozen_since_ms for vm in frozen))
         results.append(check_result("vms", "fail", "vms.frozen", "vms.frozen", since=since, names=_names(frozen)))
+    if waiting := [vm for vm in vms if vm.waits_for_quorum]:
+        results.append(check_result("vms", "fail", "vms.waiting", "vms.waiting", names=_names(waiting)))
     unknown = [vm for vm in vms if vm.state == "unknown"]
     if unknown or (host.problem and not vms):
         values = {"why": host.problem or "libvirt", "names": _names(unknown) or "*"}

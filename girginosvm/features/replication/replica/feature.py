@@ -23,12 +23,11 @@ _KEPT_COPY: Final = Block(
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.replication.replica.abandoned_copies import (
-        AbandonedCopyReconciler,  # only the agent needs them
-    )
+    # only the agent needs them
+    from girginosvm.features.replication.replica.lease_reconciler import LeaseReconciler
     from girginosvm.features.replication.replica.reconciler import ReplicaReconciler
 
-    return (ReplicaReconciler(context), AbandonedCopyReconciler(context))
+    return (ReplicaReconciler(context), LeaseReconciler(context))
 
 
 MANIFEST: Final = Feature(

@@ -21,6 +21,7 @@ from girginosvm.core.errors import (
 from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.host.pool_space import is_full
 from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.replication.protection.lease_watch import LeaseWatch, active_subjects
 from girginosvm.features.replication.protection.own_takeovers import own_takeovers
 from girginosvm.features.replication.protection.plan import ConfirmTakeover
@@ -216,13 +217,14 @@ class ReplicaReconciler:
     async def _is_permitted(self, desired: DesiredReplica, step: plans.Step, state: LocalState) -> bool:
         """Return whether the log still permits a step that destroys data. Raises the problem if it does not answer."""
         context, vm = self._context, desired.spec.vm
+        load = partial(load_replicas, context=context, vm=vm)
         if permissions.needs_entry(step):
             replica = next((each for each in await context.host.replicas.observe() if each.vm == vm), None)
             now_ms = context.clock.monotonic_ms()
             problem = self._problems.get(vm) or _lasting_problem(desired, replica, state, now_ms)
-            with contextlib.suppress(PreconditionFailed):  # a newer report has overtaken it, in the log
-                await context.propose(_report(desired, replica, problem))
-        rows: ReplicaRows = await context.read(partial(load_replicas, context=context, vm=vm))
+            rows = await read_after_own_entry(context, load, report=_report(desired, replica, problem))
+        else:
+            rows = await context.read(load)
         return any(permissions.is_unchanged(desired, now) for now in rows.desired)
 
     def _report_if_changed(

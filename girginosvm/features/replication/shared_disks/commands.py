@@ -63,7 +63,7 @@ def may_have_guest(db: Database, vm: str, node: str) -> bool:
 )
 class RecordClients(Command, frozen=True, kw_only=True):
     """They are not accepted while a client of another node has neither ended nor been fenced. Without clients, the
-    entry only confirms that the node may start the VM."""
+    entry begins the fence of the VM's former nodes, and confirms that this node may start the VM."""
 
     node: Node
     vm: Vm = ""

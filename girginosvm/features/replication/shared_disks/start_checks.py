@@ -13,8 +13,6 @@ from girginosvm.core.host.leases import ObservedLease
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.replication.protection.commands import ReportUnprotected
-from girginosvm.features.replication.protection.step_executor import remove_lease
-from girginosvm.features.replication.replica.service import has_copy
 from girginosvm.features.replication.shared_disks import plan as plans
 from girginosvm.features.replication.shared_disks.commands import RecordClients
 from girginosvm.features.replication.shared_disks.fence import SHARED
@@ -96,16 +94,4 @@ async def _wait_for_lease(
             detail = phrase("the lease of its interfaces could not be changed on node {node}", node=context.node_name)
             raise HostError("wait-timeout", detail, hint="girginosvm doctor")
         await asyncio.sleep(_CHECK_INTERVAL_S)
-    await _remove_obsolete_lease(context, vm)
     return None
-
-
-async def _remove_obsolete_lease(context: NodeContext, vm: str) -> None:
-    """Remove a lease for which the log has no part of this node. It would keep the guest's interfaces closed.
-
-    A host that boots with an old database sets up the lease of a part that it had already given up.
-    """
-    spec = (await context.host.leases.observe()).get(vm, ObservedLease()).spec
-    if spec and not spec.abandoned and not await context.read(partial(has_copy, vm=vm, node=context.node)):
-        await remove_lease(context, vm)
-        context.trigger(SHARED.feature)  # the VM may have been prepared meanwhile

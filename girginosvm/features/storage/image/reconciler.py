@@ -10,6 +10,7 @@ from typing import Final
 from girginosvm.core.errors import Invalid, Problem, Unavailable
 from girginosvm.core.host.host_types import ImageFacts
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -90,6 +91,8 @@ class ImageReconciler:
         return None
 
     async def _delete_file(self, image: _DeletedImage) -> None:
+        if image not in (await read_after_own_entry(self._context, self._load_rows))[0]:
+            return
         await delete_unused(self._context, self._context.image_path(service.file_name(image.id, image.format)))
         await self._context.propose(ReportImage(image=image.id, node=self._context.node, state="gone"))
 

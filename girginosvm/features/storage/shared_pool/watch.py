@@ -13,6 +13,7 @@ from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavaila
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.storage.shared import SharedPoolSpec, SharedPoolState
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.storage.pool.local_pools import vms_only_here
@@ -190,8 +191,8 @@ class PoolWatch:
             await self._report_survey(view.pool)
         else:
             self._last_survey = None
-        if not self._is_cleaned and not await context.check_ownership(False):
-            vms = await context.read(partial(vms_only_here, node=context.node))
+        if not self._is_cleaned and await context.has_leader():
+            vms = await read_after_own_entry(context, partial(vms_only_here, node=context.node))
             for leftover in await context.host.volumes.remove_leftovers(self.pool.path, vms):
                 context.log.info("storage.leftover-deleted", path=leftover)
             self._is_cleaned = True

@@ -13,6 +13,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import DiskSpec, VolumeSpec
 from girginosvm.core.host.replica_size import backing_bytes
 from girginosvm.core.host.replica_types import ObservedReplica
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.replication.replica.disks import ReplicatedDisk
 from girginosvm.features.replication.replica.service import device_path
 from girginosvm.features.replication.replica.step_executor import resource_locks
@@ -122,6 +123,8 @@ class DiskChangeReconciler:
                     replica = next((each for each in await host.replicas.observe() if each.vm == part.vm), None)
                 return is_due(part, replica, has_copy=True, other_uses_disk=False)
             case "delete" if not part.keeps:
+                if part not in (await read_after_own_entry(self._context, self._load))[0]:
+                    return False
                 await host.volumes.remove(self._context.host_path(part.backing))
         return True
 

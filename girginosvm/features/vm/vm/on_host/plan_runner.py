@@ -14,6 +14,7 @@ from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.features.storage.shared_pool.service import require_claimed_for
+from girginosvm.features.vm.boot_wait.start_gate import start_gate
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
 from girginosvm.features.vm.vm.on_host.load_desired import is_current
@@ -25,6 +26,7 @@ from girginosvm.features.vm.vm.on_host.vm_reporter import VmReporter
 from girginosvm.features.vm.vm.reports import ExpireRequest
 
 _ENDS_GUEST: Final = (plans.Shutdown, plans.PowerOff, plans.Reboot, plans.Undefine, plans.RemoveFiles)
+_DESTROYS: Final = (plans.Undefine, plans.RemoveFiles)  # the UEFI variables and the TPM go with the domain
 _NEEDS_CLAIM: Final = (plans.EnsureVolume, plans.Start, plans.RemoveFiles)
 
 
@@ -48,13 +50,8 @@ class PlanRunner:
             for step in steps[:-1]:  # the last one is Done or Wait
                 if self._states.generations.get(vm.id) != vm.generation:
                     return
-                if isinstance(step, plans.Start) and not await self._may_start(vm, domain):
+                if not await self._may_run(vm, domain, step):
                     return
-                if isinstance(step, _NEEDS_CLAIM) and any(is_shared_path(disk.path) for disk in vm.volumes):
-                    still_current = partial(is_current, context=self._context, vm=vm)
-                    if not (isinstance(step, plans.Start) or await read_after_own_entry(self._context, still_current)):
-                        return
-                    await self._context.read(partial(require_claimed_for, vm=vm.id))
                 self._context.log.info("vm.step", vm=vm.name, generation=vm.generation, step=repr(step)[:200])
                 await self._run_step(vm, step)
                 if isinstance(step, plans.Start) and domain is not None and domain.reason == "ioerror":
@@ -67,17 +64,31 @@ class PlanRunner:
             state.failed_generation = vm.generation
             raise
 
+    async def _may_run(self, vm: DesiredVm, domain: ObservedDomain | None, step: plans.Step) -> bool:
+        """Whether a step is still wanted. With an old database, the VM may belong to another node by now."""
+        context, has_shared_disk = self._context, any(is_shared_path(disk.path) for disk in vm.volumes)
+        if isinstance(step, plans.Start) and not await self._may_start(vm, domain):
+            return False
+        needs_entry = isinstance(step, _DESTROYS) or (has_shared_disk and isinstance(step, plans.EnsureVolume))
+        if needs_entry and not await read_after_own_entry(context, partial(is_current, context=context, vm=vm)):
+            return False
+        if has_shared_disk and isinstance(step, _NEEDS_CLAIM):
+            await context.read(partial(require_claimed_for, vm=vm.id))
+        return True
+
     async def _may_start(self, vm: DesiredVm, domain: ObservedDomain | None) -> bool:
         """Whether the VM still belongs to this node in this generation. Raises Unavailable ``start-unsure`` when the
         cluster may have given the VM up without this node knowing."""
         if domain is not None and domain.power is PowerState.PAUSED:  # it already uses its disks and addresses here
             return True
-        reason = await self._context.check_ownership(self._states.of(vm).was_running)
-        if reason:
-            raise Unavailable(
-                "start-unsure", phrase("cannot start VM {vm}: {reason}", vm=vm.name, reason=reason), retry_after_s=10
-            )
-        return await self._is_current(vm) and not self._context.host_shutdown.has_begun()
+        gate = start_gate(self._context)
+        if (is_wanted := await gate.confirm(vm)) is None:
+            reason = await self._context.check_ownership(self._states.of(vm).was_running or gate.is_overridden(vm))
+            if reason:
+                detail = phrase("cannot start VM {vm}: {reason}", vm=vm.name, reason=reason)
+                raise Unavailable("start-unsure", detail, retry_after_s=10)
+            is_wanted = await self._is_current(vm)
+        return is_wanted and not self._context.host_shutdown.has_begun()
 
     async def _is_still_requested(self, vm: DesiredVm) -> bool:
         """Whether a request that ends the guest or deletes the VM is the latest one. A node that was unreachable gets

@@ -26,6 +26,7 @@ from girginosvm.features.replication.protection.own_takeovers import own_takeove
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.watches import Changes, own_vms
 from girginosvm.features.shared.work_queue import WorkQueue
+from girginosvm.features.vm.boot_wait.start_gate import start_gate
 from girginosvm.features.vm.start_order.waits import waits
 from girginosvm.features.vm.vm.desired_state import DesiredVm
 from girginosvm.features.vm.vm.on_host import plan as plans
@@ -138,6 +139,7 @@ class VmReconciler:
         selected = self._states.known_vms() if only is None else only
         self._states.update(vms, selected, active)
         self._seed_checks.forget(selected)
+        start_gate(self._context).forget(selected.difference(vm.id for vm in vms))
         self._deleted = (self._deleted - selected).union(vm.id for vm in vms if vm.deletion)
         self._task_executor.forget_ended(vms)  # each round has all VMs that have or had a task
 
@@ -147,6 +149,7 @@ class VmReconciler:
         """Start or cancel the work on one VM. A bug here does not stop the work on the others."""
         try:
             domain = host.domains.get(vm.id)
+            start_gate(self._context).note_guest(vm, domain)
             is_active = not active.isdisjoint((vm.id, _power_off_subject(vm)))
             if is_leaving or is_active:
                 self._reporter.send_responsiveness(vm, domain, queue)

@@ -97,6 +97,7 @@ from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEn
 from girginosvm.features.tenants.usage.commands import AdjustThrottle, ReportTraffic
 from girginosvm.features.transfer.adopted_conversion.reports import AdoptedHardware, BookConversion, CommitConversion
 from girginosvm.features.transfer.vm_import.reports import ReportImport
+from girginosvm.features.vm.boot_wait.reports import ReportStartWithoutQuorum
 from girginosvm.features.vm.console.requests import RecordConsole
 from girginosvm.features.vm.disk_change.reports import CommitDiskChange, ReportDiskChange
 from girginosvm.features.vm.hardware.attachment import ReportDiskCopied
@@ -212,6 +213,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "StartAcmeOrder": lambda: StartAcmeOrder(node=NODE),
     "ReportChallengePort": lambda: ReportChallengePort(node=NODE, order=1),
     "ImportDisk": lambda: ImportDisk(node=NODE, path="/p/d", pool="", size_bytes=1, image="", vm_name="v", at_ms=1),
+    "ReportStartWithoutQuorum": lambda: ReportStartWithoutQuorum(node=NODE, user="u", requested_ms=0, vms="v"),
     "ConfirmNode": lambda: ConfirmNode(node=NODE),
     "ExpireDisks": lambda: ExpireDisks(node=NODE),
     "ReportDisk": lambda: ReportDisk(disk="d", node=NODE),

@@ -87,6 +87,7 @@ UNNUMBERED = {
     "ReportAcceptance",  # names the log index of its request
     "ReportAdoptedVm",  # is sent once
     "ReportStartWait",  # is only shown, names its generation, and the node keeps the wait by itself
+    "ReportStartWithoutQuorum",  # only the first one counts
     "ReportOldGuest",  # only the first one counts
     "ReportKeptCopy",  # only the first one counts
     "ReportCauses",  # names the log index that it is based on

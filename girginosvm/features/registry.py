@@ -124,6 +124,7 @@ FEATURES: Final = (
     "access.passkey.feature",
     "cluster.safeguard.feature",
     "vm.boot_wait.feature",
+    "backup.stranded_work.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

@@ -8,6 +8,7 @@ from girginosvm.features.backup.copies.commands import CopyBackups
 from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
 from girginosvm.features.backup.deleted.commands import SetDeletionRules, UndeleteBackup
 from girginosvm.features.backup.deleted.purge import PurgeDeletedBackups
+from girginosvm.features.backup.stranded_work.commands import TakeOverBackupWork
 from girginosvm.features.backup.vm_backup.commands import ProtectVmBackup, RemoveVmBackup, RunVmBackup
 from girginosvm.features.backup.vm_backup.losses import ReportLostBackups
 from girginosvm.features.backup.vm_backup.reports import Failure, ReportVmBackupDeletion
@@ -39,6 +40,8 @@ def record_backup_copies(log: LogRecorder) -> None:
     log.run(ReportBackupCopy(**ids, backup=backup, snapshot="1" * 64))
     log.run(EndBackupCopy(**ids))
     ids["copy"] = log.run(CopyBackups(destination=cluster.destination, to=second))["operation"]
+    if log.engine.reader.level >= 5:
+        log.run(TakeOverBackupWork(operation=ids["copy"], node=NODE))
     log.run(EndBackupCopy(**ids, failure=Failure("destination-failed", "the destination is away")))
     copy = cluster.value("SELECT id FROM vm_backup WHERE destination = ?", second)
     log.run(ReportLostBackups(destination=second, node=NODE, missing=(copy,)))

@@ -1117,6 +1117,7 @@ export default {
   "says.step.copying-backup": "{name} yedeği kopyalanıyor; şimdiye kadar kopyalanan: {count}",
   "says.event.backup.copy-asked": "yedeklerin {name} hedefine kopyalanması istendi",
   "says.event.backup.copied": "{source} hedefinden {name} hedefine kopyalanan yedek sayısı: {count}",
+  "says.event.backup.work-taken-over": "{former} düğümü sessiz olduğu için {operation} işlemini {node} düğümü sürdürüyor",
   "says.event.backup.copy-failed": "{source} hedefindeki yedeklerin tümü {name} hedefine kopyalanamadı: {why}",
   "says.event.vm.backup-undeleted": "{name} sanal makinesinin silinmiş {backup} yedeği geri getirildi",
   "says.event.backup.undeleted": "merkezin silinmiş {name} yedeği geri getirildi",

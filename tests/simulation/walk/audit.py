@@ -37,6 +37,7 @@ _EVENTS_OF_NODES = {
     "vm.new-copy-given-up",
     *("vm.old-guest-ended", "node.started-without-quorum"),
     "vm.standby-set",
+    "backup.work-taken-over",
     *("balance.planned", "balance.move-began"),
     "node.replication-address",
     *("recovery-key.joined", "vm.backup-purged", "vm.backup-undeleted"),

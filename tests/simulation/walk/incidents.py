@@ -31,6 +31,17 @@ async def crash_agent(run, node):
     run.cluster.node(node).crash_agent()
 
 
+async def stop_agent(run, node, seconds):
+    """Stop an agent until ``start_agent``, and wait."""
+    run.cluster.node(node).stop_agent()
+    await asyncio.sleep(seconds)
+
+
+async def start_agent(run, node):
+    if found := [each for each in run.cluster.nodes if each.name == node]:  # it may have been removed meanwhile
+        found[0].start()
+
+
 async def crash_agent_after(run, node, call):
     """Kill the agent after it has changed its host that many more times."""
     state = run.cluster.node(node).host.state

@@ -63,6 +63,7 @@ LEFT_OUT = {
     "it only requests and deletes backups, as the walk does itself": {"backup_policy"},
     "it changes no VM, only what later ones get; see test_orders.py": {"SetPlanContents"},
     "alerts only tell of what is in the database": {"alert", "checklist"},
+    "it needs an agent that stays stopped; see test_stopped_agents.py": {"stranded_work"},
     "it only chooses between two rules; the walk has those of a new cluster": {"safeguard"},
     "it only refuses commands; the walk checks the use that it counts": {"quota"},
     "no walk lasts the 15 minutes until a report of traffic; see test_traffic.py": {"usage"},

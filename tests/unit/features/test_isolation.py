@@ -10,8 +10,8 @@ from girginosvm.features.storage.pool import local_pools
 from girginosvm.features.storage.pool.commands import AddPool, DeleteDisk, ImportDisk
 from girginosvm.features.storage.pool.reconciler import StorageReconciler
 from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.schedule.chore import SCHEDULES
 from girginosvm.features.vm.schedule.commands import AddSchedule, RunSchedule
-from girginosvm.features.vm.schedule.reconciler import ScheduleReconciler
 from girginosvm.features.vm.vm.on_host import load_desired
 from girginosvm.features.vm.vm.options import decode_options
 from girginosvm.features.vm.vm.power import StopVm
@@ -68,7 +68,7 @@ async def test_schedule_that_is_refused_does_not_stop_later_ones(node):
 
     node.context.propose = refuse_first
     pass_time(node, vms[0], 61_000)
-    async with node.run_reconcilers(ScheduleReconciler(node.context)):
+    async with node.run_reconcilers(*SCHEDULES.reconcilers(node.context)):
         await node.wait_for(lambda: node.row("SELECT 1 FROM schedule WHERE result = 'done'"), "the second schedule")
         await node.wait_for(lambda: "a bad row" in errors(node), "the error")
 

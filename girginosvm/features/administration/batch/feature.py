@@ -7,12 +7,6 @@ from girginosvm.core.registry import Feature
 from girginosvm.features.administration.batch import cancellation, commands, queries, recoveries, restores, schema
 
 
-def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.administration.batch.reconciler import BatchRestoreReconciler  # only the agent needs it
-
-    return (BatchRestoreReconciler(context),)
-
-
 def _handlers() -> dict[Any, Any]:
     from girginosvm.features.administration.batch.handlers import HANDLERS  # only the agent needs them
 
@@ -35,7 +29,7 @@ MANIFEST: Final = Feature(
         Holding("batch_result", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
         Holding("batch_restore", restore=Delete()),
     ),
-    reconcilers=_reconcilers,
+    reconcilers=restores.NEXT_PARTS.reconcilers,
     handlers=_handlers,
     event_messages={
         "operation.cancelled": "cancellation of operation {kind} of {name} was requested",

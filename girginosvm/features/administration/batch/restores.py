@@ -25,6 +25,7 @@ from girginosvm.features.backup.vm_restore.commands import DESPITE_DISKS
 from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan, return_from_disks
 from girginosvm.features.backup.vm_restore.request import RestoreStarted
 from girginosvm.features.backup.vm_restore.service import start_restore
+from girginosvm.features.cluster.chore.runner import Chore, Findings
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.shared.timestamps import parse_time_ms, rfc3339
@@ -186,7 +187,7 @@ def start_batch(tx: Tx, command: Command, vms: dict[str, str], order: _Order | R
     levels=(4,),
 )
 class ContinueRestores(Command, frozen=True, kw_only=True):
-    """Sent by the first reachable node until each VM has its operation."""
+    """Sent by the working node until each VM has its operation."""
 
     batch: Annotated[str, field("ID of the operation of the batch.", max_length=64)]
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
@@ -307,3 +308,12 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
                 )
             )
         return PlannedRestores(items)
+
+
+def _due_parts(reader: Reader, node: str, now_ms: int) -> Findings:
+    """Each entry changes the row of its batch, which starts the next round."""
+    for batch in reader.column("SELECT batch FROM batch_restore ORDER BY batch"):
+        yield ContinueRestores(batch=batch, node=node)
+
+
+NEXT_PARTS: Final = Chore("batch-restores", on="cluster", tables=("batch_restore",), every_s=60, due=_due_parts)

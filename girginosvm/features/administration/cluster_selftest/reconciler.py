@@ -21,7 +21,7 @@ from girginosvm.features.administration.cluster_selftest.reports import (
 from girginosvm.features.administration.cluster_selftest.step_runner import PartEndedError
 from girginosvm.features.backup.destination.records import all_keys
 from girginosvm.features.backup.destination.service import load_destination, repository_path
-from girginosvm.features.cluster.node.service import UNRESPONSIVE_SQL
+from girginosvm.features.cluster.chore.working_node import working_node
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -31,8 +31,6 @@ _POLL_S: Final = 1.0
 # A deletion that fails is an operation and an event each time, so it is repeated less often after the run.
 _REPEAT_S: Final = 20.0
 _LATE_REPEAT_S: Final = 600.0
-_FIRST_NODE: Final = f"""SELECT min(id) FROM node
-WHERE id NOT IN (SELECT id FROM member WHERE witness) AND NOT {UNRESPONSIVE_SQL}"""
 
 
 class _Work(NamedTuple):
@@ -44,7 +42,7 @@ class _Work(NamedTuple):
 
 
 class ClusterSelftestReconciler:
-    """The leader cleans up, and so does the first node that answers, because a witness may lead."""
+    """Each node runs its own part. The working node ends the run, and cleans up."""
 
     name = "cluster_selftest"
     watched_tables = ("selftest_run",)
@@ -58,7 +56,7 @@ class ClusterSelftestReconciler:
         context, active = self._context, queue.active()
         if not await context.read(_has_work):
             return None
-        work = await context.read(partial(self._load, is_leader=await context.is_leader()))
+        work = await context.read(self._load)
         own_part = f"{_PART}{work.own_run.id}" if work.own_run else ""
         for subject in active:
             if subject.startswith(_PART) and subject != own_part:
@@ -73,9 +71,9 @@ class ClusterSelftestReconciler:
             await context.propose(AdvanceClusterSelftest())
         return _POLL_S if work.is_active or work.is_due else None
 
-    def _load(self, reader: Reader, is_leader: bool) -> _Work:
+    def _load(self, reader: Reader) -> _Work:
         node, run = self._context.node, records.last_run(reader)
-        cleans = is_leader or reader.value(_FIRST_NODE) == node
+        cleans = working_node(reader) == node
         return _Work(
             own_run=run if run and records.has_part(reader, run.id, node) else None,
             is_active=run is not None and not run.has_ended,
@@ -96,7 +94,7 @@ class ClusterSelftestReconciler:
     async def _delete(self, command: Command, pause_s: float) -> None:
         try:
             await self._context.propose(command)
-        except NotFound:  # the other node that cleans up was faster
+        except NotFound:  # the working node has changed, and the former one was faster
             return
         except Conflict as refusal:  # such as a backup that a restore still reads
             self._context.log.info("selftest.deletion-waits", detail=refusal.detail)

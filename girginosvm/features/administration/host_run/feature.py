@@ -8,10 +8,11 @@ from girginosvm.features.administration.host_run import commands, queries, repor
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.administration.host_run.coordinator import HostRunCoordinator  # only the agent needs them
+    from girginosvm.features.administration.host_run.coordinator import RUN_STEPS  # only the agent needs them
     from girginosvm.features.administration.host_run.reconciler import HostStepReconciler
+    from girginosvm.features.cluster.chore.leader_runner import LeaderChoreRunner
 
-    return HostRunCoordinator(context), HostStepReconciler(context)
+    return LeaderChoreRunner(RUN_STEPS, context), HostStepReconciler(context)
 
 
 def _handlers() -> dict[Any, Any]:

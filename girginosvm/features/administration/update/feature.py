@@ -9,10 +9,11 @@ from girginosvm.features.administration.update import commands, queries, reports
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
     from girginosvm.features.administration.update.catch_up import CatchUpReconciler  # only the agent needs them
-    from girginosvm.features.administration.update.coordinator import UpdateCoordinator
+    from girginosvm.features.administration.update.coordinator import UPDATE_STEPS
     from girginosvm.features.administration.update.reconciler import NodeUpdateReconciler
+    from girginosvm.features.cluster.chore.leader_runner import LeaderChoreRunner
 
-    return UpdateCoordinator(context), NodeUpdateReconciler(context), CatchUpReconciler(context)
+    return LeaderChoreRunner(UPDATE_STEPS, context), NodeUpdateReconciler(context), CatchUpReconciler(context)
 
 
 def _handlers() -> dict[Any, Any]:

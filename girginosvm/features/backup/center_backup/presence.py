@@ -11,6 +11,7 @@ from girginosvm.features.backup.center_backup.records import StoredBackup, selec
 from girginosvm.features.backup.center_backup.reports import MAX_REPORTED, ReportMissingArchives
 from girginosvm.features.backup.destination.records import all_destinations
 from girginosvm.features.backup.destination.service import load_destination
+from girginosvm.features.cluster.chore.working_node import working_node
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -20,7 +21,7 @@ _DAY_MS: Final = 86_400_000
 
 
 class ArchivePresenceReconciler:
-    """The first reachable node lists a destination; one on the nodes' own disks is listed by each of them."""
+    """The working node lists a destination; one on the nodes' own disks is listed by each of them."""
 
     name = "archive-presence"
     watched_tables = ("scan_result",)
@@ -50,12 +51,12 @@ class ArchivePresenceReconciler:
         if not reader.has_table("scan_result"):  # the report needs the same feature level
             return {}
         node = self._context.node
-        is_first = node == reader.value("SELECT id FROM node ORDER BY id IN (SELECT node FROM node_away), id LIMIT 1")
+        is_working = node == working_node(reader)
         return {
             destination.id: [
                 row
                 for row in select_backups(reader, "destination = ? AND state = 'ready'", destination.id)
-                if (row.node == node if destination.is_on_own_disk else is_first)
+                if (row.node == node if destination.is_on_own_disk else is_working)
             ]
             for destination in all_destinations(reader)
         }

@@ -115,3 +115,8 @@ def forget_all_nodes(tx: Tx, _: str) -> None:
     """Forget the files and the work of all nodes after a restore. Each host reports its files again."""
     for node in dict.fromkeys(tx.column("SELECT node FROM center_backup ORDER BY id")):
         forget_node(tx, node)
+
+
+def hand_deletion_over(tx: Tx, operation: str, node: str) -> None:
+    """Let another node continue the deletion of an archive."""
+    tx.execute("UPDATE center_backup SET node = ? WHERE operation = ?", (node, operation))

@@ -11,6 +11,7 @@ from girginosvm.features.backup.check.service import verifying_node, weekly_node
 from girginosvm.features.backup.check.stages import CheckStages
 from girginosvm.features.backup.destination.records import StoredDestination
 from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -23,8 +24,8 @@ FROM (SELECT repository, iif(?3, node, '') AS place, min(taken_at_ms) AS oldest_
 LEFT JOIN repository_schedule s ON s.destination = ?1 AND s.repository = r.repository AND s.place = r.place
 WHERE due_ms <= ?5 ORDER BY r.repository, r.place"""
 # The newest backup comes first, since the retention waits for it. That of another node is left to it while it is there.
-_NEW_BACKUPS_SQL: Final = """SELECT b.* FROM backup_wish w CROSS JOIN vm_backup b ON b.id = w.backup
-WHERE b.node = ? OR b.node IN (SELECT node FROM node_away) OR b.node NOT IN (SELECT id FROM node)
+_NEW_BACKUPS_SQL: Final = f"""SELECT b.* FROM backup_wish w CROSS JOIN vm_backup b ON b.id = w.backup
+WHERE b.node = ? OR b.node IN ({ABSENT_NODES_SQL}) OR b.node NOT IN (SELECT id FROM node)
 ORDER BY b.created_index DESC, b.id"""
 _SETTINGS_SQL: Final = "SELECT id, settings || secrets FROM destination ORDER BY id"
 

@@ -24,6 +24,7 @@ from girginosvm.features.backup.check.records import (
 from girginosvm.features.backup.check.wishes import waits_for_verification
 from girginosvm.features.backup.vm_backup import service as backups
 from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.shared.restore_pause import is_paused
@@ -31,8 +32,8 @@ from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 _KIND: Final = "vm.backup-verify"
-_IS_IN_USE_SQL: Final = """SELECT 1 FROM vm_backup b WHERE destination = ?1 AND repository = ?2 AND (
-  deleter <> '' AND deleter NOT IN (SELECT node FROM node_away)
+_IS_IN_USE_SQL: Final = f"""SELECT 1 FROM vm_backup b WHERE destination = ?1 AND repository = ?2 AND (
+  deleter <> '' AND deleter NOT IN ({ABSENT_NODES_SQL})
   OR EXISTS (SELECT 1 FROM backup_run r WHERE r.vm = b.vm AND r.destination = ?1 AND attempts > 0)
   OR EXISTS (SELECT 1 FROM backup_copy c WHERE c.repository = ?2 AND c.destination = ?1)
   OR EXISTS (SELECT 1 FROM backup_use u JOIN operation o ON o.id = u.operation
@@ -125,3 +126,8 @@ def verifying_node(db: Database, backup: StoredBackup) -> str:
 def is_in_use(db: Database, site: Site) -> bool:
     """Whether a backup, a restore or a deletion works in a repository."""
     return bool(db.value(_IS_IN_USE_SQL, (site.destination, site.repository)))
+
+
+def hand_check_over(tx: Tx, operation: str, node: str) -> None:
+    """Let another node continue a check."""
+    tx.execute("UPDATE backup_check SET node = ? WHERE operation = ?", (node, operation))

@@ -14,6 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.copies.service import request_copy
 from girginosvm.features.backup.destination.records import StoredDestination, get_destination
 from girginosvm.features.backup.destination.service import DestinationRef, require_writable
+from girginosvm.features.cluster.chore.working_node import assign_working_node
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -96,11 +97,7 @@ def _choose_node(db: Database, source: StoredDestination, writers: list[str], as
         if len(writers) > 1:
             raise _needs_node(source)
         return writers[0]
-    sql = (
-        "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) "
-        "ORDER BY id IN (SELECT node FROM node_away), id <> ?, id LIMIT 1"
-    )
-    return str(db.value(sql, (asked,)) or asked)
+    return assign_working_node(db, asked) or asked
 
 
 def _needs_node(source: StoredDestination) -> Invalid:

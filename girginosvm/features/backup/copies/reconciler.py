@@ -23,6 +23,7 @@ from girginosvm.features.backup.vm_backup.records import StoredBackup, find_back
 from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.backup.vm_backup.reports import Failure
 from girginosvm.features.backup.vm_backup.repositories import repository_of
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -31,8 +32,8 @@ _POLL_S: Final = 2.0
 _NEXT_SQL: Final = """SELECT * FROM backup_copy WHERE operation IN (SELECT (SELECT operation FROM backup_copy
   WHERE node = ?1 AND destination = d.id ORDER BY created_index, operation LIMIT 1) FROM destination d)
 ORDER BY created_index, operation"""
-_IS_DELETING_SQL: Final = """SELECT 1 FROM vm_backup WHERE destination = ? AND repository = ? AND deleter <> ''
-AND deleter NOT IN (SELECT node FROM node_away) LIMIT 1"""
+_IS_DELETING_SQL: Final = f"""SELECT 1 FROM vm_backup WHERE destination = ? AND repository = ? AND deleter <> ''
+AND deleter NOT IN ({ABSENT_NODES_SQL}) LIMIT 1"""
 
 
 class CopyReconciler:

@@ -70,3 +70,8 @@ def stop_policy(tx: Tx, policy: str) -> None:
     for operation in tx.column("SELECT operation FROM backup_copy WHERE policy = ? ORDER BY operation", (policy,)):
         cancel_copy(tx, operation)
     tx.execute("DELETE FROM copy_debt WHERE policy = ?", (policy,))
+
+
+def hand_copy_over(tx: Tx, operation: str, node: str) -> None:
+    """Let another node continue a request for copies."""
+    tx.execute("UPDATE backup_copy SET node = ? WHERE operation = ?", (node, operation))

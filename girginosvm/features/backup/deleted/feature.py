@@ -1,18 +1,11 @@
 """The manifest of the feature ``deleted_backup``."""
 
-from typing import Any, Final
+from typing import Final
 
 from girginosvm.core.holdings import LEFT_OUT, Block, Call, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.deleted import commands, purge, queries, records, schema, service
-
-
-def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.backup.deleted.reconciler import PurgeReconciler  # only the agent needs it
-
-    return (PurgeReconciler(context),)
-
 
 MANIFEST: Final = Feature(
     name="deleted_backup",
@@ -57,7 +50,7 @@ MANIFEST: Final = Feature(
             ),
         ),
     ),
-    reconcilers=_reconcilers,
+    reconcilers=purge.PURGE.reconcilers,
     event_messages={
         "backup.deletion-set": "the rules for deletions were set; the time for which deleted backups are kept: {keep}",
         "backup.undeleted": "the deleted backup {name} of the center was brought back",

@@ -14,8 +14,10 @@ from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.backup.vm_backup import service as vm_backups
 from girginosvm.features.backup.vm_backup.records import get_backup
+from girginosvm.features.cluster.chore.runner import Chore, Findings, LookAgain
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -91,3 +93,13 @@ def _is_needed_by_another_row(db: Database, row: DeletedRow) -> bool:
         return any(places.have_same_files(db, row.backup, twin) for twin in twins)
     destinations = db.column(_ARCHIVE_TWINS, (row.name, row.id))
     return any(get_destination(db, other).settings.location == row.location for other in destinations)
+
+
+def _due_purge(reader: Reader, node: str, now_ms: int) -> Findings:
+    if (due_ms := next_purge_ms(reader)) is not None:
+        yield PurgeDeletedBackups(node=node) if due_ms <= now_ms else LookAgain(due_ms - now_ms)
+
+
+PURGE: Final = Chore(
+    "backup_purge", on="cluster", tables=("deleted_backup", "cluster_restore"), every_s=600, due=_due_purge, repeat_s=1
+)

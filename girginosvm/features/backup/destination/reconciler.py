@@ -11,6 +11,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.features.backup.destination import records, service
 from girginosvm.features.backup.destination.records import StoredDestination
 from girginosvm.features.backup.destination.reports import ReportDestination
+from girginosvm.features.cluster.chore.working_node import working_node
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.state.reader import Reader
@@ -20,9 +21,6 @@ INTERVAL_MS: Final = 6 * 3600 * 1000
 AFTER_START_MS: Final = 10 * 60 * 1000  # a host that has just started has more urgent work
 _RETRY_MS: Final = 3600 * 1000
 _NAME: Final = "destination_space"
-# The nodes that can run a worker now. The first one measures what all can reach.
-_NODES_SQL: Final = """SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness)
-AND id NOT IN (SELECT node FROM node_away) ORDER BY id"""
 
 
 @once_per_agent
@@ -92,10 +90,11 @@ def _none(reader: Reader, context: NodeContext) -> list[tuple[StoredDestination,
 def _own_destinations(reader: Reader, context: NodeContext) -> list[tuple[StoredDestination, int]]:
     """Return the destinations that this node measures, each with the age of its measurement."""
     rows = records.all_destinations(reader)
-    nodes, now_ms = reader.column(_NODES_SQL) if rows else [], context.log_clock.now_ms(reader.log_time_ms)
+    is_working = bool(rows) and working_node(reader) == context.node
+    now_ms = context.log_clock.now_ms(reader.log_time_ms)
     own = []
     for row in rows:
-        if context.node in (nodes if row.is_on_own_disk else nodes[:1]):
+        if is_working or row.is_on_own_disk:
             times = [
                 each.measured_at_ms for each in records.space_of(reader, row.id) if each.node in ("", context.node)
             ]

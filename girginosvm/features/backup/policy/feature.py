@@ -20,9 +20,9 @@ from girginosvm.features.backup.policy import (
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.backup.policy.reconciler import BackupPolicyReconciler, RestoreTestScheduler
+    from girginosvm.features.backup.policy.chores import POLICY_STEPS, RESTORE_TESTS  # only the agent needs them
 
-    return BackupPolicyReconciler(context), RestoreTestScheduler(context)
+    return *POLICY_STEPS.reconcilers(context), *RESTORE_TESTS.reconcilers(context)
 
 
 def _handlers() -> dict[Any, Any]:

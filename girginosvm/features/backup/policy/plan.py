@@ -17,6 +17,8 @@ from girginosvm.features.backup.policy.steps import (
 )
 from girginosvm.features.backup.vm_backup import runs
 from girginosvm.features.backup.vm_backup.records import BackupRun
+from girginosvm.features.cluster.chore.working_node import working_node
+from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.state.records import Database
 
@@ -24,8 +26,6 @@ Step = OpenBackupWindow | CloseBackupWindow | AttemptPolicyBackup | ApplyRetenti
 
 # One backup more than can run, so that a free worker finds the next one. The other VMs stay free for their users.
 MAX_REQUESTED: Final = MAX_LONG_JOBS + 1
-# What concerns the whole cluster is sent by its first node. Each further one waits this much longer.
-TURN_MS: Final = 15_000
 
 
 def active_policies(db: Database) -> list[Policy]:
@@ -36,13 +36,12 @@ def active_policies(db: Database) -> list[Policy]:
 
 def plan_steps(db: Database, policies: list[Policy], node: str, now_ms: int) -> list[Step]:
     """Return what the node has to send now, in this order."""
-    nodes = db.column("SELECT id FROM node ORDER BY id IN (SELECT node FROM node_away), id") if policies else []
-    if node not in nodes:
+    if not policies or find_node(db, node) is None:
         return []
     steps: list[Step] = list(_retentions(db, policies, node))
-    for policy in policies:
-        steps += _window_steps(db, policy, node, now_ms, delay_ms=nodes.index(node) * TURN_MS)
-        if node == nodes[0] and expired_backups(db, policy):
+    for policy in policies if working_node(db) == node else ():
+        steps += _window_steps(db, policy, node, now_ms)
+        if expired_backups(db, policy):
             steps.append(ExpireBackups(policy=policy.name, node=node))
     return steps + _vm_backups(db, [policy for policy in policies if policy.is_open(now_ms)], node, now_ms)
 
@@ -58,18 +57,17 @@ def _retentions(db: Database, policies: list[Policy], node: str) -> Iterator[App
             yield ApplyRetention(policy=row["policy"], node=node, vm=row["vm"])
 
 
-def _window_steps(db: Database, policy: Policy, node: str, now_ms: int, *, delay_ms: int) -> Iterator[Step]:
-    turn_ms = now_ms - delay_ms
+def _window_steps(db: Database, policy: Policy, node: str, now_ms: int) -> Iterator[Step]:
     if not policy.ends_ms:
-        if policy.next_ms <= turn_ms:
+        if policy.next_ms <= now_ms:
             yield OpenBackupWindow(policy=policy.name, node=node)
-    elif min(policy.ends_ms, policy.next_ms) <= turn_ms or (not delay_ms and _is_complete(db, policy)):
+    elif min(policy.ends_ms, policy.next_ms) <= now_ms or _is_complete(db, policy):
         missing = selection.count_vms(db, selection.remaining(policy))
         yield CloseBackupWindow(policy=policy.name, node=node, opened_ms=policy.opened_ms, missing_vms=missing)
-    elif policy.is_open(now_ms) and policy.opened_ms <= turn_ms and selection.is_center_due(db, policy, turn_ms):
+    elif policy.is_open(now_ms) and policy.opened_ms <= now_ms and selection.is_center_due(db, policy, now_ms):
         # The archive is written when the window opens, and again when its VMs are done.
         is_first = selection.lacks_center_backup(db, policy, policy.opened_ms)
-        if is_first or (not delay_ms and selection.has_tried_all(db, policy)):
+        if is_first or selection.has_tried_all(db, policy):
             yield AttemptPolicyBackup(policy=policy.name, node=node, vm=CENTER)
 
 

@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.features.backup.policy.records import CENTER, Policy, Selection
 from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.shared import activity
 from girginosvm.state.records import Database
 from girginosvm.state.versions import since
@@ -137,14 +138,14 @@ def has_outdated_archive(db: Database, policy: Policy) -> bool:
 def has_tried_all(db: Database, policy: Policy) -> bool:
     """Return whether each VM on a reachable node has had its attempt in the open window, and its retention."""
     untried = remaining(policy).also(
-        "vm.node NOT IN (SELECT node FROM node_away) AND NOT EXISTS "
+        f"vm.node NOT IN ({ABSENT_NODES_SQL}) AND NOT EXISTS "
         "(SELECT 1 FROM backup_attempt a WHERE a.policy = ? AND a.vm = vm.id AND a.at_ms >= ?)",
         policy.name,
         policy.opened_ms,
     )
     return not db.one(
         "SELECT 1 FROM backup_attempt a JOIN operation o ON o.id = a.operation WHERE a.policy = ? "
-        "AND o.state <> 'failed' AND a.node NOT IN (SELECT node FROM node_away) LIMIT 1",
+        f"AND o.state <> 'failed' AND a.node NOT IN ({ABSENT_NODES_SQL}) LIMIT 1",
         (policy.name,),
     ) and not db.one(f"SELECT 1 FROM vm WHERE {untried.sql} LIMIT 1", untried.values)
 
@@ -154,7 +155,7 @@ def is_center_due(db: Database, policy: Policy, now_ms: int) -> bool:
     is_needed = lacks_center_backup(db, policy, policy.opened_ms) or has_outdated_archive(db, policy)
     return is_needed and not db.one(
         "SELECT 1 FROM backup_attempt a LEFT JOIN operation o ON o.id = a.operation WHERE a.policy = ? AND a.vm = ? "
-        "AND (o.state = 'running' AND a.node NOT IN (SELECT node FROM node_away) "
+        f"AND (o.state = 'running' AND a.node NOT IN ({ABSENT_NODES_SQL}) "
         f"OR a.at_ms >= ? AND NOT {_PAUSE_IS_OVER})",
         (policy.name, CENTER, policy.opened_ms, now_ms),
     )

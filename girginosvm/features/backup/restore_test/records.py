@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, Literal
 
 from girginosvm.features.backup.vm_backup.records import StoredBackup
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.shared import activity
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
@@ -79,7 +80,7 @@ def running_test(db: Database, backup: str) -> str:
 
 def is_any_running(db: Database) -> bool:
     """Whether a test runs on a reachable node."""
-    sql = f"SELECT 1 FROM vm WHERE id IN ({_TESTING_VMS}) AND node NOT IN (SELECT node FROM node_away) LIMIT 1"
+    sql = f"SELECT 1 FROM vm WHERE id IN ({_TESTING_VMS}) AND node NOT IN ({ABSENT_NODES_SQL}) LIMIT 1"
     return bool(db.value(sql))
 
 

@@ -7,12 +7,6 @@ from girginosvm.core.registry import Feature
 from girginosvm.features.backup.second_site import commands, queries, schema, steps
 
 
-def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.backup.second_site.reconciler import SecondSiteReconciler  # only the agent needs it
-
-    return (SecondSiteReconciler(context),)
-
-
 def _handlers() -> dict[Any, Any]:
     from girginosvm.features.backup.second_site.handlers import HANDLERS  # only the agent needs them
 
@@ -32,7 +26,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=(Holding("second_site", destination=Delete()),),
     admin_permissions=("secondsite.change",),
-    reconcilers=_reconcilers,
+    reconcilers=steps.SITE_STEPS.reconcilers,
     handlers=_handlers,
     event_messages={
         "backup.site-set": "this cluster is a second site for destination {name}; its settings were stored",

@@ -18,6 +18,7 @@ from girginosvm.features.backup.second_site.records import Site, all_sites, find
 from girginosvm.features.backup.vm_backup.records import find_scan
 from girginosvm.features.backup.vm_backup.scan_commands import ScanDestination
 from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
+from girginosvm.features.cluster.chore.runner import Chore
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.state.records import Database
@@ -35,7 +36,7 @@ _RESCAN_MS: Final = 5 * 60_000
     levels=(4,),
 )
 class ContinueSecondSite(Command, frozen=True, kw_only=True):
-    """Sent by the first reachable node, which then scans."""
+    """Sent by the working node, which then scans."""
 
     destination: Annotated[str, field("ID of the destination.", max_length=64)]
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
@@ -58,13 +59,9 @@ class ContinueSecondSite(Command, frozen=True, kw_only=True):
 
 
 def due_steps(db: Database, node: str, now_ms: int) -> Iterator[ContinueSecondSite]:
-    """Yield the scans that a node has to begin now, and the restore test that has waited longest."""
+    """Yield the scans that have to begin now, and the restore test that has waited longest."""
     sites = all_sites(db)
-    first = (
-        "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) "
-        "ORDER BY id IN (SELECT node FROM node_away), id LIMIT 1"
-    )
-    if not sites or is_paused(db) or db.value(first) != node:
+    if not sites or is_paused(db):
         return
     for site in sites:
         if _is_scan_due(db, site, now_ms):
@@ -102,3 +99,13 @@ def _due_since(db: Database, site: Site, vm: str, now_ms: int) -> int | None:
     return (
         int(row["attempted_ms"]) if is_needed and row["attempted_ms"] + min(interval_ms, RETRY_MS) <= now_ms else None
     )
+
+
+SITE_STEPS: Final = Chore(
+    "second-site",
+    on="cluster",
+    tables=("second_site", "backup_scan", "backup_key", "restore_test_status"),
+    every_s=60,
+    due=due_steps,
+    ends_at_shutdown=True,
+)

@@ -8,6 +8,7 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.vm_backup.records import BackupRun, find_run
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.actors import sender_name
@@ -94,8 +95,8 @@ def can_begin(db: Database, run: BackupRun) -> bool:
         f"SELECT {activity.has_work('?1', *activity.CHANGES)} "
         "OR EXISTS (SELECT 1 FROM operation WHERE subject_id = ?1 AND state = 'running') "
         "OR EXISTS (SELECT 1 FROM vm_backup WHERE vm = ?1 AND +destination = ?2 AND deleter <> '' "
-        "AND deleter NOT IN (SELECT node FROM node_away)) "
+        f"AND deleter NOT IN ({ABSENT_NODES_SQL})) "
         "OR EXISTS (SELECT 1 FROM backup_check c JOIN vm_backup b ON b.id = c.backup WHERE b.vm = ?1 "
-        "AND c.destination = ?2 AND stage IN ('repairing', 'pruning') AND c.node NOT IN (SELECT node FROM node_away))",
+        f"AND c.destination = ?2 AND stage IN ('repairing', 'pruning') AND c.node NOT IN ({ABSENT_NODES_SQL}))",
         (run.vm, run.destination),
     )

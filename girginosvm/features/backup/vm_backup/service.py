@@ -17,6 +17,7 @@ from girginosvm.features.backup.destination.records import all_destinations, get
 from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.backup.vm_backup import places, runs
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup, find_run, get_backup
+from girginosvm.features.cluster.chore.working_node import assign_working_node
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.cluster.operation import service as operations
@@ -143,12 +144,8 @@ def follow_host(tx: Tx, former: str, node: str) -> None:
 
 
 def choose_node(db: Database, backup: StoredBackup) -> str:
-    """Return a node that can read a backup: if possible a reachable one, and the one that has written it."""
-    sql = (
-        "SELECT id FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) "
-        "ORDER BY id IN (SELECT node FROM node_away), id <> ?, id LIMIT 1"
-    )
-    return needed_node(db, backup) or db.value(sql, (backup.node,)) or ""
+    """Return a node that can read a backup: if possible one that responds, and the one that has written it."""
+    return needed_node(db, backup) or assign_working_node(db, backup.node)
 
 
 def hold_backup(tx: Tx, backup: str, operation: str) -> None:
@@ -277,3 +274,14 @@ def mark_damaged(tx: Tx, backups: Iterable[str], damage: str) -> None:
             row = get_backup(tx, backup)
             text = event_text("vm.backup-damaged", backup=backup, name=row.vm_name, why=damage)
             tx.event("vm.backup-damaged", "vm", row.vm, text, backup=backup)
+
+
+def hand_deletion_over(tx: Tx, operation: str, node: str) -> None:
+    """Let another node continue the deletion of a backup."""
+    sql = "UPDATE vm_backup SET deleter = ? WHERE id = (SELECT subject_id FROM operation WHERE id = ?)"
+    tx.execute(sql, (node, operation))
+
+
+def hand_scan_over(tx: Tx, operation: str, node: str) -> None:
+    """Let another node continue a scan."""
+    tx.execute("UPDATE backup_scan SET node = ? WHERE operation = ?", (node, operation))

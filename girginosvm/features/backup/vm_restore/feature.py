@@ -16,9 +16,9 @@ def _handlers() -> dict[Any, Any]:
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.backup.vm_restore.reconciler import RestoreReplicationReconciler  # only the agent needs it
+    from girginosvm.features.backup.vm_restore.reconciler import REPLICATION  # only the agent needs it
 
-    return (RestoreReplicationReconciler(context),)
+    return REPLICATION.reconcilers(context)
 
 
 MANIFEST: Final = Feature(

@@ -8,10 +8,12 @@ from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.chore.runner import Chore, Findings
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.storage.pool import legacy
 from girginosvm.features.storage.pool.held_disks import HOLDER_SQL
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
@@ -119,3 +121,14 @@ class ExpireDisks(Command, frozen=True, kw_only=True):
             tx.execute("UPDATE disk_kept SET deleting = 1, purge_at_ms = 0 WHERE id = ?", (disk,))
             tx.event("disk.expired", "disk", disk, event_text("disk.expired", path=path))
         return {"disks": len(paths)}
+
+
+def _due_expiry(reader: Reader, node: str, now_ms: int) -> Findings:
+    """The storage reconciler deletes the files after this command."""
+    if expired_disks(reader, node, now_ms):
+        yield ExpireDisks(node=node)
+
+
+DISK_EXPIRY: Final = Chore(
+    "disk_expiry", on="each node", tables=("disk_kept", "cluster_restore"), every_s=60, due=_due_expiry
+)

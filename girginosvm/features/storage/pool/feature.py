@@ -12,10 +12,9 @@ _RETAINED_DISKS_HINT: Final = phrase("girginosvm storage disk list shows them; s
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.storage.pool.expiry_reconciler import DiskExpiryReconciler
     from girginosvm.features.storage.pool.reconciler import StorageReconciler  # only the agent needs it
 
-    return (StorageReconciler(context), DiskExpiryReconciler(context))
+    return (StorageReconciler(context), *expiry.DISK_EXPIRY.reconcilers(context))
 
 
 def _handlers() -> dict[Any, Any]:

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import Conflict, InUse, NotFound, SafetyCheckFailed
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.storage.pool.records import find_pool, user_of_disk
 from girginosvm.features.storage.pool.service import set_problem_on_all_nodes
 from girginosvm.features.storage.shared_pool.records import (
@@ -52,9 +53,9 @@ def get_shared_pool(db: Database, pool: str) -> SharedPool:
 
 
 def reaching_nodes(db: Database, pool: str) -> tuple[str, ...]:
-    """Return the nodes that have last reported that they reach a pool, without those that the leader cannot reach."""
+    """Return the nodes that have last reported that they reach a pool, without those that are absent."""
     sql = "SELECT node FROM shared_pool_node WHERE pool = ? AND lost_at_ms = 0"
-    return tuple(db.column(f"{sql} AND node NOT IN (SELECT node FROM node_away) ORDER BY node", (pool,)))
+    return tuple(db.column(f"{sql} AND node NOT IN ({ABSENT_NODES_SQL}) ORDER BY node", (pool,)))
 
 
 def reaches(db: Database, pool: str, node: str) -> bool:

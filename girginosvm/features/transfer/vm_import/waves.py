@@ -10,14 +10,15 @@ from typing import Final
 from msgspec import UNSET
 
 from girginosvm.core.converter.addresses import host_of
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.shared.context import NodeContext, once_per_agent
 from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.transfer.vm_import.task import ImportTask, tasks_in_progress
 from girginosvm.state.reader import Reader
 
 _MAX_DRIVER_JOBS: Final = 4  # after last passes; virt-v2v boots a system for each
-_ON_ABSENT_NODES: Final = """SELECT t.vm FROM vm_task t CROSS JOIN vm ON vm.id = t.vm
-  WHERE vm.node IN (SELECT node FROM node_away) ORDER BY t.vm"""
+_ON_ABSENT_NODES: Final = f"""SELECT t.vm FROM vm_task t CROSS JOIN vm ON vm.id = t.vm
+  WHERE vm.node IN ({ABSENT_NODES_SQL}) ORDER BY t.vm"""
 
 
 def held_back(tasks: Mapping[str, ImportTask], absent: Collection[str]) -> set[str]:

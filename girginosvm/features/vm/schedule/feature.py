@@ -1,17 +1,11 @@
 """The manifest of the feature ``schedule``."""
 
-from typing import Any, Final
+from typing import Final
 
 from girginosvm.core.holdings import BY_COMMAND, LEFT_OUT, Delete, Holding
 from girginosvm.core.registry import Feature
 from girginosvm.features.vm.schedule import commands, queries, schema
-
-
-def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.vm.schedule.reconciler import ScheduleReconciler  # only the agent needs it
-
-    return (ScheduleReconciler(context),)
-
+from girginosvm.features.vm.schedule.chore import SCHEDULES
 
 MANIFEST: Final = Feature(
     name="schedule",
@@ -28,7 +22,7 @@ MANIFEST: Final = Feature(
     holdings=(
         Holding("schedule", vm=Delete(), clone=LEFT_OUT, join=BY_COMMAND, backup=BY_COMMAND, customer_change=Delete()),
     ),
-    reconcilers=_reconcilers,
+    reconcilers=SCHEDULES.reconcilers,
     event_messages={
         "schedule.added": "VM {name} got the schedule {what} at {cron}",
         "schedule.removed": "the schedule {what} at {cron} of VM {name} was deleted",

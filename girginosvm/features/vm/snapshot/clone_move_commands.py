@@ -9,19 +9,23 @@ from girginosvm.core.errors import Problem
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase, reason_of
+from girginosvm.features.cluster.chore.runner import Chore, Findings, LookAgain
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.records import find_operation
 from girginosvm.features.shared import activity
+from girginosvm.features.shared.watches import own_vms
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.features.vm.snapshot.clone_targets import CloneTarget, delete_target, find_target, store_target
 from girginosvm.features.vm.vm import rows
 from girginosvm.features.vm.vm.records import Vm, find_observed, has_delete_protection
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.features.vm.vm.suspensions import is_suspended
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
+_NEXT_STEP_MS: Final = 1000  # one step can make the next one due without a change of the watched tables
 _DUE: Final = f"""SELECT c.vm FROM clone_target c CROSS JOIN vm ON vm.id = c.vm JOIN vm_found f ON f.vm = c.vm
   WHERE vm.node = ? AND vm.doomed = '' AND (f.generation >= vm.generation OR f.problem_code <> '')
   AND vm.node NOT IN (SELECT node FROM node_away)
@@ -95,3 +99,14 @@ def _give_up(tx: Tx, clone: Vm, target: CloneTarget, code: str, reason: Message 
         node = nodes.node_name(tx, clone.node)
         problem = phrase("the clone could not move, and stays on node {node}: {reason}", node=node, reason=reason)
     operations.finish(tx, target.subject, 1, code=code, problem=problem.text, problem_message=problem)
+
+
+def _due_steps(reader: Reader, node: str, now_ms: int) -> Findings:
+    for vm in due_clones(reader, node):
+        yield AdvanceClone(vm=vm, node=node)
+        yield LookAgain(_NEXT_STEP_MS)
+
+
+CLONE_MOVES: Final = Chore(
+    "clone-move", on="each node", tables=("clone_target", *own_vms("vm_found")), every_s=30, due=_due_steps
+)

@@ -24,8 +24,7 @@ from girginosvm.features.cluster.node.commands import ReportRelease
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.registry import REGISTRY
-from girginosvm.features.storage.pool.expiry import ExpireDisks
-from girginosvm.features.storage.pool.expiry_reconciler import DiskExpiryReconciler
+from girginosvm.features.storage.pool.expiry import DISK_EXPIRY, ExpireDisks
 from girginosvm.features.tenants.suspension.commands import SuspendCustomer
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.vm.commands import DestroyVm
@@ -194,7 +193,7 @@ async def test_disks_are_deleted_when_the_time_of_purge_after_is_over(cluster: C
     assert cluster.run(ExpireDisks(node=NODE)) == {"disks": 0}
     cluster.advance_time(1000)
     cluster.run(CreateProject(name="later"))  # moves the time of the log
-    await run_round(DiskExpiryReconciler(ReconcilerHarness(cluster.engine, tmp_path).context))
+    await run_round(*DISK_EXPIRY.reconcilers(ReconcilerHarness(cluster.engine, tmp_path).context))
     rows = cluster.engine.rows("SELECT vm_name, project, deleting FROM disk_kept ORDER BY vm_name")
     assert [tuple(row.values()) for row in rows] == [("ends", "acme", 1), ("stays", "acme", 0)]
 

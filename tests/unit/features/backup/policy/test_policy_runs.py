@@ -9,14 +9,14 @@ import pytest
 from girginosvm.core.errors import Conflict
 from girginosvm.features.backup.center_backup.reports import ReportCenterBackup
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.policy.chores import POLICY_STEPS
 from girginosvm.features.backup.policy.commands import RemoveBackupPolicy, RunBackupPolicy
-from girginosvm.features.backup.policy.plan import TURN_MS
 from girginosvm.features.backup.policy.queries import ShowBackupPolicy
-from girginosvm.features.backup.policy.reconciler import BackupPolicyReconciler
 from girginosvm.features.backup.policy.status import LatePolicy, ListBackupStatus, late_policies
 from girginosvm.features.backup.policy.steps import ApplyRetention, AttemptPolicyBackup, OpenBackupWindow
 from girginosvm.features.backup.vm_backup.commands import CancelVmBackup, ProtectVmBackup, RunVmBackup
 from girginosvm.features.cluster.node.commands import ReportNode
+from girginosvm.features.cluster.node.placement import REPORT_TIMEOUT_MS
 from tests.support.feature_engine import FACTS, NODE
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
 from tests.support.policy_cluster import DAY_MS, HOUR_MS, MINUTE_MS, PolicyCluster
@@ -165,13 +165,17 @@ def test_the_center_is_tried_again_and_has_the_same_retention(cluster: PolicyClu
     assert late_policies(cluster.engine.reader) == ()
 
 
-def test_a_second_node_opens_the_window_only_if_the_first_does_not(cluster: PolicyCluster):
-    cluster.engine.run(ReportNode(node="n2", name="h2", facts=FACTS), node="n2")
+def test_a_second_node_opens_the_window_only_if_the_first_is_silent(cluster: PolicyCluster):
+    heartbeat = ReportNode(node="n2", name="h2", facts=FACTS)
+    cluster.engine.run(heartbeat, node="n2")
     cluster.create_vm("web")
     cluster.set(all_vms=True)
     cluster.wait_for_window()
+    cluster.engine.run(ReportNode(node=NODE, name="h1", facts=FACTS))
+    cluster.engine.run(heartbeat, node="n2")
     assert cluster.plan("n2") == []
-    cluster.wait(TURN_MS)
+    cluster.wait(REPORT_TIMEOUT_MS + 1000)
+    cluster.engine.run(heartbeat, node="n2")
     (step,) = cluster.plan("n2")
     assert cluster.engine.run(step, node="n2")["changed"]
     assert cluster.plan("n2") == []  # the VM is not its own
@@ -204,7 +208,7 @@ async def test_the_reconciler_sleeps_until_the_window_and_does_not_repeat_a_step
     cluster: PolicyCluster, tmp_path: Path
 ):
     harness = ReconcilerHarness(cluster.engine, tmp_path)
-    reconciler = BackupPolicyReconciler(harness.context)
+    (reconciler,) = POLICY_STEPS.reconcilers(harness.context)
     cluster.create_vm("web")
     cluster.set(all_vms=True)
     entries = len(cluster.engine.log)

@@ -25,10 +25,10 @@ from girginosvm.features.network.network.vpc import CreateVpc
 from girginosvm.features.storage.image.commands import RecordImage
 from girginosvm.features.storage.image.ownership import ChangeImage
 from girginosvm.features.storage.pool.commands import ReportDisk
+from girginosvm.features.tenants.customer_end.chore import CUSTOMER_END
 from girginosvm.features.tenants.customer_end.commands import ContinueCustomerEnd, EndCustomer
 from girginosvm.features.tenants.customer_end.plan import RETRY_MS
 from girginosvm.features.tenants.customer_end.queries import CustomerEnd, PreviewCustomerEnd
-from girginosvm.features.tenants.customer_end.reconciler import CustomerEndReconciler
 from girginosvm.features.tenants.suspension.commands import UnsuspendCustomer
 from girginosvm.features.tenants.usage.commands import ReportTraffic
 from girginosvm.features.tenants.usage.intervals import DAY_MS
@@ -226,7 +226,7 @@ async def test_node_continues_a_large_customer_and_repeats_a_failed_deletion(hos
     for _ in range(25):
         hosting.back_up(hosting.vm)
     retain_disk(hosting, "old", "acme")
-    reconciler = CustomerEndReconciler(ReconcilerHarness(hosting.engine, tmp_path / "node").context)
+    (reconciler,) = CUSTOMER_END.reconcilers(ReconcilerHarness(hosting.engine, tmp_path / "node").context)
     end(hosting)
     assert preview(hosting).backups == 7
     await run_round(reconciler)

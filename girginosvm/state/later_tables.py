@@ -59,6 +59,10 @@ class LaterTables:
         used = set(_WORD.findall(sql))
         return db.execute(_with_empty_tables(sql, {name: missing[name] for name in missing if name in used}), params)
 
+    def first_levels(self) -> dict[str, int]:
+        """Return the feature level from which on each table exists."""
+        return {name: table.level for name, table in _newest_tables(self._changes).items()}
+
     def _tables_above(self, level: int) -> dict[str, _Table]:
         if all(change.level <= level for change in self._changes):
             return {}

@@ -1402,6 +1402,10 @@ export default {
   "VM {name} is already in the cluster": "{name} sanal makinesi zaten kümede",
   "VM {name} was deleted while its node was not in the cluster": "{name} sanal makinesi, düğümü kümede değilken silindi",
   "VM {name} has too much data to bring it along: {tables}": "{name} sanal makinesinin verisi kümeye getirilemeyecek kadar büyük: {tables}",
+  "VM {name} loses at feature level {level}: {settings}": "{name} sanal makinesi, özellik düzeyi {level} olan kümede şunları yitirir: {settings}",
+  "further VMs that lose settings: {count}": "ayar yitiren diğer sanal makineler: {count}",
+  "joining needs confirmation: {losses}": "katılım onay gerektiriyor: {losses}",
+  "this host has VMs and feature level {own_level}, but that cluster has level {level}, where VMs can lose settings; update that cluster first, or accept the loss on this host with `girginosvm safeguard set join-level --no-enabled`": "bu sunucuda sanal makineler var ve özellik düzeyi {own_level}; o kümenin düzeyi ise {level} ve sanal makineler orada ayar yitirebilir; önce o kümeyi güncelleyin ya da bu sunucuda `girginosvm safeguard set join-level --no-enabled` ile kaybı kabul edin",
   // features/cluster/membership
   "the cluster already has a CA": "kümenin zaten bir CA'sı var",
   "node {member} is not a member of the cluster": "{member} düğümü kümenin üyesi değil",

@@ -164,6 +164,7 @@ class AdmissionHandler:
             restored_at_ms=await self._query_database(restored_at_ms),
             encrypted=(await self._query_database(load_setting)).phase != "off",
             takes_former=await self._query_database(knows_hosts_by_identity),
+            level=await self._query_database(lambda reader: reader.level),
         )
 
     def _sign(self, request: requests.RequestJoin, cluster: str) -> bytes:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from ssl import SSLContext
 from typing import Any, Final
@@ -22,6 +23,7 @@ from girginosvm.daemon.cluster.join_token import ca_fingerprint
 from girginosvm.daemon.cluster.node_import import build_import_plan, node_inventory
 from girginosvm.daemon.cluster.proposal_gate import ProposalGate
 from girginosvm.features.administration.join import export
+from girginosvm.features.administration.join.lower_level import LevelCheck, check_level
 from girginosvm.features.backup.cluster_restore.origin import rehearsal_obstacle
 from girginosvm.features.cluster.membership import requests, responses, service
 from girginosvm.features.cluster.membership.records import MemberRow
@@ -33,10 +35,13 @@ from girginosvm.http import client
 from girginosvm.http.backend import Result
 from girginosvm.http.certificates import tls
 from girginosvm.raft.conf_state import ConfState, Member
+from girginosvm.state.later_tables import LaterTables
 
 _ADMISSION_TIMEOUT_S: Final = 30.0
 _RESTART_DELAY_S: Final = 0.3  # the answer is sent first
 _CONFLICTS_HINT: Final = phrase("nothing was changed; resolve these conflicts, then repeat the command")
+# The end of the conflict with which every release refuses a node that is too old.
+_LEVEL_IN_CONFLICT: Final = re.compile(r"and the cluster uses (\d+); upgrade the node first")
 
 
 class JoinHandler:
@@ -161,6 +166,8 @@ class JoinHandler:
         if obstacle := await self._query_database(lambda reader: rehearsal_obstacle(reader, addresses.member)):
             conflicts = (*conflicts, obstacle.text)
         conflicts += self._encryption_conflicts(answer)
+        level_check = await self._check_level(request.center, admission, answer, context, can_wait=is_alone)
+        conflicts += tuple(conflict.text for conflict in level_check.conflicts)
         archive = f"{addresses.cluster}-{self._clock.wall_ms()}"
         result = responses.JoinResult(
             member=admission.member,
@@ -169,6 +176,7 @@ class JoinHandler:
             brings="; ".join((admission.brought.text, *(() if is_alone else await self._left_out(addresses.member)))),
             conflicts=conflicts,
             archive=str(self._config.path("archive", archive)),
+            warnings=tuple(warning.text for warning in level_check.warnings),
         )
         if request.rehearse:
             return Result(value=result, status=200)
@@ -178,6 +186,9 @@ class JoinHandler:
             raise Conflict("cluster-same", phrase("this node is already in that cluster"))
         if conflicts:
             raise Conflict("join-conflicts", "; ".join(conflicts), hint=_CONFLICTS_HINT)
+        if result.warnings and not request.confirm:
+            detail = phrase("joining needs confirmation: {losses}", losses="; ".join(result.warnings))
+            raise Conflict("join-brings", detail, hint="--confirm")
         if result.brings and not request.confirm:
             raise Conflict(
                 "join-brings",
@@ -198,7 +209,36 @@ class JoinHandler:
         inventory = await self._query_database(lambda reader: node_inventory(reader, addresses.member))
         admission = msgspec.structs.replace(admission, brought=inventory)
         await self._complete_join(request.center, admission, context, archive)
+        for warning in result.warnings:
+            self._log.warning("membership.settings-lost", detail=warning)
         return Result(value=result, status=202)
+
+    async def _check_level(
+        self,
+        node_url: str,
+        admission: requests.RequestJoin,
+        answer: responses.JoinAnswer,
+        context: SSLContext,
+        *,
+        can_wait: bool,
+    ) -> LevelCheck:
+        """Return what the VMs of this node would lose because of the cluster's feature level."""
+        if not admission.brought.vms:
+            return LevelCheck()
+        level = answer.level or await _ask_older_release_for_level(node_url, admission, context)
+        if level >= await self._query_database(lambda reader: reader.level):
+            return LevelCheck()
+        table_levels = await asyncio.to_thread(LaterTables(REGISTRY.features).first_levels)
+        node = self._identity.member
+        return await self._query_database(
+            lambda reader: check_level(
+                reader,
+                export.joining_vms(reader, REGISTRY.holdings, node, self._decrypt),
+                level,
+                table_levels,
+                can_wait=can_wait,
+            )
+        )
 
     def _encryption_conflicts(self, answer: responses.JoinAnswer) -> tuple[str, ...]:
         """Return why this host could not use the tunnels of the cluster. A witness needs none."""
@@ -298,6 +338,13 @@ async def _request_admission(
         # If the cluster has replaced its CA since it was fetched, this names the cause and asks for a new token.
         await _fetch_ca(node_url, ca_fingerprint(admission.token))
         raise
+
+
+async def _ask_older_release_for_level(node_url: str, admission: requests.RequestJoin, context: SSLContext) -> int:
+    """Releases before 0.5.0 name their cluster's level only in a dry run for a node that is too old for it."""
+    oldest = msgspec.structs.replace(admission, level=1, brought=responses.NodeInventory())
+    answer = await _request_admission(node_url, oldest, context)
+    return next((int(found[1]) for text in answer.conflicts if (found := _LEVEL_IN_CONFLICT.search(text))), 1)
 
 
 def initial_files(

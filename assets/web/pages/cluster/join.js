@@ -30,6 +30,7 @@ function checkResult(answer) {
         { class: "conflicts" },
         answer.conflicts.map((conflict) => h("li", {}, causeText(conflict))),
       ),
+    answer.warnings.map((warning) => h("div", { class: "status-note attn" }, shape("attn"), h("p", {}, causeText(warning)))),
     h(
       "dl",
       { class: "facts pad" },

@@ -116,7 +116,8 @@ class Peer(msgspec.Struct, frozen=True):
 class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """What an admitted node needs: keys, certificate and members. A dry run has ``cluster``, ``nodes``,
     ``conflicts``, the time at which the center was last restored, or 0, and whether the nodes use WireGuard.
-    ``takes_former``: the request may have the field ``former``, which older releases refuse."""
+    ``takes_former``: the request may have the field ``former``, which older releases refuse.
+    ``level``: the cluster's feature level; 0 in the answer of a release before 0.5.0."""
 
     cluster: str
     nodes: int
@@ -129,11 +130,13 @@ class JoinAnswer(msgspec.Struct, frozen=True, kw_only=True):
     restored_at_ms: int = 0
     encrypted: bool = False
     takes_former: bool = False
+    level: int = 0
 
 
 class JoinResult(msgspec.Struct, frozen=True, kw_only=True):
     """The result of a join, or of its dry run. ``brings``: VMs and images that the cluster takes over. ``archive``: the
-    directory with the node's previous data."""
+    directory with the node's previous data. ``warnings``: what VMs lose because the cluster's feature level is lower.
+    """
 
     member: str
     cluster: str
@@ -141,6 +144,7 @@ class JoinResult(msgspec.Struct, frozen=True, kw_only=True):
     brings: str
     conflicts: tuple[str, ...]
     archive: str
+    warnings: tuple[str, ...] = ()
 
 
 class LeaveResult(msgspec.Struct, frozen=True, kw_only=True):

@@ -9,7 +9,15 @@ from girginosvm.core.parsing.units import GIB, MIB, format_size
 # The time that suits bonds with LACP.
 _LACP_DEAD_AFTER_MS: Final = 5000
 # The answers of these commands have the field `warnings`, which is printed on stderr.
-_WITH_WARNINGS: Final = ("membership join", "witness add", "vm set", "vm start", "vm order set", "vm order show", "quota default set")
+_WITH_WARNINGS: Final = (
+    "membership join",
+    "witness add",
+    "vm set",
+    "vm start",
+    "vm order set",
+    "vm order show",
+    "quota default set",
+)
 _QUOTA_SIZES: Final = (("memory_mb", "memory", MIB), ("disk_gb", "disk space", GIB))
 
 

@@ -97,7 +97,11 @@ class TakeOverBackupWork(Command, frozen=True, kw_only=True):
         return {"changed": bool(found)}
 
 
-@since(level=5, before=lambda *_: ())
+def _nothing(reader: Reader, node: str, now_ms: int) -> Findings:
+    return ()
+
+
+@since(level=5, before=_nothing)
 def _due_takeovers(reader: Reader, node: str, now_ms: int) -> Findings:
     return [TakeOverBackupWork(operation=work.operation, node=node) for work in _stranded_work(reader, node)]
 

@@ -40,7 +40,7 @@ def test_host_that_is_not_refused_names_what_each_vm_loses(host: Engine) -> None
     cluster = PolicyCluster(host)
     plain, web = cluster.create_vm("plain"), cluster.create_vm("web")
     host.run(ChangeVm(vm=web, smbios_uuid="5e1f0c52-7a3b-4c1d-9e2f-0123456789ab"))
-    host.run(SetStartOrder(vm=web, after=(plain,)))
+    host.run(SetStartOrder(vm=web, after=plain))
     losses = ["VM web loses at feature level 3: SMBIOS UUID, start order"]
     assert check(host, 3) == (1, losses)
     assert check(host, 3, can_wait=False) == (0, losses)

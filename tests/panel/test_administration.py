@@ -113,7 +113,7 @@ def test_palette_offers_migration_in_a_cluster(open_page):
 
 def test_viewer_gets_only_the_tabs_and_tasks_of_that_role(open_panel):
     page = open_panel("#/settings", "viewer")
-    expect(page.locator("main .tab")).to_have_text(["General", "SSH keys", "Sign-in", "Modules"])
+    expect(page.locator("main .tab")).to_have_text(["General", "SSH keys", "Sign-in", "Safeguards", "Modules"])
     page.keyboard.press("Control+k")
     page.locator(".palette input").fill("download")
     expect(page.get_by_role("option")).to_have_text(["Download the CA certificate"])

@@ -121,16 +121,6 @@ def test_ceph_pool_is_created_from_a_keyring_checked_and_changed(nodes: Nodes, p
     expect(page.locator("#detail")).to_contain_text("127.0.0.2")
 
 
-def test_check_names_the_guests_with_a_former_user(nodes: Nodes, panel: Panel, pool: str, vm: str) -> None:
-    page = panel.go(f"storage/{pool}")
-    press(page, "Change access…")
-    send_dialog(page, ceph_user="second", key=KEY)
-    expect(page.locator("#detail")).to_contain_text("second")
-    press(page, "Check…")
-    submit(page)
-    expect_toast(page, "still use a former Ceph user, until they are started again or migrate: web (gvm).")
-
-
 def test_nfs_pool_is_created_claimed_and_removed(nodes: Nodes, panel: Panel) -> None:
     page = panel.go("storage/new")
     page.get_by_role("link", name="NFS", exact=True).click()
@@ -153,6 +143,17 @@ def test_nfs_pool_is_created_claimed_and_removed(nodes: Nodes, panel: Panel) -> 
     press(page, "Remove…")
     submit(page)
     expect(page.locator("tr", has_text="127.0.0.1:/vms")).to_have_count(0)
+
+
+def test_check_names_the_guests_with_a_former_user(nodes: Nodes, panel: Panel, pool: str, vm: str) -> None:
+    page = panel.go(f"storage/{pool}")
+    press(page, "Change access…")
+    send_dialog(page, ceph_user="second", key=KEY)
+    expect(page.locator("#detail")).to_contain_text("second")
+    press(page, "Check…")
+    submit(page)
+    expect_toast(page, "still use a former Ceph user, until they are started again or migrate: web (gvm).")
+    page.locator(".toast", has_text="former Ceph user").get_by_role("button").click()
 
 
 def test_findings_are_listed_and_an_orphan_that_is_gone_is_not_retained(nodes: Nodes, panel: Panel, pool: str) -> None:

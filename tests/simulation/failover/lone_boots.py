@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from girginosvm.core.errors import Problem
+from girginosvm.features.ha.failover.commands import UnprepareVm
 from girginosvm.features.vm.migration.commands import MigrateVm
 from tests.support.node_records import add_node
 
@@ -53,3 +54,22 @@ async def check_local_vm(cluster, vm):
         return running == [cluster.value("SELECT node FROM vm WHERE id = ?", vm)] and cluster.acknowledged[vm] > before
 
     await cluster.wait_until(has_recovered, 300)
+
+
+async def boot_former_standby_node(cluster, vm):
+    """End the protection of a VM on a shared pool. Its standby node then boots alone, and may not know that."""
+    random, standby = cluster.random, cluster.standby_of(vm)
+    standby.write_database_back()
+    cluster.run(UnprepareVm(vm=vm))
+    await cluster.run_for(random.choice((2, 10)))
+    boot_alone(standby, keeps_seen_entry=False)
+    await cluster.run_for(random.choice((3, 10)))
+    await cluster.check_recovery(vm)
+
+
+async def check_leases(cluster, vm):
+    """After the repair only the nodes that have a part in the protection of a VM have its lease."""
+    sql = "SELECT 1 FROM replica WHERE vm = ? AND node = ?"
+    await cluster.wait_until(
+        lambda: all(cluster.value(sql, vm, node.id) or not node.lease_files.spec(vm) for node in cluster.nodes), 60
+    )

@@ -17,6 +17,7 @@ from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.vm.power import StartVm, StopVm
 from tests.simulation.failover import lost_processes
 from tests.simulation.failover.faults import FAULTS, NODE_FAULTS, add_routed_network, repair_node
+from tests.simulation.failover.lone_boots import boot_former_standby_node, check_leases
 from tests.simulation.failover.shared_cluster import KINDS, simulate
 from tests.simulation.failover.storage_faults import STORAGE_FAULTS, cause_lasting_fault
 
@@ -147,6 +148,9 @@ async def cause_random_faults(cluster, vm):
     if random.random() < 0.4:
         await cause_lasting_fault(cluster, vm)
     await cluster.check_recovery(vm)
+    if cluster.is_protected(vm) and random.random() < 0.3:
+        await boot_former_standby_node(cluster, vm)
+    await check_leases(cluster, vm)
     if cluster.is_protected(vm):
         await lost_processes.check_lasting_loss(cluster, vm)
 

@@ -17,7 +17,7 @@ export const openStartWaiting = (node, names) =>
     title: t("waiting.title", { node }),
     body: [
       h("p", {}, t("waiting.vms", { names: names.join(", ") })),
-      statusNote("fault", t("waiting.risk"), t("waiting.risk.say")),
+      h("div", { class: "waiting-risk" }, statusNote("fault", t("waiting.risk"), t("waiting.risk.say"))),
       h("p", {}, t("waiting.event")),
     ],
     button: t("waiting.start"),

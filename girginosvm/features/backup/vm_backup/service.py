@@ -17,7 +17,7 @@ from girginosvm.features.backup.destination.records import all_destinations, get
 from girginosvm.features.backup.destination.service import require_writable
 from girginosvm.features.backup.vm_backup import places, runs
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup, find_run, get_backup
-from girginosvm.features.cluster.chore.working_node import assign_working_node
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL, assign_working_node
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.cluster.operation import service as operations
@@ -109,10 +109,10 @@ def get_readable_backup(db: Database, backup: str) -> StoredBackup:
 
 
 def readable_places(db: Database, backup: StoredBackup) -> list[StoredBackup]:
-    """Return a backup and its other places. Those that are damaged, or on a node that is away or gone, come last."""
+    """Return a backup and its other places. Those that are damaged, or on an absent or removed node, come last."""
 
     def doubts(place: StoredBackup) -> tuple[bool, bool]:
-        is_away = db.value("SELECT 1 FROM node_away WHERE node = ?", (needed_node(db, place),))
+        is_away = db.value(f"SELECT 1 WHERE ? IN ({ABSENT_NODES_SQL})", (needed_node(db, place),))
         return bool(is_away) or has_lost_its_node(db, place), bool(place.damage)
 
     # A VM that has left its customer can have places in two projects.

@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.monitoring.balance.hours import is_within
 from girginosvm.features.monitoring.balance.records import load_policy, waiting_moves
 from girginosvm.features.monitoring.incident.causes import is_anything_lost
@@ -16,8 +17,8 @@ from girginosvm.features.shared.update_turns import nodes_in_turn
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 
-_EVACUATED: Final = """SELECT node.name FROM node_cordon c JOIN node ON node.id = c.node
-  WHERE (c.moves_vms OR c.holder = 'shutdown') AND c.node NOT IN (SELECT node FROM node_away)
+_EVACUATED: Final = f"""SELECT node.name FROM node_cordon c JOIN node ON node.id = c.node
+  WHERE (c.moves_vms OR c.holder = 'shutdown') AND c.node NOT IN ({ABSENT_NODES_SQL})
   AND EXISTS (SELECT 1 FROM vm JOIN vm_found f ON f.vm = vm.id WHERE vm.node = c.node AND f.state = 'running')
   ORDER BY node.name LIMIT 1"""
 _MIGRATIONS: Final = """SELECT source, target FROM vm_migration

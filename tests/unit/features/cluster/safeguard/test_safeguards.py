@@ -10,6 +10,7 @@ import pytest
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.feature_levels import encode_for_level
 from girginosvm.features.access.auth.commands import CreateUser
+from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.cluster.safeguard.catalogue import SAFEGUARDS, SafeguardName
 from girginosvm.features.cluster.safeguard.commands import SetSafeguard
 from girginosvm.features.cluster.safeguard.queries import ListSafeguards
@@ -17,7 +18,7 @@ from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.features.monitoring.checklist.commands import DismissChecklistLine, RestoreChecklistLine
 from girginosvm.features.monitoring.checklist.queries import ShowChecklist
 from tests.panel.test_translations import catalogue
-from tests.support.feature_engine import Engine
+from tests.support.feature_engine import NODE, Engine
 
 ADMIN = CreateUser(email="ada@example.com", password="a long hashed password", role="admin")
 
@@ -56,6 +57,13 @@ def test_upgraded_cluster_has_a_line_for_each_safeguard_until_it_is_switched_on(
     for name in SAFEGUARDS:
         old.run(SetSafeguard(safeguard=name, enabled=True))
     assert (states(old), next_steps(old)) == ({("on", True)}, {})
+
+
+def test_restored_center_has_the_safeguards_of_its_backup(old: Engine) -> None:
+    old.raise_level(5)
+    old.run(SetSafeguard(safeguard="join-level", enabled=True))
+    old.run(RestoreCluster(member=NODE, name="h1", restore="r", backup="b", backup_at_ms=1, backup_index=1))
+    assert [name for name in SAFEGUARDS if is_safeguard_on(old.reader, name)] == ["join-level"]
 
 
 @pytest.mark.parametrize("kind", [DismissChecklistLine, RestoreChecklistLine])

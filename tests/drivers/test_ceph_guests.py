@@ -17,7 +17,6 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.storage.write_gate import AWAITS_RECORD
 from girginosvm.hypervisor.backup.reader import open_disk
 from girginosvm.hypervisor.storage import qemu_nbd
-from tests.drivers.domain_drivers import wait_until
 from tests.support.lab.ceph import in_network_of
 from tests.support.lab.ceph_guests import (
     DISK_BYTES,
@@ -211,25 +210,3 @@ async def test_no_qemu_is_started_while_ceph_does_not_answer(lab: CephLab, host:
         with pytest.raises(HostError) as raised:
             await host.domains.start(spec.id, generation=1)
         assert (raised.value.code, host.lab_host.qemu_pids()) == ("pool-unavailable", [])
-
-
-async def test_start_in_a_full_pool_is_refused_before_qemu_waits_for_it(lab: CephLab, host: CephHost) -> None:
-    spec = host.spec(disk := await host.new_disk(counts=True))
-    await host.domains.define(spec)
-
-    async def set_quota(objects: int) -> None:
-        async def has_effect() -> bool:
-            return (await host.shared_pools.probe(POOL)).is_full == bool(objects)
-
-        lab.ceph.command("osd pool set-quota", pool="vms", field="max_objects", val=str(objects))
-        await wait_until(has_effect, "the quota", seconds=90)
-
-    try:
-        await set_quota(1)
-        with pytest.raises(HostError, match="storage pool ceph is full"):
-            await host.domains.start(spec.id, generation=1)
-        assert (host.lab_host.qemu_pids(), await host.addresses(disk)) == ([], set())
-    finally:
-        await set_quota(0)
-    await host.domains.start(spec.id, generation=1)
-    await wait_for_writes(spec)

@@ -41,7 +41,12 @@ def test_inactive_placement_group_delays_only_its_own_pool_and_only_unless_it_is
     ceph.command("config set", who="global", name="mon_pg_stuck_threshold", value="1")
     ceph.command("osd pool create", pool="other", pg_num=1, size=3)
     ceph.command("osd pool set", pool="other", var="min_size", val="2")
-    wait_until(lambda: "PG_AVAILABILITY" in ceph.command("health")["checks"], 120, "an inactive placement group")
+
+    def has_one_inactive_group() -> bool:  # those of the first pool may still be peering after the start of Ceph
+        check = ceph.command("health", detail="detail")["checks"].get("PG_AVAILABILITY", {})
+        return [line["message"].split()[1] for line in check.get("detail", ())] == ["2.0"]
+
+    wait_until(has_one_inactive_group, 120, "an inactive placement group")
     own, with_data_pool = (health.of_pools(client, pools) for pools in ([POOL], [POOL, "other"]))
     assert (own.is_delaying, with_data_pool.is_delaying, "inactive" in own.detail) == (False, True, True)
     ceph.command("health mute", code="PG_AVAILABILITY", sticky=True)

@@ -75,6 +75,10 @@ class Domains(Protocol):
         Raises HostError if another guest has them. Before version 10, QEMU cannot do this, and nothing happens."""
         ...
 
+    async def can_lock_disks(self) -> bool:
+        """Return whether ``lock_disks`` has an effect with the QEMU that is installed now."""
+        ...
+
     async def shutdown(self, vm: str, *, generation: int) -> str:
         """Ask the guest to shut down, by its guest agent or by ACPI. Returns which was used: ``agent``, ``acpi``."""
         ...

@@ -51,6 +51,7 @@ async def arrived(host: Any) -> AsyncIterator[Guest]:
 
 async def test_guest_that_has_arrived_is_seen_and_locks_its_disk_while_it_is_paused(arrived: Guest) -> None:
     driver, vm, disk = arrived
+    assert await driver.domains.can_lock_disks()
     assert (locks.is_locked(disk), arrived.lets_others_write()) == (True, True)
     for _ in range(2):
         await driver.domains.lock_disks(vm)

@@ -988,6 +988,7 @@ CREATE INDEX pool_found_node ON pool_found (node, filesystem);
 CREATE TABLE pool_load (
   pool TEXT NOT NULL, node TEXT NOT NULL, booked_bytes INTEGER NOT NULL, PRIMARY KEY (pool, node)
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE pool_old_qemu (pool TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (pool, node)) STRICT, WITHOUT ROWID;
 CREATE TABLE pool_orphan (
   pool TEXT NOT NULL, path TEXT NOT NULL, size_bytes INTEGER NOT NULL, PRIMARY KEY (pool, path)
 ) STRICT, WITHOUT ROWID;

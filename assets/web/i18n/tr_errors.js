@@ -2494,6 +2494,7 @@ export default {
   "guests have lost their connection to storage pool {pool} ({count}): {names}": "{pool} depolama havuzuyla bağlantısı kopan konuklar ({count}): {names}",
   "check that their hosts reach all OSDs, with the same MTU; or stop and start these VMs": "sunucularının bütün OSD'lere aynı MTU ile eriştiğini kontrol edin ya da bu sanal makineleri durdurup başlatın",
   "storage pool {name} is full, so Ceph lets no guest open a disk; delete data, add OSDs or raise its quota": "{name} depolama havuzu dolu olduğundan Ceph hiçbir konuğun disk açmasına izin vermiyor; veri silin, OSD ekleyin ya da kotasını artırın",
+  "the QEMU of node {node} does not lock the disks of a migrated guest on NFS in time; install QEMU 10 there": "{node} düğümündeki QEMU, taşınan bir konuğun NFS üzerindeki disklerini zamanında kilitlemiyor; bu düğüme QEMU 10 kurun",
   "another cluster has claimed storage pool {name}": "{name} depolama havuzunu başka bir küme sahiplendi",
   "node {name} has {count} other backups open": "{name} düğümünde {count} başka yedek açık",
   "the backup was closed while it was read": "yedek okunurken kapatıldı",

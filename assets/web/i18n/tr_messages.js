@@ -967,6 +967,7 @@ export default {
   "says.ha.waits-for-quorum": "yazma işlemleri ve ağı, {standby} veya çoğunluk geri gelene kadar bekler",
   "says.ha.no-reserve": "yükseltmeden beri yük devretme için bellek ayrılmıyor; girginosvm ha reserve set ile seçin",
   "says.ha.no-standby": "standby düğümü yok: {pools} havuzuna erişen diğer düğümlerin hiçbiri bu görevi üstlenemedi",
+  "says.ha.old-qemu": "yük devretmeden sonra eski konuk bir diske zarar verebilir: {why}",
   "says.ha.no-fence": "diskleri için fencing yapılamıyor: {why}",
   "says.ha.reserve-short": "{node} düğümünde, yük devretme için boş tutulması gereken bellekten {size} eksik",
   "says.event.cluster.reserve-set.node": "herhangi bir düğümün arızası için bellek ayrılıyor",

@@ -90,6 +90,7 @@ MESSAGES: Final = {
     "ha.storage-lost": "{node} does not reach the storage pool {pools}; the VM starts on {standby}, which does",
     "ha.no-standby": "it has no standby node: no other node that reaches {pools} has been able to take that part",
     "ha.pool-lost": "{standby} does not reach the storage pool {pools}",
+    "ha.old-qemu": "after a failover, the old guest could damage a disk: {why}",
     "ha.no-fence": "its disks cannot be fenced: {why}",
     "ha.may-have-network": "its guest on {node} may still have its network; switch that host off, and start the VM "
     "with all its writes: girginosvm ha promote",

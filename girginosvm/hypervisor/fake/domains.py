@@ -165,7 +165,12 @@ class FakeDomains:
         self.require_responding(vm)
         if (live := _require_domain(self._state.section("domains"), vm).live) is None:
             raise HostError("domain-off", "the VM is not running")
-        self.shared_pools.open_disks(vm, (disk.path for disk in live.disks))
+        if await self.can_lock_disks():
+            self.shared_pools.open_disks(vm, (disk.path for disk in live.disks))
+
+    async def can_lock_disks(self) -> bool:
+        """See ``Domains``. A test sets ``is_old`` in the section ``qemu``."""
+        return not self._state.section("qemu").get("is_old")
 
     async def start_admitted(
         self, vm: str, generation: int, reboots: int, *, was_warm: bool = False, may_boot: bool = True

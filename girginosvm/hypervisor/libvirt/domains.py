@@ -46,7 +46,7 @@ from girginosvm.hypervisor.libvirt.managed_domains import (
 from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
 from girginosvm.hypervisor.libvirt.processors import record_origin
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
-from girginosvm.hypervisor.shared_disks.resumption import disks_to_wait_for, lock_disks, resume_guest
+from girginosvm.hypervisor.shared_disks.resumption import LOCK_COMMAND, disks_to_wait_for, lock_disks, resume_guest
 from girginosvm.hypervisor.shared_disks.source_xml import with_present_addresses
 
 # virDomainCreate returns when QEMU runs. Large memory or a slow disk delays that.
@@ -120,6 +120,10 @@ class LibvirtDomains:
     async def lock_disks(self, vm: str) -> None:
         """See ``Domains``."""
         await self._call_for_vm(vm, f"locking the disks of {vm}", partial(lock_disks, vm=vm), is_separate=True)
+
+    async def can_lock_disks(self) -> bool:
+        """See ``Domains``."""
+        return await LOCK_COMMAND.exists()
 
     async def shutdown(self, vm: str, *, generation: int) -> str:
         """Return what was used, ``agent`` or ``acpi``, or an empty string when the VM is off."""

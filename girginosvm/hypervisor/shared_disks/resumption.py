@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 import libvirt
 
@@ -15,6 +15,9 @@ from girginosvm.hypervisor.libvirt.managed_domains import require_running
 from girginosvm.hypervisor.libvirt.states import to_power_state
 from girginosvm.hypervisor.qemu_monitor import monitor_if_known
 from girginosvm.hypervisor.shared_disks.gate import WriteGate, disks_of, shared, with_clients
+from girginosvm.hypervisor.shared_disks.qemu_commands import QemuCommand
+
+LOCK_COMMAND: Final = QemuCommand("blockdev-set-active", since=10)
 
 
 def disks_to_wait_for(domain: Any, gate: WriteGate) -> tuple[str, ...]:
@@ -30,7 +33,7 @@ def lock_disks(connection: Any, vm: str) -> None:
     """Activate the disks of a paused guest. QEMU otherwise does that, and takes their locks, only when it continues."""
     domain = require_running(connection, vm)
     if domain.state()[0] == libvirt.VIR_DOMAIN_PAUSED:
-        monitor_if_known(domain, "blockdev-set-active", active=True)
+        monitor_if_known(domain, LOCK_COMMAND.name, active=True)
 
 
 def resume_guest(domain: Any, gate: WriteGate, carriers: Carriers | None) -> None:

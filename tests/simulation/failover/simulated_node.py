@@ -68,7 +68,17 @@ RECONCILERS = (
     WarmStandbyReconciler,
 )
 READS = ("observe", "read_variables", "read_tpm", "problem", "progress", "facts", "networks")
-READS += ("connected", "probe", "read_notes", "clients", "is_locked", "serves_data", "up_names", "confirm_agent")
+READS += (
+    "connected",
+    "probe",
+    "read_notes",
+    "clients",
+    "is_locked",
+    "serves_data",
+    "can_lock_disks",
+    "up_names",
+    "confirm_agent",
+)
 COMMIT_TIMEOUT_S = 3
 WRITEBACK_S = 30  # after which the kernel has written a commit of the database to the disk
 CLOCK_ERROR = 0.083  # the most by which chrony slews a clock

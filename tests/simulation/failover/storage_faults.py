@@ -108,12 +108,25 @@ async def _nothing_starts_in_a_foreign_pool(cluster, vm):
     await claim_again(cluster)
 
 
+async def _vm_stays_on_a_node_with_an_old_qemu(cluster, vm):
+    node = cluster.node_of(vm)
+    node.state.section("qemu")["is_old"] = True
+    await cluster.run_for(7)
+    if standby := cluster.standby_of(vm):
+        standby.accuse(node)
+    await cluster.run_for(5)
+    assert cluster.node_of(vm) is node, "a VM was taken from a QEMU that does not lock its disks in time"
+    node.state.section("qemu").clear()
+
+
 async def cause_lasting_fault(cluster, vm):
     """Let one fault last until its effect shows, in a cluster that has recovered. Other random faults end too soon."""
-    of_kind = (
-        _guest_without_connection_is_shown if cluster.pool_path.startswith("rbd:") else _guest_outlasts_cut_from_nfs
-    )
-    fault = cluster.random.choice((_guest_outlasts_fault_of_probes, _nothing_starts_in_a_foreign_pool, of_kind))
+    faults = [_guest_outlasts_fault_of_probes, _nothing_starts_in_a_foreign_pool]
+    if cluster.pool_path.startswith("rbd:"):
+        faults += [_guest_without_connection_is_shown]
+    else:
+        faults += [_guest_outlasts_cut_from_nfs, _vm_stays_on_a_node_with_an_old_qemu]
+    fault = cluster.random.choice(faults)
     await cluster.check_recovery(vm)
     cluster.steps.append(f"{cluster.now_s:.2f} * {fault.__name__}")
     await fault(cluster, vm)

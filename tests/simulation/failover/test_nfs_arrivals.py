@@ -8,6 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
+from girginosvm.features.ha.failover.queries import protection_of
 from girginosvm.features.ha.shared_standby.commands import PromoteVm
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.vm.power import StartVm, StopVm
@@ -63,5 +64,19 @@ def test_takeover_waits_for_a_guest_that_has_arrived_in_a_qemu_which_cannot_lock
                 await cluster.run_for(15)
                 assert cluster.guests(vm) == [cluster.second]
         await cluster.wait_for_service(vm, cluster.first)
+
+    simulate("nfs", scenario)
+
+
+def test_vm_does_not_fail_over_from_a_node_whose_qemu_cannot_lock_early_until_that_is_upgraded():
+    async def scenario(cluster, vm):
+        cluster.first.state.section("qemu")["is_old"] = True
+        await cluster.wait_until(lambda: protection_of(cluster.engine.reader, vm).state == "unprotected", 10)
+        assert "install QEMU 10" in protection_of(cluster.engine.reader, vm).detail
+        cluster.second.accuse(cluster.first)
+        await cluster.run_for(5)
+        assert cluster.node_of(vm) is cluster.first
+        cluster.first.state.section("qemu").clear()
+        await cluster.wait_until(lambda: protection_of(cluster.engine.reader, vm).state == "protected", 10)
 
     simulate("nfs", scenario)

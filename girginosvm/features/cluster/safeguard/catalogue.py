@@ -10,6 +10,7 @@ SafeguardName = Literal[
     "boot-quorum",
     "join-level",
     "last-write",
+    "nfs-qemu",
 ]
 
 
@@ -40,5 +41,10 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="a replicated VM whose host went off just as it got the VM waits for the copy that has its last write",
         risk="a replicated VM can lose its last write if its new host goes off at the end of a migration or failover",
+    ),
+    "nfs-qemu": Safeguard(
+        level=5,
+        rule="a VM on NFS fails over only from a node with QEMU 10 or later",
+        risk="a failover on NFS from a node with a QEMU before version 10 can damage a disk",
     ),
 }

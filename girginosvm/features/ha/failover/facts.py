@@ -24,7 +24,7 @@ from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes
 from girginosvm.features.replication.protection.service import ALL_NODES, NODES, PROTECTIONS, REPORTS
 from girginosvm.features.replication.shared_disks.records import pools_of
-from girginosvm.features.replication.shared_disks.service import takeover_obstacle
+from girginosvm.features.replication.shared_disks.service import failover_obstacle
 from girginosvm.features.shared import activity
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
@@ -152,7 +152,7 @@ def load_facts(db: Reader | Tx, row: WatchedVm, now_ms: int, *, taken_bytes: int
         facts = msgspec.structs.replace(
             facts,
             shared_pools=", ".join(pool.name for pool in pools_of(db, row.id)),
-            fence_obstacle=takeover_obstacle(db, row.id),
+            fence_obstacle=failover_obstacle(db, row.id),
             connected=row.connected and row.unreachable_at_ms is None,  # a pool shows nothing of the other host
         )
     return _complete_facts(db, row, facts) if row.standby else facts

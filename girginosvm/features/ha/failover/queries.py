@@ -39,6 +39,7 @@ from girginosvm.features.replication.liveness.service import gap_warnings
 from girginosvm.features.replication.protection.failover_policy import Policy, dead_after_ms, lease_wait_ms, load_policy
 from girginosvm.features.replication.protection.service import PREPARED_VMS, REPORTS
 from girginosvm.features.replication.replica.replacement import replace_after_s
+from girginosvm.features.replication.shared_disks.service import old_qemu_risk
 from girginosvm.features.shared.needed_copies import needed_node
 from girginosvm.features.shared.timestamps import readable_time, rfc3339
 from girginosvm.features.vm.migration.evacuation import lacks_uplink
@@ -102,6 +103,12 @@ def _domain_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
     return [message("ha.same-domain", standby=row.standby_name, domain=domain)] if domain else []
 
 
+def _qemu_warnings(reader: Reader, row: WatchedVm, facts: FailoverFacts) -> list[Message]:
+    """While the safeguard ``nfs-qemu`` is on, the risk is an obstacle instead."""
+    risk = old_qemu_risk(reader, row.id) if facts.shared_pools else None
+    return [message("ha.old-qemu", why=[risk])] if risk and risk != facts.fence_obstacle else []
+
+
 def _uplink_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
     return [message("ha.no-uplink", standby=row.standby_name)] if lacks_uplink(reader, row.id, row.standby) else []
 
@@ -141,6 +148,7 @@ def _protections(reader: Reader, rows: list[WatchedVm]) -> list[responses.Protec
             *_replacement_warnings(reader, row),
             *_domain_warnings(reader, row),
             *_uplink_warnings(reader, row),
+            *_qemu_warnings(reader, row, facts),
         ]
         times = None if reasons else expected_times(reader, row.id)
         proofs, drills = describe_proofs(reader, row.id)

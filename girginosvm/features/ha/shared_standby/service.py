@@ -55,6 +55,8 @@ def require_preparable(tx: Tx, row: Vm, target: str) -> None:
         raise Conflict("replica-exists", detail, hint=phrase("choose another node with --target"))
     require_no_task(tx, row)  # it may add a disk in a local pool
     _require_fence(tx, row)
+    if reason := shared_disks.failover_obstacle(tx, row.id):
+        raise SafetyCheckFailed("disk-not-fenced", reason)
     if shared_disks.is_taken_over(tx, row.id):
         raise Unavailable("vm-busy", phrase("VM {name} is being taken over", name=row.name), retry_after_s=5)
     if protections.is_protected(tx, row.id) and (node := nodes.unreachable_name(tx, row.node)):

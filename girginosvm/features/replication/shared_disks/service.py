@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import without_copies
 from girginosvm.features.replication.replica.disks import request_iso
@@ -156,3 +157,23 @@ def takeover_obstacle(db: Database, vm: str) -> Message | None:
     if not has_only_fenced_disks(db, vm):
         return phrase("it has a disk that only its own node reaches")
     return next(filter(None, (fence_obstacle(db, pool.id) for pool in pools_of(db, vm))), None)
+
+
+def old_qemu_risk(db: Database, vm: str) -> Message | None:
+    """Return why an old guest on the node of a VM could damage its disks on NFS after a failover, or None."""
+    node = db.value(
+        "SELECT node.name FROM vm CROSS JOIN vm_disk d ON d.vm = vm.id CROSS JOIN pool_old_qemu q "
+        "ON q.pool = d.pool AND q.node = vm.node CROSS JOIN node ON node.id = vm.node WHERE vm.id = ? LIMIT 1",
+        (vm,),
+    )
+    if node is None:
+        return None
+    return phrase(
+        "the QEMU of node {node} does not lock the disks of a migrated guest on NFS in time; install QEMU 10 there",
+        node=node,
+    )
+
+
+def failover_obstacle(db: Database, vm: str) -> Message | None:
+    """Return why the disks of a VM may not go to another node unless a user has made sure that its host is off."""
+    return takeover_obstacle(db, vm) or (old_qemu_risk(db, vm) if is_safeguard_on(db, "nfs-qemu") else None)

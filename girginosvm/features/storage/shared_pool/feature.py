@@ -42,6 +42,7 @@ MANIFEST: Final = Feature(
         Holding("shared_pool_node", pool=Delete(), node=Delete(), restore=Delete()),
         Holding("unused_disk", pool=Delete(), restore=Delete()),
         Holding("listed_pool", pool=Delete(), restore=Delete()),
+        Holding("pool_old_qemu", pool=Delete(), node=Delete()),
         Holding("pool_orphan", pool=Delete()),
         Holding("pool_unknown_client", pool=Delete()),
         Holding(

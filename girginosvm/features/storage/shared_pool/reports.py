@@ -58,7 +58,7 @@ def is_operation_over(db: Database, pool: SharedPool) -> bool:
     summary="Report whether a node reaches a shared pool",
     audit="report storage pool {pool}",
     response=dict[str, str],
-    levels=(4,),
+    levels=(4, 5),
 )
 class ReportSharedPool(Command, frozen=True, kw_only=True):
     """A node without a problem has found or written the marker of this cluster. One that finds another marker ends
@@ -71,6 +71,7 @@ class ReportSharedPool(Command, frozen=True, kw_only=True):
     problem: Annotated[str, field("Why it does not.", max_length=1000)] = ""
     figures: Annotated[PoolFigures | None, field("Space and health, if the node has measured them.")] = None
     sequence: ReportNumber = 0
+    has_old_qemu: Annotated[bool, field("On NFS: its QEMU cannot lock the disks of a paused guest.", since=2)] = False
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -104,6 +105,9 @@ class ReportSharedPool(Command, frozen=True, kw_only=True):
                 f"UPDATE shared_pool SET {assignments} WHERE pool = ?",
                 (*msgspec.structs.astuple(self.figures), pool.id),
             )
+        tx.execute("DELETE FROM pool_old_qemu WHERE pool = ? AND node = ?", (pool.id, self.node))
+        if self.has_old_qemu:
+            tx.insert("pool_old_qemu", pool=pool.id, node=self.node)
         store_shared_report(tx, pool.id, self.node, self.problem_code, self.problem)
 
 

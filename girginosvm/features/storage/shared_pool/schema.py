@@ -31,7 +31,7 @@ CREATE TABLE pool_unknown_client (
 """,
         level=4,
     ),
-    # A recorded client of a running guest that Ceph no longer lists as a watcher of its disk.
+    # pool_silent_client has recorded clients of running guests that Ceph no longer lists as watchers of their disks.
     SchemaChange(
         2,
         """
@@ -50,6 +50,14 @@ CREATE TABLE unused_disk (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX unused_disk_creator ON unused_disk (creator);
 CREATE TABLE listed_pool (pool TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+""",
+        level=5,
+    ),
+    # pool_old_qemu has the nodes of a pool on NFS whose QEMU cannot lock the disks of a paused guest.
+    SchemaChange(
+        4,
+        """
+CREATE TABLE pool_old_qemu (pool TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY (pool, node)) STRICT, WITHOUT ROWID;
 """,
         level=5,
     ),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from functools import partial
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, cast
 
 import msgspec
 
@@ -30,6 +30,7 @@ from girginosvm.features.storage.shared_pool.reports import (
 from girginosvm.features.storage.shared_pool.survey import may_test_locks, report_unused_disks, survey
 from girginosvm.features.storage.shared_pool.trial_leftovers import TrialLeftovers
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
 PROBE_INTERVAL_S: Final = 5.0
 SURVEY_INTERVAL_S: Final = 60.0
@@ -51,6 +52,13 @@ class _View(NamedTuple):
     reported: str | None
     is_surveyor: bool
     has_work: bool
+    has_old_qemu: bool | None  # as reported; None if the pool or the feature level needs no such report
+
+
+@since(level=5, before=lambda *_: cast("bool | None", None))
+def _reported_old_qemu(reader: Reader, pool: SharedPool, node: str) -> bool | None:
+    sql = "SELECT 1 FROM pool_old_qemu WHERE pool = ? AND node = ?"
+    return reader.one(sql, (pool.id, node)) is not None if pool.kind.fence == "lock" else None
 
 
 def _load_view(reader: Reader, pool_id: str, node: str) -> _View | None:
@@ -66,7 +74,8 @@ def _load_view(reader: Reader, pool_id: str, node: str) -> _View | None:
     is_surveyor = service.reaching_nodes(reader, pool.id)[:1] == (node,)
     has_work = is_operation_over(reader, pool) or bool(is_surveyor and retained.stranded_disks(reader, pool.id))
     may_connect = pool.is_claimed and not is_rehearsal(reader)
-    return _View(pool, marker.marker_of(reader, pool.id), may_connect, reported, is_surveyor, has_work)
+    own_marker, has_old_qemu = marker.marker_of(reader, pool.id), _reported_old_qemu(reader, pool, node)
+    return _View(pool, own_marker, may_connect, reported, is_surveyor, has_work, has_old_qemu)
 
 
 class PoolWatch:
@@ -119,9 +128,17 @@ class PoolWatch:
             problem = await self._classify(error)
             last_probes(self._context).store(self.pool.path, problem)
             report = msgspec.structs.replace(report, problem_code=problem.code, problem=problem.detail[:1000])
-        if report.problem_code != view.reported or view.has_work or self._is_news(report.figures, view.pool):
+        report = msgspec.structs.replace(report, has_old_qemu=await self._has_old_qemu(view))
+        has_changed = (report.problem_code, report.has_old_qemu) != (view.reported, bool(view.has_old_qemu))
+        if has_changed or view.has_work or self._is_news(report.figures, view.pool):
             await self._context.propose(report)
             self._reported_at_ms = self._context.clock.monotonic_ms()
+
+    async def _has_old_qemu(self, view: _View) -> bool:
+        if view.has_old_qemu is not None:
+            with contextlib.suppress(HostError):  # as while its package is replaced; the last report stays
+                return not await self._context.host.domains.can_lock_disks()
+        return bool(view.has_old_qemu)
 
     async def _classify(self, error: HostError) -> HostError:
         """Keep the code ``pool-unavailable`` for a pool from which the guests of this host get no data either."""

@@ -207,3 +207,35 @@ def test_agent_that_is_killed_between_stages_leaves_one_vm(migration: Migration,
     has_moved = migration.check_result(may_reboot=False)
     # A source that starts again gives the migration up if the target is ready by then.
     assert has_moved or (side, step) == ("source", "replicas.set_fencing:after")
+
+
+def test_vm_boots_on_the_target_when_the_source_loses_its_power(vm: CountingVm) -> None:
+    vm.wait_until_protected()
+    with ExitStack() as resources:
+        migration = Migration(vm, resources)
+        source, target = migration.source, migration.target
+        with migration.held_at("copying"):
+            assert vm.cluster.api.call("GET", f"/v1/vms/{vm.id}/ha/explanation")["state"] == "protected"
+            assert is_primary(target)
+            last = vm.wait_for_write(source)[-1]
+            source.power_off()
+            vm.wait_for_failover(target)
+            assert vm.wait_for_write(target)[0] > last
+            source.boot()
+    vm.wait_until_protected()
+    assert (vm.node, source.qemu_pids(), is_primary(source)) == (target, [], False)
+
+
+def test_vm_fails_over_when_the_source_has_lost_its_agent_and_the_guest_has_left(vm: CountingVm) -> None:
+    """The guard and DRBD of the source continue, so the target has to cut a connected primary off."""
+    vm.wait_until_protected()
+    with ExitStack() as resources:
+        migration = Migration(vm, resources)
+        source, target = migration.source, migration.target
+        last = vm.wait_for_write(source)[-1]
+        with migration.held_at("sent"):
+            facts = vm.wait_for_failover(target)["facts"]
+            assert (facts["rule"], facts["connected"]) == ("slow", True)
+            assert vm.wait_for_write(target)[0] > last
+    vm.wait_until_protected()
+    assert (vm.node, source.qemu_pids(), is_primary(source)) == (target, [], False)

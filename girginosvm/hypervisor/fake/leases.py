@@ -8,14 +8,19 @@ from typing import Final
 from girginosvm.core.clock import Clock
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.lease.frame_filter import RENEWALS
-from girginosvm.hypervisor.lease.guests import WorkingGuests
+from girginosvm.hypervisor.lease.guests import STUCK_REASONS, WorkingGuests
 
 LEASE_DIRECTORY: Final = "fake-leases"  # beside the state file of the fake host
 
 
 def fake_guests(state: FakeHostState) -> WorkingGuests:
     """Return the function that tells the guard which guests of a fake host work."""
-    return lambda: {vm for vm, each in state.section("domains").items() if each["live"] and each["reason"] != "ioerror"}
+
+    def working() -> set[str]:
+        domains = state.section("domains")
+        return {vm for vm, each in domains.items() if each["live"] and each["reason"] not in STUCK_REASONS}
+
+    return working
 
 
 class FakeFrameFilter:

@@ -8,11 +8,13 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Final
 
-# Returns the IDs of the VMs whose QEMU exists, and was not paused by an error of its disks. None: that is not known.
+# Returns the IDs of the VMs whose QEMU exists, and is not stuck in a pause. None: that is not known.
 WorkingGuests = Callable[[], Collection[str] | None]
 
 # libvirt keeps the state of each running domain here, so that it can continue after its own restart.
 STATUS_DIRECTORY: Final = Path("/run/libvirt/qemu")
+# Only the agent ends these pauses once they have lasted: after an error of the disks, and after a broken migration.
+STUCK_REASONS: Final = frozenset(("ioerror", "migration"))
 _STATUS: Final = re.compile(rb"<domstatus state='[^']*' reason='([^']*)' pid='(\d+)'")
 _UUID: Final = re.compile(rb"<domain type=.*?<uuid>([^<]+)</uuid>", re.DOTALL)
 
@@ -28,7 +30,7 @@ def working_guests(directory: Path = STATUS_DIRECTORY) -> set[str] | None:
         status, uuid = _STATUS.search(text), _UUID.search(text)
         if status is None or uuid is None:
             return None
-        if status[1] != b"ioerror" and _exists(int(status[2])):
+        if status[1].decode() not in STUCK_REASONS and _exists(int(status[2])):
             working.add(uuid[1].decode())
     return working
 

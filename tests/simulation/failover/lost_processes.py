@@ -23,6 +23,16 @@ def lose(node, processes):
     node.cluster.steps.append(f"{node.cluster.now_s:.2f} * n{node.id[0]} loses {' '.join(processes)}")
     for process in processes:
         NODE_FAULTS[_FAULTS.get(process, process)](node)
+    if "agent" in processes:
+        _break_migrations(node)
+
+
+def _break_migrations(node):
+    """The connection of a migration ends with the agent. libvirt then resumes the guest, if it can."""
+    for vm, record in node.state.section("domains").items():
+        is_leaving = node.cluster.value("SELECT 1 FROM vm_migration WHERE vm = ? AND source = ?", vm, node.id)
+        if is_leaving and (record["power"], record["reason"]) == ("paused", "user"):
+            record.update(power="running", reason="migration canceled")
 
 
 class LastingLoss:
@@ -49,7 +59,10 @@ def node_of(cluster, vm):
 
 
 async def wait_for_service(cluster, vm, seconds=SERVICE_LIMIT_S):
-    """Return the node on which the VM has written and answered for a time that no lease outlasts."""
+    """Return the node on which the VM has written and answered for a time that no lease outlasts.
+
+    Returns None if it waits for a guest on NFS that no agent is left to end: only a user can switch that host off.
+    """
     since_s, last = cluster.now_s, None
 
     def has_served():
@@ -60,8 +73,12 @@ async def wait_for_service(cluster, vm, seconds=SERVICE_LIMIT_S):
         last = nodes, count
         return cluster.now_s - since_s >= 15
 
-    await cluster.wait_until(has_served, seconds + 15)
-    return cluster.answering(vm)[0]
+    def is_locked_out():
+        has_orphan = any(node.domain(vm) and not (node.agent or node.guard) for node in cluster.nodes)
+        return has_orphan and cluster.value("SELECT 1 FROM disk_client WHERE problem GLOB '*has the disks locked*'")
+
+    await cluster.wait_until(lambda: has_served() or is_locked_out(), seconds + 15)
+    return None if is_locked_out() else cluster.answering(vm)[0]
 
 
 def after_steps(cluster, count, fault):
@@ -78,11 +95,21 @@ def after_steps(cluster, count, fault):
 
 
 def migrate_from_failing_source(cluster, vm):
-    """Ask for a migration, and let its source lose processes, its power or its links at a random step."""
+    """Ask for a migration, and let its source lose processes or its power at a random step.
+
+    Sometimes the other nodes accuse it at once, although its kernel may still answer.
+    """
     random, source = cluster.random, node_of(cluster, vm)
+
+    def fail():
+        lose(source, random.choice((*SUBSETS, *[("power",)] * 6, *[("raft",), ("agent",)] * 2)))
+        for node in cluster.nodes if random.random() < 0.5 else ():
+            if node is not source:
+                node.accuse(source)
+
     with contextlib.suppress(Problem):
         cluster.run(MigrateVm(vm=vm, target=random.choice([node for node in cluster.nodes if node is not source]).id))
-    after_steps(cluster, random.randint(0, 16), partial(lose, source, random.choice((*SUBSETS, *[("power",)] * 8))))
+    after_steps(cluster, random.randint(0, 16), fail)
 
 
 async def _wait_for_protection(cluster, vm):

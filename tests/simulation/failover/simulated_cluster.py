@@ -229,12 +229,18 @@ class SimulatedCluster:
         reasons = [node.state.section("domains").get(vm, {}).get("reason") for node in self.nodes]
         return bool(both and both & self.addresses(vm)) and "migrated" not in reasons
 
+    def _has_two_writers(self, vm):
+        """Whether two guests run on connected copies. They damage the disks also without their network."""
+        return vm in self.links and self.links[vm].read().connected and all(node.domain(vm) for node in self.nodes)
+
     def _run_guests(self):
         """Check the promises. A write is acknowledged when a guest that has its network has completed it."""
         for vm in self.acknowledged:
             nodes = self.answering(vm)
             if len(nodes) > 1 or self._has_two_proxies(vm):
                 self.violation = self.violation or f"two hosts answer at {self.now_s:.2f}"
+            if self._has_two_writers(vm):
+                self.violation = self.violation or f"two guests can write at {self.now_s:.2f}"
             for node in nodes:
                 path = node.domain(vm)["live"]["disks"][0]["path"]
                 is_replicated = path.startswith("/dev/drbd")

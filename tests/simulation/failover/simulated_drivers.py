@@ -118,8 +118,12 @@ class SimulatedMigrations(FakeMigrations):
             await asyncio.sleep(self._node.cluster.transfer_s)
             if agent is None or target.agent is not agent or self._node.cluster.is_migration_cut(self._node, target):
                 raise HostError("libvirt-refused", "the connection to the target was lost")
+            if not self._state.section("domains").get(spec.vm):  # it was removed after a takeover
+                raise HostError("domain-off", "the VM is not running")
 
         await transfer("copy")
+        if not target.knows_migration(spec.vm):
+            raise HostError("libvirt-refused", "the target no longer listens")
         domain = next(domain for domain in await self._domains.observe() if domain.id == spec.vm)
         if domain.power is not PowerState.RUNNING:
             raise HostError("domain-off", "the VM is not running")

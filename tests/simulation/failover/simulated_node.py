@@ -248,6 +248,9 @@ class SimulatedNode:
         record = self.state.section("domains").get(vm)
         return record if record and record["power"] == "running" else None
 
+    def knows_migration(self, vm):
+        return Reader(self._reader).one("SELECT 1 FROM vm_migration WHERE vm = ?", (vm,)) is not None
+
     def open_taps(self, vm):
         return open_taps(self.state, self.frame_filter, vm)
 

@@ -97,7 +97,7 @@ def test_memory_that_the_migration_has_booked_on_the_target_does_not_hold_the_fa
 
 @pytest.mark.soak
 @each_route
-@pytest.mark.parametrize("loss", ["power", "agent raft qemu"])
+@pytest.mark.parametrize("loss", ["power", "agent raft qemu", "agent", "raft"])
 def test_vm_is_served_after_the_source_has_failed_at_any_step(storage, target, loss):
     async def scenario(cluster, vm, branches):
         def fail():
@@ -109,14 +109,15 @@ def test_vm_is_served_after_the_source_has_failed_at_any_step(storage, target, l
         cluster.on_step = fail
         cluster.run(MigrateVm(vm=vm, target=target))
         await cluster.run_for(5)
-        assert await wait_for_service(cluster, vm) is not cluster.first
+        node = await wait_for_service(cluster, vm)
+        assert node is not cluster.first or loss in ("agent", "raft")
 
     last = 16
     with Branches(range(1, last + 1)) as branches:
         simulate(storage, lambda cluster, vm: scenario(cluster, vm, branches))
 
 
-async def lose_last_write(cluster, vm):
+async def lose_last_write(cluster, vm, *, source_lasts_s=0):
     """Let the target lose its power just before the log gives it the VM, and boot while the source is off."""
 
     def delay_s(command):
@@ -125,9 +126,10 @@ async def lose_last_write(cluster, vm):
         return 0.01
 
     cluster.commit_delay_s = delay_s
-    after_step(cluster, "CompleteMigration", cluster.first.lose_power)
     cluster.run(MigrateVm(vm=vm))
-    await cluster.wait_until(lambda: not cluster.first.is_on)
+    await cluster.wait_until(lambda: node_of(cluster, vm) is cluster.second)
+    await cluster.run_for(source_lasts_s)
+    cluster.first.lose_power()
     assert cluster.links[vm].read().copies[SECOND].has_lost_cache
     cluster.second.start()
     await cluster.run_for(5)
@@ -138,8 +140,11 @@ def problem_of_copy(cluster):
 
 
 def test_vm_that_lacks_the_last_write_of_its_migration_waits_for_the_source_without_a_limit():
+    """The source reports connected copies before it goes off, since it notices the loss of the target late."""
+
     async def scenario(cluster, vm):
-        await lose_last_write(cluster, vm)
+        cluster.notice_losses_late(3, 3)
+        await lose_last_write(cluster, vm, source_lasts_s=1)
         await cluster.run_for(150)
         assert not cluster.second.domain(vm)
         assert "the VM waits until the other host is back" in problem_of_copy(cluster)
@@ -164,12 +169,15 @@ def test_user_can_let_the_vm_start_without_the_last_write(choice):
     simulate("drbd", scenario)
 
 
-def test_target_that_has_gone_on_alone_waits_no_longer_than_after_any_boot():
+@pytest.mark.parametrize("was_alone", [True, False], ids=["alone", "equal"])
+def test_target_that_has_gone_on_waits_no_longer_than_after_any_boot(was_alone):
     async def scenario(cluster, vm):
-        after_step(cluster, "CompleteMigration", cluster.first.lose_power)
+        if was_alone:
+            after_step(cluster, "CompleteMigration", cluster.first.lose_power)
         cluster.run(MigrateVm(vm=vm))
         assert await wait_for_service(cluster, vm) is cluster.second
         cluster.second.lose_power()
+        cluster.first.lose_power()
         cluster.second.start()
         await cluster.wait_until(lambda: cluster.second.domain(vm), 140)
 

@@ -19,6 +19,7 @@ from tests.simulation.walk.choices import (
 from tests.simulation.walk.devices import DEVICE_COMMANDS, DEVICES_PREPARED_BY
 from tests.simulation.walk.incidents import place_of_pool
 from tests.simulation.walk.interfaces import INTERFACE_COMMANDS, change_network
+from tests.simulation.walk.lost_processes import choose_failing_source, choose_loss
 from tests.simulation.walk.placement_rules import RULE_COMMANDS
 
 _MAX_VMS = 6
@@ -382,6 +383,8 @@ INCIDENTS = {
     "fail_driver": (12, _driver_call),
     "cut_power": (5, _cut_power),
     "cause_failover": (4, _cause_failover),
+    "lose_processes": (3, choose_loss),
+    "lose_source": (6, choose_failing_source),
     "cut_witness": (2, _cut_witness),
     "fill_pool": (3, lambda c: {"node": c.node(), "pool": c.pool()}),
     "unmount_pool": (4, lambda c: {"node": c.node(), "pool": c.pool(), "seconds": c.one(0, 0, 1, 25)}),
@@ -404,7 +407,7 @@ PREPARED_BY = {
     **dict.fromkeys(("MoveDisk", "RemovePool", "replace_disk"), ("AddPool",)),
     **dict.fromkeys(("UnprepareVm", "SetPriority", "PauseFailover", "ResumeFailover", "EndHold"), ("PrepareVm",)),
     **dict.fromkeys(("break_disks", "cut_all_power"), ("PrepareVm",)),
-    **dict.fromkeys(("StartDrill", "cause_failover"), ("PrepareVm", "ArmHa")),
+    **dict.fromkeys(("StartDrill", "cause_failover", "lose_source"), ("PrepareVm", "ArmHa")),
     **dict.fromkeys(("CancelMigration", "CancelOperation"), ("MigrateVm",)),
     "PromoteReplica": ("PrepareVm", "cut_power", "DisarmHa"),
     "RemoveMember": ("join_host", "cut_power"),

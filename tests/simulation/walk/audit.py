@@ -145,6 +145,8 @@ class Audit:
             return  # so does one who ends a migration with --force, or by the end of a suspension
         if event.kind == "vm.task-failed" and event.text.endswith("taken over by its standby node"):
             return  # and the node or user that takes a VM over
+        if event.kind == "vm.migration-failed" and "taken over by another node" in event.text:
+            return
         if event.kind == "vm.restored":
             self._restored_vms.add(event.subject_id)
         if event.kind in _EVENTS_AFTER_RESTORE and event.subject_id in self._restored_vms:

@@ -11,7 +11,7 @@ from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.pool.records import is_shared_path
 from girginosvm.hypervisor.fake.pools import FakePlaces
-from tests.simulation.walk import balancing, lone_boots
+from tests.simulation.walk import balancing, lone_boots, lost_processes
 from tests.support.shared_pools import CEPH, NFS, pool_command
 
 
@@ -68,6 +68,14 @@ async def cause_failover(run, vm):
 
 async def boot_without_quorum(run, **fields):
     await lone_boots.boot_without_quorum(run, **fields)
+
+
+async def lose_processes(run, node, processes, seconds):
+    await lost_processes.lose_processes(run, node, processes, seconds)
+
+
+async def lose_source(run, vm, processes, after_s):
+    await lost_processes.lose_source(run, vm, processes, after_s)
 
 
 async def cut_witness(run, seconds):
@@ -280,7 +288,7 @@ def end_faults(cluster):
         node.host.shared_pools.cut(is_cut=False)
         for place in list(node.host.state.section("unmounted")):
             FakePlaces(node.host.state).mount(place)
-        if not node.is_on:
+        if not node.is_on or node.has_lost_processes:
             node.start()
 
 

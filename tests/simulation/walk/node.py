@@ -42,7 +42,7 @@ class Node:
         self.host = Host(world, self.name, self.crash_agent)
         self.controllers = ControllerManager(world.log)
         self.agent = self.context = self._guard = self._restart = None
-        self.off_since_s = None
+        self.off_since_s, self.has_lost_processes = None, False
         world.nodes.append(self)
 
     @property
@@ -56,7 +56,7 @@ class Node:
 
     def start(self):
         """Start what does not run: the host, the guard and the agent."""
-        self.off_since_s = None
+        self.off_since_s, self.has_lost_processes = None, False
         host, world = self.host, self._world
         guard = Guard(host.lease_files, host.frame_filter, world, world.log, guests=fake_guests(host.state))
         self._guard = self._guard or Process(guard.run())
@@ -69,6 +69,11 @@ class Node:
             self.agent.kill()
         self.agent = self.context = None
 
+    def stop_guard(self):
+        if self._guard:
+            self._guard.kill()
+        self._guard = None
+
     def crash_agent(self):
         """Kill the agent. systemd starts it again."""
         if self.agent:
@@ -78,8 +83,8 @@ class Node:
     def lose_power(self):
         if self.is_on:
             self.stop_agent()
-            self._guard.kill()
-            self._guard, self.off_since_s = None, self._world.now_s
+            self.stop_guard()
+            self.off_since_s = self._world.now_s
             self.host.lose_power()
 
     async def propose(self, command):

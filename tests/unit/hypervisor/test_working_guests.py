@@ -23,9 +23,14 @@ WARNING: THIS IS AN AUTO-GENERATED FILE.
 
 @pytest.mark.parametrize(
     ("state", "reason", "expected"),
-    [("running", "booted", {"ID"}), ("paused", "snapshot", {"ID"}), ("paused", "ioerror", set())],
+    [
+        ("running", "booted", {"ID"}),
+        ("paused", "snapshot", {"ID"}),
+        ("paused", "ioerror", set()),
+        ("paused", "migration", set()),
+    ],
 )
-def test_guest_works_unless_an_error_has_paused_it(tmp_path, state, reason, expected):
+def test_guest_works_unless_only_the_agent_would_end_its_pause(tmp_path, state, reason, expected):
     (tmp_path / "web.xml").write_text(STATUS.format(state=state, reason=reason, pid=os.getpid()))
     (tmp_path / "web.pid").write_text("1")
     assert working_guests(tmp_path) == expected

@@ -126,8 +126,8 @@ def _is_promoted_by_user(reader: Reader, row: _OwnCopy) -> bool:
 
 def _may_lack_last_write(reader: Reader, row: _OwnCopy) -> bool:
     """Return whether the VM has moved, and its new node has neither gone on alone nor found equal copies."""
-    sql = "SELECT 1 FROM replica_last_write WHERE vm = ? AND node = ?"
-    return bool(row.discards) and reader.one(sql, (row.vm, row.discards)) is not None
+    sql = "SELECT 1 FROM replica_last_write WHERE vm = ? AND node <> ?"
+    return reader.one(sql, (row.vm, row.vm_node)) is not None
 
 
 def _with_port_of(host: str, member_address: str) -> str:

@@ -54,8 +54,8 @@ def has_needless_permission(desired: DesiredReplica, observed: ObservedReplica) 
 
 
 def equal_in_attempt(desired: DesiredReplica, observed: ObservedReplica) -> int:
-    """Return the attempt whose permission to overwrite the other copy this node can end, or 0."""
+    """Return the attempt in which this node has found equal copies, if the log waits for that news, or else 0."""
     is_only_writer = desired.has_vm and observed.primary and not desired.has_two_primaries
     are_equal = observed.is_in_sync and observed.has_current_secondary
     can_end = desired.can_end_discarding and desired.discarded_node in {peer.node for peer in observed.peers}
-    return desired.attempt if can_end and is_only_writer and are_equal else 0
+    return desired.attempt if (can_end or desired.may_lack_last_write) and is_only_writer and are_equal else 0

@@ -183,6 +183,8 @@ class ReportReplica(Command, frozen=True, kw_only=True):
         """End the permission to overwrite the other copy, whose own agent may be down. A late report ends none."""
         sql = "UPDATE replica_set SET discards = '' WHERE vm = ? AND attempt = ? AND discards <> ''"
         tx.execute(sql, (self.vm, self.equal_in_attempt))
+        if tx.one("SELECT 1 FROM replica_set WHERE vm = ? AND attempt = ?", (self.vm, self.equal_in_attempt)):
+            replicas.forget_last_write(tx, self.vm)
 
     @since(version=2, before=legacy.track_writes)
     def _track_writes(self, tx: Tx) -> None:

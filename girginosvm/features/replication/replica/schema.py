@@ -128,8 +128,8 @@ END;
     ),
     # ``sizes``: a JSON object with the size of each volume of a replaced copy, by its path.
     SchemaChange(5, "ALTER TABLE replica_replaced ADD COLUMN sizes TEXT;", level=3),
-    # The node that a VM has left, while only its copy is sure to have the last write. A row counts only as long as
-    # ``replica_set.discards`` names that node.
+    # The node that a VM has left, while only its copy is sure to have the last write. Only a report of the VM's
+    # new node ends that: the old one may not have noticed yet that the new one is off.
     SchemaChange(
         6,
         """

@@ -258,6 +258,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             *("host-run-coordinator", "host-run"),
             "passthrough",
             "boot_wait",
+            "stranded-backup-work",
         ],
     ]
 

@@ -111,6 +111,7 @@ class DesiredReplica(protection.DesiredProtection, frozen=True, kw_only=True):
     has_abandoned_guest: bool = False  # the VM waits for the removal of that guest, which makes this node a secondary
     may_lack_last_write: bool = False  # this node has just got the VM, and may have had that write only in a cache
     waits_for_last_write: bool = False  # the safeguard ``last-write`` forbids a start without it
+    other_connection: str | None = None  # as the other node reports it meanwhile; None: it is away, or still a primary
 
     @property
     def has_two_primaries(self) -> bool:
@@ -133,6 +134,7 @@ class LocalState(msgspec.Struct):
     waits_for_quorum: bool = False
     failure: Failure | None = None
     boot_wait_ends_ms: int = 0
+    refused_since_ms: int | None = None  # see ``note_refusal``
 
 
 def plan(
@@ -197,7 +199,26 @@ def waits_after_boot(desired: DesiredReplica, observed: ObservedReplica, state: 
     if not desired.has_vm or desired.is_new or desired.other_is_behind or desired.is_forced:
         return False
     is_in_doubt = observed.known_disk == "consistent" and not observed.is_connected
-    return is_in_doubt and (desired.waits_for_last_write or now_ms < state.boot_wait_ends_ms)
+    if not (is_in_doubt and desired.waits_for_last_write):
+        return is_in_doubt and now_ms < state.boot_wait_ends_ms
+    has_lasted = state.refused_since_ms is not None and now_ms - state.refused_since_ms >= BOOT_WAIT_S * 1000
+    return not (has_lasted and _is_refused(desired, observed))
+
+
+def note_refusal(desired: DesiredReplica, observed: ObservedReplica | None, state: LocalState, now_ms: int) -> None:
+    """Remember since when the other node has been back, and DRBD has refused to connect the copies.
+
+    A lasting refusal is a split brain. This node has then been the primary alone, so it has the last write. The other
+    copy is overwritten only when this node is the primary again.
+    """
+    if observed is None or observed.is_connected or desired.other_connection is None:
+        state.refused_since_ms = None
+    elif state.refused_since_ms is None and _is_refused(desired, observed):
+        state.refused_since_ms = now_ms
+
+
+def _is_refused(desired: DesiredReplica, observed: ObservedReplica) -> bool:
+    return desired.other_connection is not None and "off" in (observed.connection, desired.other_connection)
 
 
 def _plan_deletion(desired: DesiredReplica, observed: ObservedReplica | None) -> tuple[Step, ...]:

@@ -140,6 +140,7 @@ class ReplicaReconciler:
                     state.failure = None
                 if replica is not None and replica.is_connected and vm not in active:
                     state.may_discard = state.has_untried_addresses = False
+                plans.note_refusal(desired, replica, state, now_ms)
                 steps = plans.plan(desired, replica, lease, state, now_ms)
                 if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
                     queue.cancel(vm)  # a guest may be waiting for the new steps

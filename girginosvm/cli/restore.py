@@ -154,7 +154,8 @@ def _preview_all(invocation: Invocation, client: Client) -> dict[str, Any]:
     if invocation.is_table:
         has_disks = any(item.get("disks") for item in preview["items"])
         columns = [name for name in _PREVIEW_COLUMNS if name != "disks" or has_disks]
-        return {"items": [{name: item.get(name) for name in columns} for item in preview["items"]]}
+        items = (item | {"disks": " ".join(item.get("disks", ()))} for item in preview["items"])
+        return {"items": [{name: item.get(name) for name in columns} for item in items]}
     return preview
 
 

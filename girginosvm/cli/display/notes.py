@@ -82,6 +82,10 @@ def result_notes(command: str, result: Any) -> list[str]:
         return []
     if command == "ha arm" and "dead_after_ms" in result:
         return _arm_notes(result)
+    if command == "membership remove" and (moved := ", ".join(result.get("moved", ()))):
+        return [
+            f"These VMs on shared pools are on other nodes now, and off: {moved}. To start one: girginosvm vm start VM"
+        ]
     if command == "ha what-if" and result.get("quorum") and not result.get("spare_vote"):
         return [
             "No vote would be spare afterwards: one more failure would end the quorum, so no VM would be protected "

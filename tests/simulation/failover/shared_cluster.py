@@ -170,6 +170,9 @@ class SharedCluster(simulated_cluster.SimulatedCluster):
         causes = (step for step in self.steps[:-60] if " * " in step)
         return "\n".join([*causes, super().describe(), *rows, f"guests: {guests}", f"locks: {self.servers().locks}"])
 
+    def is_recorded(self, node, client):
+        return self.value("SELECT 1 FROM disk_client WHERE address = ?", client)
+
     def _client(self, node, vm):
         disk = node.state.section("domains")[vm]["live"]["disks"][0]["path"]
         return disk, self.servers().opened_by(node.shared_pools.address, vm)[disk]
@@ -200,7 +203,7 @@ class SharedCluster(simulated_cluster.SimulatedCluster):
         self._check_value(vm, found)
         if known != found:
             self._break_promise("two guests write")
-        if disk.startswith("rbd:") and not self.value("SELECT 1 FROM disk_client WHERE address = ?", client):
+        if disk.startswith("rbd:") and not self.is_recorded(node, client):
             self._break_promise("a client writes that is not in the log")
         self._memory[client] = self.acknowledged[vm] = known + 1
         self.writer[vm] = node

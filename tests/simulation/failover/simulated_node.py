@@ -123,7 +123,7 @@ class _CheckedNeighbours(FakeNeighbours):
     async def announce(self, specs, uplink):
         await super().announce(specs, uplink)
         cluster = self._node.cluster
-        for spec in self._state.section("sent")["announce"]:
+        for spec in self._state.section("sent")["announce"] if self._node.reaches_guest_network else ():
             self._node.announced.add(spec["tap"])
             others = (node for node in cluster.nodes if node is not self._node)
             if any(spec["tap"] in node.open_taps(vm) for node in others for vm in cluster.acknowledged):
@@ -147,6 +147,7 @@ class SimulatedNode:
         self.announced = set()  # all taps that it has ever announced
         self.is_on = True
         self.agent_hangs = False
+        self.reaches_guest_network = True
         self.wall_offset_ms = 0
         self.output = io.StringIO()
         self._log = Logger(self.output, level="warning")
@@ -252,7 +253,7 @@ class SimulatedNode:
         return Reader(self._reader).one("SELECT 1 FROM vm_migration WHERE vm = ?", (vm,)) is not None
 
     def open_taps(self, vm):
-        return open_taps(self.state, self.frame_filter, vm)
+        return open_taps(self.state, self.frame_filter, vm) if self.reaches_guest_network else []
 
     def answered_addresses(self):
         return answered_addresses(self.state, self.frame_filter)

@@ -54,7 +54,8 @@ _ORDERS = {
     "DestroyVm": lambda c: {"vm": c.vm(has_shared_disks).name, "force": True, "purge_after": f"{_PURGE_AFTER_S}s"},
     "AttachDisk": _attachment,
     "MigrateVm": lambda c: {"vm": c.vm(has_shared_disks).name},
-    "RebuildVm": lambda c: {"vm": c.vm(has_shared_disks).name, "image": c.image()},
+    "RunVmBackup": lambda c: {"vm": c.vm(has_shared_disks).name},
+    "RestoreBackup": lambda c: {"backup": c.item("ListVmBackups").id, "replace": True},
 }
 
 
@@ -64,17 +65,20 @@ class Disaster(Walk):
         self._one, self._chance = self._choices.one, self._choices.chance
         self._cut_off, self._lost = [], []  # hosts whose guests still run, and all that have not returned
         self._vms, self._contents, self._archived, self._refused = {}, {}, {}, {}
+        self._late = []  # the hosts that could still join after a restore, each with what its database has
         self._attached = set()  # the VMs that have got a retained disk after the archive
 
     async def happen(self):
         await self.run.do("upload_image", node=self._choices.node(), name="linux")
-        await self._work("CreateVm", "CreateVm", "CreateVm", self._one("DestroyVm", "DestroyVm", "MigrateVm"))
+        await self.run.do("add_destination", name="nas")
+        await self._work(*["CreateVm"] * 3, self._one("DestroyVm", "DestroyVm", "MigrateVm"), "RunVmBackup")
         if self._chance(0.6):
             await self._restore_center()
         else:
             await self._recover_cluster()
         await self._let_lost_hosts_wake_up()
-        if violations := [*self._check_disks(), *self._check_vms(), *self.run._find_bugs()]:
+        violations = [*self._check_disks(), *self._check_vms(), *await self._let_late_host_join()]
+        if violations := [*violations, *self.run._find_bugs()]:
             raise BrokenInvariant(violations, self.run)
 
     async def _work(self, *actions):
@@ -118,7 +122,7 @@ class Disaster(Walk):
     async def _restore_center(self):
         run = self.run
         archive, self._archived, line = back_up(run), self._list_vms(), len(run.history)
-        await self._work(*(self._one("AttachDisk", *_ORDERS) for _ in range(self._one(1, 2, 3))))
+        await self._work(*(self._one("AttachDisk", "RestoreBackup", *_ORDERS) for _ in range(self._one(1, 2, 3))))
         attachments = [text for text in run.history[line:] if "'AttachDisk'" in text]
         self._attached = {id_ for id_, vm in self._list_vms().items() if any(f"'{vm.name}'" in t for t in attachments)}
         self._note_what_users_want()
@@ -140,8 +144,11 @@ class Disaster(Walk):
         if self._chance():
             self._remove_lost_nodes()
         await self._claim_pools()
+        with contextlib.suppress(NoChoice):  # an urgent VM
+            await run.do("RestoreBackup", backup=self._choices.item("ListVmBackups").id, start=True)
         await self._restore_vms()
         await run.do("ConfirmRestore", confirm=True)
+        self._late = [hosts[node.name] for node in self._cut_off if hosts[node.name][0] is node]
 
     async def _recover_cluster(self):
         run = self.run
@@ -208,6 +215,24 @@ class Disaster(Walk):
                     with contextlib.suppress(OSError):
                         if path in in_use:
                             node.host.shared_pools.write(vm, path, f"from the old guest on {node.name}")
+
+    async def _let_late_host_join(self):
+        """Returns the violations. The memory of its guests does not fit the disks that other guests have used since."""
+        names = {node.name for node in self.run.cluster.nodes}
+        late = [(node, exported) for node, exported in self._late if node.name not in names]
+        if not late:
+            return []
+        node, exported = self._one(*late)
+        used = [vm for vm in self.run.cluster.vms() if vm.state == "running" and has_shared_disks(vm)]
+        for vm in used:
+            await self.run.do("StopVm", vm=vm.id, force=True)
+        await self.run.do("wait", seconds=3)
+        await self._join(node, exported)
+        return [
+            f"second guest: {vm.name} is back with its old one"
+            for vm in used
+            if self.run.find_vm(vm.id).node == node.name
+        ]
 
     def _check_disks(self):
         stored, host = self.run.world.storage.section("volumes"), self.run.cluster.nodes[0].host

@@ -239,3 +239,14 @@ def test_vm_that_no_node_can_take_from_a_lost_one_returns_later():
         assert (contents(run), run.cluster.list("ListDisks")) == ([LAST], [])
 
     run_sequence(sequence, settles=False)
+
+
+@pytest.mark.soak
+def test_disk_that_vanishes_before_the_return_is_not_replaced_by_an_empty_one():
+    async def sequence(run):
+        path = await prepare(run, "ceph", with_backup=False)
+        await restore_without_h2(run, back_up(run), "ceph")
+        run.cluster.node("h1").host.volumes.delete(path)
+        assert (await restore_all(run), stored(run)) == (["volume-lost"], set())
+
+    run_sequence(sequence, settles=False)

@@ -190,3 +190,9 @@ def test_dry_run_of_a_recovery_begins_with_the_refusal(agent: Any, run_cli: Call
 def test_start_on_an_unreachable_node_names_the_recovery(agent: Any, run_cli: Callable[..., Any]) -> None:
     answer_start(agent, "a", state="running", step_said={"code": "step.node-away", "values": {"node": "n3"}})
     assert run_cli("vm start a --timeout 1").stderr.count("if that host stays down: girginosvm vm recover a;") == 1
+
+
+def test_dry_run_of_a_restore_of_all_vms_names_intact_disks(agent: Any, run_cli: Callable[..., Any]) -> None:
+    item = {"name": "db", "project": "shop", "backup": "", "backup_at": None, "disks": ["rbd:c/0", "rbd:c/1"]}
+    agent.on("GET", "/v1/batches/restore/preview", (200, {"items": [item | {"problem": ""}]}))
+    assert "rbd:c/0 rbd:c/1" in run_cli("vm backup restore-all --dry-run").stdout

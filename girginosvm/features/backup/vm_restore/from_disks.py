@@ -25,7 +25,6 @@ from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan, placeme
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.network.network.projects import check_project
-from girginosvm.features.replication.shared_disks.service import fence_other_nodes
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import find_pool_by_name
 from girginosvm.features.storage.shared_pool.service import fence_obstacle
@@ -138,7 +137,6 @@ def return_from_disks(tx: Tx, plan: ReturnPlan, *, start: bool) -> RestoreStarte
     placement = nodes.place(tx, *placement_for(tx, plan.vm, "", no_space))
     new_vm.insert_planned_vm(tx, vm, generation, plan.vm, placement, _take_disks(tx, plan))
     rows.assume_disks_exist(tx, vm)
-    fence_other_nodes(tx, vm)
     holdings = _store_kept_rows(tx, plan, placement.node)
     not_lost = [holding.backup.remark for holding in holdings if isinstance(holding.backup, Lose)]
     remarks = new_vm.complete_return(tx, plan.vm, plan.at_ms, except_for=not_lost)

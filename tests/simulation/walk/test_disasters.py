@@ -17,3 +17,7 @@ FIRST = int(os.environ.get("FIRST", "1"))
 def test_disaster_costs_no_write_and_no_disk(seed):
     """Fails if a wanted disk is deleted, if an old guest writes to it, or if a VM returns with older disks."""
     walk_into_disaster(seed)
+
+
+def test_one_disaster_costs_no_write_and_no_disk():
+    assert any("# restore on" in line or "# recover on" in line for line in walk_into_disaster(1).history)

@@ -123,6 +123,7 @@ def test_user_can_prefer_the_backups(options):
     run_sequence(sequence, settles=False)
 
 
+@pytest.mark.soak
 def test_nothing_is_restored_before_the_claim_unless_the_pool_is_replaced():
     async def sequence(run):
         await prepare(run, "ceph")
@@ -224,6 +225,7 @@ def test_vm_of_a_node_that_is_declared_lost_moves_and_stays_off(kind):
     run_sequence(sequence)
 
 
+@pytest.mark.soak
 def test_vm_that_no_node_can_take_from_a_lost_one_returns_later():
     async def sequence(run):
         await prepare(run, "ceph", with_backup=False)

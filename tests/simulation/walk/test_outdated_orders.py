@@ -31,6 +31,7 @@ def test_restored_center_keeps_a_disk_whose_deletion_was_taken_back_after_the_ar
     run_sequence(sequence, settles=False)
 
 
+@pytest.mark.soak
 def test_restored_center_does_not_repeat_a_deletion_that_has_failed_after_the_archive():
     async def sequence(run):
         await create_pool(run, "nfs")

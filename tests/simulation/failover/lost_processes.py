@@ -100,10 +100,11 @@ def migrate_from_failing_source(cluster, vm):
     Sometimes the other nodes accuse it at once, although its kernel may still answer.
     """
     random, source = cluster.random, node_of(cluster, vm)
+    cluster.transfer_s = random.choice((0.5, 4))
 
     def fail():
-        lose(source, random.choice((*SUBSETS, *[("power",)] * 6, *[("raft",), ("agent",)] * 2)))
-        for node in cluster.nodes if random.random() < 0.5 else ():
+        lose(source, random.choice((*SUBSETS, *[("power",), ("raft",)] * 6, ("agent",))))
+        for node in cluster.nodes if random.random() < 0.6 else ():
             if node is not source:
                 node.accuse(source)
 
@@ -127,7 +128,7 @@ async def check_lasting_loss(cluster, vm):
         migrate_from_failing_source(cluster, vm)
     else:
         lose(node_of(cluster, vm), cluster.random.choice(SUBSETS))
-    await cluster.run_for(5)
+    await cluster.run_for(12)
     await wait_for_service(cluster, vm)
 
 
@@ -142,7 +143,7 @@ async def lose_both_hosts_of_a_migration(cluster, vm):
             after_steps(cluster, random.choice((0, 0, 1, 3)), partial(lose, target, ["power"]))
         return usual_delay_s(command)
 
-    cluster.commit_delay_s = delay_s
+    cluster.commit_delay_s, cluster.transfer_s = delay_s, 0.5
     with contextlib.suppress(Problem):
         cluster.run(MigrateVm(vm=vm))
     await cluster.run_for(random.choice((2, 3)))

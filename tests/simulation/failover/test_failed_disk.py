@@ -11,6 +11,7 @@ from girginosvm.features.cluster.membership.removal_preview import removal_impac
 from girginosvm.features.cluster.node.commands import BeginMaintenance
 from girginosvm.features.ha.failover.commands import PromoteReplica, RecoverReplicas, UnprepareVm
 from girginosvm.features.ha.failover.handlers import check_node_down
+from girginosvm.features.ha.failover.policy_commands import PauseFailover, ResumeFailover
 from girginosvm.features.ha.failover.queries import DrillFailover, ListProtections, SummarizeHa
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.migration.evacuation_status import ShowEvacuation
@@ -219,9 +220,13 @@ def test_vm_does_not_start_from_its_old_copy_after_a_boot_unless_that_is_forced(
     simulate(scenario)
 
 
-def test_vm_without_a_disk_whose_migration_is_cut_off_runs_with_every_write_after_a_restart():
+@pytest.mark.parametrize("is_protected", [False, True], ids=["restart", "failover"])
+def test_vm_without_a_disk_whose_migration_is_cut_off_runs_with_every_write_after_a_restart(is_protected):
     async def scenario(cluster):
         vm = await cluster.create_vm()
+        if not is_protected:
+            cluster.run(PauseFailover(vm=vm))
+            await cluster.wait_until(lambda: not cluster.is_protected(vm))
         last_step = "n2 replicas.allow_two_primaries"  # before the target's promotion
         cluster.on_step = lambda: cluster.steps[-1].endswith(last_step) and FAULTS["pair-link"](cluster)
         await lose_own_disk(cluster, vm)
@@ -231,8 +236,12 @@ def test_vm_without_a_disk_whose_migration_is_cut_off_runs_with_every_write_afte
         cluster.set_cuts(())
         repair_disk(cluster.first)
         await cluster.run_for(30)
-        assert refuses_migration_target(cluster, vm)
-        await restart(cluster, vm)
+        if is_protected:
+            assert cluster.answering(vm) == [cluster.second]
+        else:
+            assert refuses_migration_target(cluster, vm)
+            await restart(cluster, vm)
+            cluster.run(ResumeFailover(vm=vm))
         await check_writes(cluster, vm)
         await check_recovery(cluster, vm)
 

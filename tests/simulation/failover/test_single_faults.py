@@ -166,14 +166,19 @@ def test_vm_stays_protected_after_error_of_its_own_disk_which_recover_attaches_a
     simulate(scenario)
 
 
-def test_takeover_during_migration_boots_vm_instead_of_resuming_its_old_memory():
+@pytest.mark.parametrize("is_protected", [True, False], ids=["failover", "promote"])
+def test_takeover_during_migration_boots_vm_instead_of_resuming_its_old_memory(is_protected):
     async def scenario(cluster):
         vm = await cluster.create_vm()
+        if not is_protected:
+            cluster.run(PauseFailover(vm=vm))
+            await cluster.wait_until(lambda: not cluster.is_protected(vm))
         cluster.on_step = lambda: cluster.steps[-1].endswith("confirm") and cluster.first.lose_power()
         cluster.run(MigrateVm(vm=vm))
         await cluster.run_for(30)
-        assert cluster.reasons(vm) == ["migrating"]
-        cluster.run(PromoteReplica(vm=vm))
+        assert cluster.reasons(vm)[-1] == ("failover" if is_protected else "paused")
+        if not is_protected:
+            cluster.run(PromoteReplica(vm=vm))
         await cluster.wait_until(lambda: cluster.answering(vm), 5)
         assert cluster.second.domain(vm)["reason"] == "booted"
 

@@ -9,6 +9,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.storage.pool.service import hand_over, store_shared_report
@@ -26,8 +27,8 @@ from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
 MAX_FINDINGS: Final = 200
-# The nodes that run VMs, and that the leader reaches.
-PRESENT_NODES: Final = """SELECT id, name FROM node WHERE id NOT IN (SELECT node FROM node_away)
+# The nodes that run VMs, and whose agents respond.
+PRESENT_NODES: Final = f"""SELECT id, name FROM node WHERE id NOT IN ({ABSENT_NODES_SQL})
   AND id NOT IN (SELECT id FROM member WHERE witness)"""
 _Node = Annotated[str, field("ID of the reporting node.", max_length=64)]
 
@@ -114,7 +115,7 @@ class ReportSharedPool(Command, frozen=True, kw_only=True):
 def _finish_operation(tx: Tx, pool: SharedPool) -> None:
     failed = tx.one(
         "SELECT node, problem, problem_code FROM pool_found WHERE pool = ? AND problem <> '' "
-        "AND node NOT IN (SELECT node FROM node_away) ORDER BY node",
+        f"AND node NOT IN ({ABSENT_NODES_SQL}) ORDER BY node",
         (pool.id,),
     )
     code = failed["problem_code"] if failed else ""

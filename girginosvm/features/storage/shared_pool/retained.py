@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
 from girginosvm.features.storage.pool.records import RetainedDisk
 from girginosvm.features.storage.pool.service import hand_over
 from girginosvm.features.storage.shared_pool.service import reaching_nodes, require_claimed
@@ -41,7 +42,7 @@ def stranded_disks(db: Database, pool: str) -> list[RetainedDisk]:
     return db.load(
         RetainedDisk,
         "SELECT * FROM disk_kept WHERE pool = ?1 AND (node = '' OR (deleting OR purge_at_ms > 0) AND node IN ("
-        "SELECT node FROM node_away UNION SELECT node FROM shared_pool_node WHERE pool = ?1 AND lost_at_ms > 0)) "
+        f"{ABSENT_NODES_SQL} UNION SELECT node FROM shared_pool_node WHERE pool = ?1 AND lost_at_ms > 0)) "
         f"ORDER BY id LIMIT {_MAX_AT_ONCE}",
         (pool,),
     )

@@ -114,7 +114,8 @@ def test_fence_is_proved_after_a_kill_and_the_guest_runs_on(node: Node, guests: 
 
 @pytest.mark.parametrize("point", CLAIM)
 def test_pool_is_claimed_after_a_kill_and_the_guest_runs_on(node: Node, guests: dict[str, str], point: str) -> None:
-    before = clients_of(node, guests["nas"])
+    before, stopped = clients_of(node, guests["nas"]), run_vm({"n1": node}, pool="nas")
+    wait_for_end(node, node.call("POST", f"/v1/vms/{stopped}/stop", {"force": True}))  # only such disks are tested
     with killed_at(node, point):
         node.call_ok("POST", "/v1/pools/nas/claim", {})
     assert clients_of(node, guests["nas"]) == before

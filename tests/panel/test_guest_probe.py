@@ -33,6 +33,8 @@ def test_probe_is_set_and_a_hung_guest_shows_its_hold_and_its_screen(
     assert sent.last() == ("POST", f"/v1/vms/{ON_N1}/ha/priority", {"probe": "tcp:443", "watchdog": True})
 
     probe = {"vm": ON_N1, "node": node_id("n1"), "probe": "tcp:443"}
+    daemon.run(ReportGuestProbe(**probe, state="storage-wait"))
+    expect(section).to_contain_text("It may be waiting for its storage, so it is not reset.")
     for count in (1, 2, 3):
         daemon.report(ON_N1, reboots=count - 1)
         generation = daemon.generation(ON_N1)

@@ -40,7 +40,7 @@ class SharedCluster(simulated_cluster.SimulatedCluster):
 
     def __init__(self, directory, seed):
         super().__init__(directory, seed)
-        self.spare = self.nodes[2]
+        self.seed, self.spare = seed, self.nodes[2]
         self.pool = self.pool_path = ""
         self.idle, self.refused, self.writer = set(), set(), {}  # ``writer``: the node of each VM's last write
         self._memory = {}  # the counter of each guest, by its client

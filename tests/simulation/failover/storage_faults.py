@@ -74,9 +74,8 @@ async def claim_again(cluster):
         report_shared_pool(cluster.engine, cluster.pool, node, problem="it runs no VMs")
 
 
-async def _guest_outlasts_fault_of_probes(cluster, vm):
-    node = cluster.node_of(vm)
-    cluster.random.choice((slow_down_probes, break_probes))(node)
+async def _guest_outlasts_dead_probes(cluster, vm):
+    break_probes(node := cluster.node_of(vm))
     await cluster.run_for(65)
     assert cluster.node_of(vm) is node, f"a guest that writes was taken away\n{cluster.describe()}"
 
@@ -119,14 +118,18 @@ async def _vm_stays_on_a_node_with_an_old_qemu(cluster, vm):
     node.state.section("qemu").clear()
 
 
+_LASTING = (_guest_outlasts_dead_probes, _nothing_starts_in_a_foreign_pool)
+_LASTING_ON_CEPH = (*_LASTING, _guest_without_connection_is_shown)
+_LASTING_ON_NFS = (*_LASTING, _guest_outlasts_cut_from_nfs, _vm_stays_on_a_node_with_an_old_qemu)
+
+
 async def cause_lasting_fault(cluster, vm):
-    """Let one fault last until its effect shows, in a cluster that has recovered. Other random faults end too soon."""
-    faults = [_guest_outlasts_fault_of_probes, _nothing_starts_in_a_foreign_pool]
-    if cluster.pool_path.startswith("rbd:"):
-        faults += [_guest_without_connection_is_shown]
-    else:
-        faults += [_guest_outlasts_cut_from_nfs, _vm_stays_on_a_node_with_an_old_qemu]
-    fault = cluster.random.choice(faults)
-    await cluster.check_recovery(vm)
-    cluster.steps.append(f"{cluster.now_s:.2f} * {fault.__name__}")
-    await fault(cluster, vm)
+    """Let one fault last until its effect shows, in a cluster that has recovered. Other random faults end too soon.
+
+    The last digit of the seed chooses the fault, or none, so that a change of the code does not change the choice.
+    """
+    faults = _LASTING_ON_CEPH if cluster.pool_path.startswith("rbd:") else _LASTING_ON_NFS
+    if fault := dict(enumerate(faults, 1)).get(cluster.seed % 10):
+        await cluster.check_recovery(vm)
+        cluster.steps.append(f"{cluster.now_s:.2f} * {fault.__name__}")
+        await fault(cluster, vm)

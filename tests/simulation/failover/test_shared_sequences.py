@@ -145,8 +145,7 @@ async def cause_random_faults(cluster, vm):
     await stop_if_locks_are_lost(cluster, vm)
     if cluster.value("SELECT power FROM vm") == "off":
         cluster.run(StartVm(vm=vm))
-    if random.random() < 0.4:
-        await cause_lasting_fault(cluster, vm)
+    await cause_lasting_fault(cluster, vm)
     await cluster.check_recovery(vm)
     if cluster.is_protected(vm) and random.random() < 0.3:
         await boot_former_standby_node(cluster, vm)

@@ -74,6 +74,7 @@ def _check_lost_quorum_advice(node: Node, center: dict[str, str]) -> None:
         [],
     )
     assert preview["voters"] == ["n1 (unreachable)", "n2 (this node)"]
+    assert "as one of two voting nodes, it does not wait for a quorum" in preview["may_run_twice"]
     assert preview["may_be_lost"] == [
         "no completed change, if these 2 were the voting nodes until the end: each change was stored on 2 of them"
     ]

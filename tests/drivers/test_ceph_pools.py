@@ -220,6 +220,7 @@ async def test_silent_ceph_is_unavailable_until_it_is_back(ceph_nodes, ceph, mon
         patch.setattr(connection, "ANSWER_S", 2)
         assert (await refusal(node.pools.probe(POOL))).code == "pool-unavailable"
         assert stalled_pool_of(disk) == stalled
+        assert await node.pools.serves_data(POOL) == (daemon == "mon")
         assert "does not answer" in (await node.volumes.facts(POOL)).problem
         if stalled:
             errors = await asyncio.gather(*map(refusal, (node.has(disk), node.volumes.remove(disk), node.new_disk())))

@@ -21,7 +21,7 @@ def test_backup_takes_the_place_of_newer_disks_only_with_consent(chromium: Brows
         add_users(node)
         node.finish("POST", "/v1/pools", name="export", nfs="127.0.0.1:/export")
         backup = node.back_up(vm := node.create_vm("db", pool="export"))["id"]
-        node.finish("DELETE", f"/v1/vms/{vm}?force=true")
+        node.finish("DELETE", f"/v1/vms/{vm}", force=True)
         node.call("DELETE", f"/v1/disks/{node.call('GET', '/v1/disks')['items'][0]['id']}")  # it is an orphan now
         node.wait_for(f"/v1/vm-backups/{backup}/restore", lambda preview: "(disks-intact)" in preview["refused"])
         violations = []

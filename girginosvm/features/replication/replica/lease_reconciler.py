@@ -64,7 +64,9 @@ class LeaseReconciler:
         return (self._next_check_ms - now_ms) / 1000
 
     def _load_parts(self, reader: Reader) -> frozenset[str]:
-        return frozenset(reader.column(f"SELECT vm FROM {ALL_NODES} WHERE node = ? ORDER BY vm", (self._context.node,)))
+        """After a restore of the center, a standby node keeps granting until the host of the VM has joined, too."""
+        sql = f"SELECT vm FROM {ALL_NODES} WHERE node = ?1 UNION SELECT vm FROM waiting_copy WHERE node = ?1 ORDER BY 1"
+        return frozenset(reader.column(sql, (self._context.node,)))
 
     async def _remove(self, spec: LeaseSpec) -> None:
         """The removal opens the interfaces, so it waits while this host may have a guest of a VM that is elsewhere."""

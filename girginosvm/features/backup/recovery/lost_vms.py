@@ -7,7 +7,7 @@ from typing import Final
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.backup.recovery.plan import Takeover, plan_recovery
+from girginosvm.features.backup.recovery.plan import Takeover, has_unfinished_disks, plan_recovery
 from girginosvm.features.backup.recovery.records import RecoveryRequest
 from girginosvm.features.backup.recovery.service import take_over
 from girginosvm.features.backup.vm_backup.vm_spec import load_spec
@@ -49,7 +49,7 @@ def rescue_vms(tx: Tx, node: str) -> None:
             continue
         with contextlib.suppress(Problem), tx.savepoint():
             _move(tx, get_vm(tx, vm))
-        if (row := get_vm(tx, vm)).node == node:
+        if (row := get_vm(tx, vm)).node == node and not has_unfinished_disks(tx, row):
             lost_rows.keep(tx, _describe(tx, row))
 
 

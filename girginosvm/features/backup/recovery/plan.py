@@ -132,6 +132,12 @@ def _is_being_filled(db: Reader | Tx, vm: Vm) -> bool:
     return task is not None and (task.refuses_use or not task.has_handler)
 
 
+def has_unfinished_disks(db: Reader | Tx, vm: Vm) -> bool:
+    """Return whether the disks of a VM lack data that only its task can give them."""
+    task = task_of(db, vm.id)
+    return _is_being_filled(db, vm) or (task is not None and task.has_incomplete_disks)
+
+
 def _can_be_taken_over(db: Reader | Tx, vm: Vm, disks: Sequence[Disk]) -> bool:
     return {disk.is_shared for disk in disks} == {True} and not _is_being_filled(db, vm)
 

@@ -28,7 +28,7 @@ from girginosvm.features.network.network.projects import check_project
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import find_pool_by_name
 from girginosvm.features.storage.shared_pool.service import fence_obstacle
-from girginosvm.features.storage.shared_pool.unused_disks import note_use
+from girginosvm.features.storage.shared_pool.unused_disks import is_listed, note_use
 from girginosvm.features.vm.expected_vm import lost_rows, lost_settings
 from girginosvm.features.vm.expected_vm import service as expected_vms
 from girginosvm.features.vm.vm import rows
@@ -86,15 +86,9 @@ def _newest_settings(db: Database, vm: str, backup: StoredBackup | None) -> tupl
 
 
 def _require_complete(db: Database, spec: VmSpec, found: dict[int, list[IntactDisk]]) -> dict[int, IntactDisk]:
-    """Return the one disk for each number.
-
-    Where the VM had a disk on its host, one in a shared pool may be the incomplete copy of an interrupted move.
-    """
+    """Return the one disk for each number."""
     former = (*spec.disks, *spec.excluded_disks)
-    pools = [find_pool_by_name(db, disk.pool) for disk in former]
-    if any(pool is None or pool.kind.reach != "cluster" for pool in pools) or min(found) > min(
-        d.number for d in former
-    ):
+    if any(_is_lost(db, disk, found) for disk in former) or min(found) > min(disk.number for disk in former):
         detail = phrase(
             "VM {name} has lost some of its disks, and these are newer than any backup: {paths}",
             name=spec.name,
@@ -114,6 +108,15 @@ def _require_complete(db: Database, spec: VmSpec, found: dict[int, list[IntactDi
         if reason := fence_obstacle(db, disks[0].pool):
             raise SafetyCheckFailed("disk-not-fenced", reason)
     return {number: disks[0] for number, disks in found.items()}
+
+
+def _is_lost(db: Database, disk: SavedDisk, found: dict[int, list[IntactDisk]]) -> bool:
+    """Where the VM had a disk on its host, one in a shared pool may be the incomplete copy of an interrupted move.
+
+    A disk that is missing counts as removed by a user only if a node has listed its pool.
+    """
+    pool = find_pool_by_name(db, disk.pool)
+    return pool is None or pool.kind.reach != "cluster" or not (disk.number in found or is_listed(db, pool.id))
 
 
 def _remarks(spec: VmSpec, disks: dict[int, IntactDisk]) -> Iterator[Message]:

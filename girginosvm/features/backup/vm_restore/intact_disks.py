@@ -37,8 +37,8 @@ class IntactDisk(Record, frozen=True, kw_only=True):
 def find_intact_disks(db: Database, vm: str) -> dict[int, list[IntactDisk]]:
     """Return the disks that a lost VM may have used last, by their number. Normally each number has one.
 
-    Those are the disks that the database knew, and any that were created for the VM later. A retained disk counts only
-    if the database knew it and nothing else has its number, so a user can choose by retaining the others.
+    Those are the disks that the database knew, and any that were created for the VM later. A user can choose by
+    retaining the others: such a disk counts only if the database knew it and nothing else has its number.
     """
     former = {row["path"]: row["n"] for row in lost_rows.kept(db, vm, "vm_disk") if is_shared_path(row["path"])}
     numbers = dict(former)
@@ -46,14 +46,21 @@ def find_intact_disks(db: Database, vm: str) -> dict[int, list[IntactDisk]]:
         if (match := _NUMBER.fullmatch(path.rpartition(vm)[2])) and not _was_of_other_vm(db, vm, path):
             numbers.setdefault(path, int(match[1]))
     found: defaultdict[int, list[IntactDisk]] = defaultdict(list)
-    retained = {}
+    retained: defaultdict[int, list[IntactDisk]] = defaultdict(list)
     for path, number in numbers.items():
         if row := find_retained_disk_at(db, "", path):
             if path in former and not row.deleting:
-                retained[number] = [IntactDisk(path=path, pool=row.pool, size_bytes=row.size_bytes)]
+                disk = IntactDisk(path=path, pool=row.pool, size_bytes=row.size_bytes)
+                (found if _was_retained_at_loss(db, vm, row.id) else retained)[number].append(disk)
         elif not user_of_disk(db, "", path):
             found[number] += db.load(IntactDisk, "SELECT * FROM unused_disk WHERE path = ?", (path,))
     return dict(sorted((retained | {number: disks for number, disks in found.items() if disks}).items()))
+
+
+def _was_retained_at_loss(db: Database, vm: str, disk: str) -> bool:
+    """The removal of a lost node retains the disks that its VMs were using. No user has set those aside."""
+    sql = "SELECT 1 FROM disk_kept d JOIN lost_row r USING (created_index) WHERE d.id = ? AND r.vm = ? LIMIT 1"
+    return db.one(sql, (disk, vm)) is not None
 
 
 def _was_of_other_vm(db: Database, vm: str, path: str) -> bool:

@@ -19,6 +19,8 @@ from girginosvm.hypervisor.shared_storage.nfs.watch import MountWatch
 
 _TIMEOUT_S: Final = 30
 _LOCK_ANSWER_S: Final = 5
+# Guests get these errors too. Others, such as a lack of file descriptors, may be faults of the agent alone.
+_ERRORS_OF_MOUNT: Final = (errno.EIO, errno.ESTALE)
 
 
 @contextlib.asynccontextmanager
@@ -49,6 +51,7 @@ class NfsPools:
         self._turns: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._trials: dict[str, StorageFile] = {}
         self._lock_questions: dict[str, asyncio.Task[bool]] = {}
+        self._failing: set[str] = set()  # the pools whose mount has failed, and has passed no probe since
 
     async def connect(self, spec: SharedPoolSpec) -> None:
         """See ``SharedPools``."""
@@ -115,17 +118,21 @@ class NfsPools:
         try:
             has_space = await watch.probe()
         except OSError as error:
+            if error.errno in _ERRORS_OF_MOUNT:
+                self._failing.add(path)
             if error.errno == errno.ESTALE and not turn.locked():
                 async with turn:
                     await _unmount(path)
             raise HostError("pool-unavailable", f"{watch.source}: {error.strerror}") from error
+        self._failing.discard(path)
         lease_s = mount_table.lease_s(watch.point)
         return SharedPoolState(identity="", health="ok", is_full=not has_space, lease_s=lease_s)
 
     async def serves_data(self, path: str) -> bool:
         """See ``SharedPools``. Guests use the same mount, and its watch counts the bytes that they get."""
-        watch = self._watches.get(path)
-        return watch is not None and mount_table.options_of(watch.point) is not None and not stalled_pool_of(path)
+        if (watch := self._watches.get(path)) is None or path in self._failing:
+            return False
+        return mount_table.options_of(watch.point) is not None and not stalled_pool_of(path)
 
     async def read_notes(self, path: str) -> dict[str, str]:
         """See ``SharedPools``."""

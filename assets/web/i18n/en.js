@@ -1202,7 +1202,7 @@ export default {
   "hint.action": "What happens at these times.",
   "hint.cron": "Minute, hour, day, month and weekday, as in crontab. “0 3 * * *” is every day at 03:00 UTC.",
   "hint.keep": "Older snapshots of this schedule are deleted.",
-  "hint.depth": "A trial boot needs the guest agent. While the VM moves and returns, it is not protected.",
+  "hint.depth": "A trial boot needs the guest agent. The VM is not protected for some seconds after each move.",
   "quorum.lost.need": "{need} are required. Until then, nothing can be changed.",
   "layouts": "View",
   "layout.table": "Table",

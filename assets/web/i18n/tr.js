@@ -1202,7 +1202,7 @@ export default {
   "hint.action": "Bu zamanlarda yapılacak işlem.",
   "hint.cron": "crontab'daki gibi dakika, saat, gün, ay ve haftanın günü. “0 3 * * *” her gün 03:00 UTC demektir.",
   "hint.keep": "Bu zamanlamanın daha eski anlık görüntüleri silinir.",
-  "hint.depth": "Deneme açılışı için konuk aracısı gerekir. Sanal makine taşınıp geri alınırken korumalı değildir.",
+  "hint.depth": "Deneme açılışı için konuk aracısı gerekir. Sanal makine her taşımadan sonra birkaç saniye korumasız kalır.",
   "quorum.lost.need": "{need} gerekli. O zamana kadar hiçbir şey değiştirilemez.",
   "layouts": "Görünüm",
   "layout.table": "Tablo",

@@ -6,7 +6,7 @@ import re
 from typing import Final
 
 # The addresses of one monitor, such as [v2:A:3300/0,v1:A:6789/0]. Ceph lists the preferred one first.
-_ADDRESS_VECTOR: Final = re.compile(r"\[\s*((?:v[12]|any):(?:\[[^\]]*\]|[^,\[\]])+)(?:\[[^\]]*\]|[^\[\]])*\]")
+_ADDRESS_VECTOR: Final = re.compile(r"\[\s*((?:v[12]|any):(?:\[[^\]]*\]|[^,\[\]])++)(?:\[[^\]]*\]|[^\[\]])*\]")
 _SECTION: Final = re.compile(r"\[\s*([a-z][^\]:]*?)\s*\]\s*(?:[;#].*)?")
 _SETTING: Final = re.compile(r"([a-z][a-z0-9 \t_-]*?)\s*=(.*)")
 # Proxmox's storage.cfg has no equals sign. Neither have YAML and the output of `ceph config`.
@@ -19,6 +19,7 @@ _OWN_ADDRESSES: Final = ("monaddr", "publicaddr", "publicaddrv")
 def monitor_lists(text: str) -> list[tuple[str, ...]]:
     """Return the words for the monitors of each Ceph cluster in a text; no list for a file that names no monitor."""
     text = re.sub("[\ufeff\u200b]", "", text).lower()
+    text = re.sub(r"[ \t]+", " ", text)  # the patterns take quadratic time for a long run of spaces
     lines = [line.strip() for line in re.sub(r"\\\s*\n", " ", "\n".join(text.splitlines())).split("\n")]
     lines = [line for line in lines if line and line[0] not in "#;"]
     if dumped := [found[1] for found in map(_LINE_OF_MON_DUMP.fullmatch, lines) if found]:

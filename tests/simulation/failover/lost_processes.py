@@ -114,10 +114,11 @@ def migrate_from_failing_source(cluster, vm):
 
 
 async def _wait_for_protection(cluster, vm):
-    """A host that has just booted, or has just taken the VM over, is no target yet."""
+    """Also wait for the report of the running guest. A VM without one is handed over, which ends its protection."""
     cluster.run(EndHold(vm=vm))
     await cluster.run_for(3)
-    await cluster.wait_until(lambda: cluster.is_protected(vm) and cluster.is_idle())
+    sql = "SELECT 1 FROM vm_found WHERE vm = ? AND state = 'running'"
+    await cluster.wait_until(lambda: cluster.is_protected(vm) and cluster.is_idle() and cluster.value(sql, vm))
 
 
 async def check_lasting_loss(cluster, vm):

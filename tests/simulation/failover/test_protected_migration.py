@@ -35,7 +35,11 @@ def test_vm_is_protected_until_the_log_moves_it_and_its_guest_continues_with_ope
         def check():
             if node_of(cluster, vm) is cluster.first:
                 assert cluster.is_protected(vm)
+                assert cluster.second.lease_files.spec(vm).closed
                 seen.add(cluster.steps[-1].rpartition(" ")[2])
+            elif cluster.steps[-1].endswith("CompleteMigration"):
+                assert not cluster.is_protected(vm)  # the new node has neither a fence nor a lease yet
+                seen.add("moved")
 
         seen, cluster.on_step, cluster.transfer_s = set(), check, 10
         cluster.run(MigrateVm(vm=vm, target=target))
@@ -45,7 +49,7 @@ def test_vm_is_protected_until_the_log_moves_it_and_its_guest_continues_with_ope
         await cluster.run_for(0.25)
         assert cluster.answering(vm) == [node_of(cluster, vm)]
         await cluster.wait_until(lambda: cluster.is_idle() and cluster.is_protected(vm), 10)
-        assert "confirm" in seen
+        assert {"confirm", "moved"} <= seen
         assert cluster.engine.rows("SELECT node FROM replica WHERE NOT removing ORDER BY node") == [
             {"node": cluster.first.id},
             {"node": target},

@@ -107,7 +107,7 @@ def unknown_names(db: Database, destination: str, names: Iterable[str]) -> list[
 def require_known(db: Database, destination: str, names: Iterable[str], pointer: str = "/left_out") -> None:
     """Raise Invalid for a misspelled VM. Among those to leave out, the one that was meant would be restored."""
     if unknown := unknown_names(db, destination, names):
-        detail = phrase("no backup is listed for a VM named {name}", name=unknown[0])
+        detail = phrase("the cluster knows no VM named {name}, and no backup of one", name=unknown[0])
         hint = "girginosvm vm backup list"
         raise Invalid("body-invalid", detail, hint=hint, errors=(field_error(pointer, detail),))
 

@@ -86,7 +86,8 @@ def require_pools_seen(db: Database, vm: str, spec: VmSpec | None, request: Rest
             continue
         if pool.is_claimed:
             detail = phrase("no node has listed the disks in storage pool {name} since its claim", name=pool.name)
-            raise Unavailable("pool-unavailable", detail, hint=DESPITE_HINT, retry_after_s=5)
+            hint = phrase("try again in a few seconds; --despite-disks would take the backup, without newer writes")
+            raise Unavailable("pool-unavailable", detail, hint=hint, retry_after_s=5)
         if not (request.pool or pool.name in request.pools):
             hint = phrase("the pool may have the VM's disks; if the pool is lost, name another one with --pool")
             raise SafetyCheckFailed("pool-unclaimed", unclaimed_reason(pool.name), hint=hint)

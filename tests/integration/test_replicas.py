@@ -42,7 +42,9 @@ PREPARE_FAILPOINTS = failpoints(
 MOVE_FAILPOINTS = failpoints("replicas.allow_two_primaries", "replicas.demote")
 REMOVE_FAILPOINTS = failpoints("replicas.remove", "leases.remove")
 RECONNECT_FAILPOINTS = failpoints("replicas.reconnect")
-PROTECTION_FAILPOINTS = failpoints("leases.ensure", "replicas.set_fencing", "replicas.resume_writes")
+PROTECTION_FAILPOINTS = failpoints(
+    "leases.ensure", "leases.confirm_agent", "replicas.set_fencing", "replicas.resume_writes"
+)
 TAKEOVER_FAILPOINTS = failpoints("replicas.disconnect")
 # These methods only read.
 READ_FAILPOINTS = failpoints("replicas.observe", "replicas.problem", "leases.observe")

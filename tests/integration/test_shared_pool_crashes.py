@@ -23,12 +23,16 @@ def _around(*methods: str) -> tuple[str, ...]:
     return failpoints(*(f"shared_pools.{method}" for method in methods))
 
 
-ADDITION = _around("connect", "connected", "probe", "read_notes", "write_note", "disconnect")
-CHECK = _around("open_trial", "write_trial", "fence", "close_trial", "release")
+ADDITION = (
+    *_around("connect", "connected", "probe", "read_notes", "write_note", "disconnect"),
+    *failpoints("domains.can_lock_disks"),
+)
+CHECK = _around("open_trial", "write_trial", "fence", "close_trial", "release", "guest_users")
 START = _around("clients", "admit")
 CLAIM = _around("is_locked")
 ARRIVAL = failpoints("domains.lock_disks")
-SHARED_POOL_FAILPOINTS = (*ADDITION, *CHECK, *START, *CLAIM, *ARRIVAL)
+ONLY_READ = _around("serves_data")
+SHARED_POOL_FAILPOINTS = (*ADDITION, *CHECK, *START, *CLAIM, *ARRIVAL, *ONLY_READ)
 
 
 @pytest.fixture(scope="module")

@@ -17,7 +17,7 @@ export default {
   "to use them: girginosvm vm backup restore-all --only {name}; to take the backup all the same, add --despite-disks": "bu diskleri kullanmak için: girginosvm vm backup restore-all --only {name}; yine de yedeği kullanmak için --despite-disks ekleyin",
   "VM {name} has lost some of its disks, and these are newer than any backup: {paths}": "{name} sanal makinesi disklerinin bir kısmını kaybetti; şu diskleri ise tüm yedeklerden daha yeni: {paths}",
   "disk {number} of VM {name} was replaced, and it is not known which of these it has used last: {paths}": "{name} sanal makinesinin {number} numaralı diski değiştirilmiş ve en son hangisini kullandığı bilinmiyor: {paths}",
-  "set the others aside, and repeat the command: girginosvm storage disk retain PATH": "diğerlerini saklanan disklere alıp komutu yineleyin: girginosvm storage disk retain PATH",
+  "set the others aside, and repeat the command: girginosvm storage disk retain PATH": "diğerlerini saklanan disklere alıp komutu tekrarlayın: girginosvm storage disk retain PATH",
   "it has its disks in shared pools, with all its writes": "paylaşımlı havuzlardaki disklerini, yazdığı tüm verilerle birlikte kullanıyor",
   "disk {number} is no longer in its pool, so the VM lacks it": "{number} numaralı disk artık havuzunda yok; sanal makine bu disk olmadan geri geliyor",
   "the server of channel {name} does not take the e-mails to customers": "{name} kanalının sunucusu müşterilere giden e-postaları almıyor",

@@ -28,7 +28,7 @@ class QemuCommand:
         try:
             status = os.stat(binary := qemu_binary())
         except OSError as error:
-            raise HostError("program-missing", f"QEMU: {error.strerror}") from error
+            raise HostError("program-missing", str(error)) from error
         if self._answer is None or self._answer[0] != (status.st_ino, status.st_mtime_ns):
             self._answer = (status.st_ino, status.st_mtime_ns), await self._ask(binary)
         return self._answer[1]

@@ -213,14 +213,13 @@ def test_guest_continues_on_the_target_if_the_source_dies_after_the_handover(kin
 
 
 @both_kinds
-def test_vm_whose_source_dies_before_it_reports_the_handover_is_promoted_behind_the_fence(kind):
+def test_vm_whose_source_dies_before_it_reports_the_handover_fails_over_behind_the_fence(kind):
     async def scenario(cluster, vm):
         after_step(cluster, "confirm", cluster.first.lose_power)
         cluster.run(MigrateVm(vm=vm, target=SPARE))
         await cluster.run_for(15)
-        assert not cluster.answering(vm)
-        cluster.run(PromoteVm(vm=vm))
-        await cluster.wait_for_service(vm, cluster.spare, 10 if kind == "ceph" else NFS_LEASE_S)
+        await cluster.wait_for_service(vm, cluster.second, 10 if kind == "ceph" else NFS_LEASE_S)
+        assert cluster.answering(vm) == [cluster.second]
 
     simulate(kind, scenario)
 

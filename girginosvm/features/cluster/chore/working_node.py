@@ -17,6 +17,11 @@ _FIRST_NODE: Final = f"""SELECT id FROM node WHERE id NOT IN (SELECT id FROM mem
   ORDER BY id IN (SELECT node FROM node_away), {UNRESPONSIVE_SQL}, id <> ?, id LIMIT 1"""
 
 
+def absent_nodes(db: Database) -> frozenset[str]:
+    """Return the nodes whose agents cannot be expected to work now."""
+    return frozenset(db.column(ABSENT_NODES_SQL))
+
+
 def working_node(db: Database, preferred: str = "") -> str:
     """Return the node for work that any node can do: ``preferred`` if it responds, or else the first node that does.
 

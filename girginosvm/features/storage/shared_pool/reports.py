@@ -9,7 +9,7 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.texts.messages import event_text
-from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL
+from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL, absent_nodes
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.storage.pool.service import hand_over, store_shared_report
@@ -113,11 +113,11 @@ class ReportSharedPool(Command, frozen=True, kw_only=True):
 
 
 def _finish_operation(tx: Tx, pool: SharedPool) -> None:
-    failed = tx.one(
-        "SELECT node, problem, problem_code FROM pool_found WHERE pool = ? AND problem <> '' "
-        f"AND node NOT IN ({ABSENT_NODES_SQL}) ORDER BY node",
-        (pool.id,),
+    absent = absent_nodes(tx)
+    problems = tx.all(
+        "SELECT node, problem, problem_code FROM pool_found WHERE pool = ? AND problem <> '' ORDER BY node", (pool.id,)
     )
+    failed = next((row for row in problems if row["node"] not in absent), None)
     code = failed["problem_code"] if failed else ""
     text = f"{nodes.node_name(tx, failed['node'])}: {failed['problem']}" if failed else ""
     operations.finish(tx, pool.id, pool.revision, code=code, problem=text)

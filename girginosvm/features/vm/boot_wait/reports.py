@@ -34,9 +34,12 @@ class ReportStartWithoutQuorum(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
-        sql = """SELECT 1 FROM event WHERE noun = 'node' AND subject_id = ? AND kind = ?
-          AND fields ->> 'requested_ms' = ? LIMIT 1"""
-        if not tx.one(sql, (self.node, _KIND, self.requested_ms)):
+        is_reported = tx.one(
+            """SELECT 1 FROM event WHERE noun = 'node' AND subject_id = ? AND kind = ?
+              AND fields ->> 'requested_ms' = ? ORDER BY log_index, n LIMIT 1""",
+            (self.node, _KIND, self.requested_ms),
+        )
+        if not is_reported:
             values = {"user": self.user, "time": readable_time(self.requested_ms), "vms": self.vms}
             text = event_text("node.started-without-quorum", name=nodes.node_name(tx, self.node), **values)
             tx.event(_KIND, "node", self.node, text, requested_ms=self.requested_ms)

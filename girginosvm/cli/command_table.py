@@ -4551,6 +4551,24 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         ],
     },
     {
+        'name': 'node start-waiting-vms',
+        'method': 'POST',
+        'path': '/v1/host/waiting-vms/start',
+        'kind': 'command',
+        'summary': 'Start the VMs of this host that wait for a quorum',
+        'doc': 'After a boot without a quorum, VMs on local disks wait, since they may have been recovered or moved elsewhere. Such a VM runs twice after this command. Run the command on the host of the VMs. The event log records it when the quorum is back. VMs on replicated or shared disks keep waiting.',
+        'positionals': [],
+        'examples': [
+            'girginosvm node start-waiting-vms --dry-run',
+            'girginosvm node start-waiting-vms',
+        ],
+        'fields': [
+            {'name': 'confirm', 'help': 'Confirms that none of these VMs runs on another node.', 'flag': 'confirm', 'type': 'bool', 'default': False},
+        ],
+        'destructive': True,
+        'preview_path': '/v1/host/waiting-vms/start',
+    },
+    {
         'name': 'node tags',
         'method': 'POST',
         'path': '/v1/nodes/{node}/tags',
@@ -7673,7 +7691,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'method': 'GET',
         'path': '/v1/host/vms',
         'kind': 'query',
-        'summary': 'Ask the host of this node which VMs run, are frozen or wait for a quorum',
+        'summary': 'Ask the host of this node which VMs run, are frozen or wait',
         'doc': 'The answer comes from libvirt, DRBD and the leases of the connected node, and needs no quorum.',
         'positionals': [],
         'examples': [
@@ -8227,24 +8245,6 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'timeout_s', 'help': 'Seconds after which the VM starts anyway; at first 300.', 'flag': 'limit', 'type': 'int', 'optional': True, 'unit': 'seconds'},
         ],
         'idempotent': True,
-    },
-    {
-        'name': 'vm start-waiting',
-        'method': 'POST',
-        'path': '/v1/host/waiting-vms/start',
-        'kind': 'command',
-        'summary': 'Start the VMs of this host that wait for a quorum',
-        'doc': 'After a boot without a quorum, VMs on local disks wait, since they may have been recovered or moved elsewhere. Such a VM runs twice after this command. Run the command on the host of the VMs. The event log records it when the quorum is back. VMs on replicated or shared disks keep waiting.',
-        'positionals': [],
-        'examples': [
-            'girginosvm vm start-waiting --dry-run',
-            'girginosvm vm start-waiting',
-        ],
-        'fields': [
-            {'name': 'confirm', 'help': 'Confirms that none of these VMs runs on another node.', 'flag': 'confirm', 'type': 'bool', 'default': False},
-        ],
-        'destructive': True,
-        'preview_path': '/v1/host/waiting-vms/start',
     },
     {
         'name': 'vm stop',

@@ -41,7 +41,7 @@ def test_one_of_three_voters_starts_its_vms_without_quorum_only_when_it_is_told_
     nodes = start_voters(start_node, 3)
     nodes["n1"].upload_image("tiny", create_qcow2(nodes["n1"].root / "tiny.qcow2"))
     vm = run_vm(nodes, name="web")
-    assert json.loads(say(nodes["n1"], "vm start-waiting --yes -f json"))["vms"] == []
+    assert json.loads(say(nodes["n1"], "node start-waiting-vms --yes -f json"))["vms"] == []
     for running_node in nodes.values():
         running_node.stop()
     FakeDomains(host_of(nodes["n1"])).kill(vm, reason="")
@@ -53,16 +53,18 @@ def test_one_of_three_voters_starts_its_vms_without_quorum_only_when_it_is_told_
     wait_for_the_wait()
     for line in ("vm local -f table", "doctor -f table", "quorum -f table"):
         text = say(node, line).lower()
-        assert all(part in text for part in ("waiting for a quorum on this host: web", "vm start-waiting")), text
-    assert "will run twice" in say(node, "vm start-waiting --dry-run -f table")
-    assert "needs confirmation" in say(node, "vm start-waiting")
+        assert all(part in text for part in ("waiting for a quorum on this host: web", "node start-waiting-vms")), text
+    assert "will run twice" in say(node, "node start-waiting-vms --dry-run -f table")
+    assert "needs confirmation" in say(node, "node start-waiting-vms")
     assert node.call("POST", "/v1/host/waiting-vms/start", {})["code"] == "confirm-missing"
     for point in OVERRIDE_FAILPOINTS:  # an agent that ends before it has noted the request starts nothing
         (fuse := node.root / "fuse").write_text(point)
-        node.wait_until(lambda fuse=fuse: not fuse.exists() or not say(node, "vm start-waiting --yes"), "the kill")
+        node.wait_until(
+            lambda fuse=fuse: not fuse.exists() or not say(node, "node start-waiting-vms --yes"), "the kill"
+        )
         wait_for_the_wait()
     assert power_states(node) == ["stopped"]
-    assert json.loads(run_cli(node, "vm", "start-waiting", "--yes", "-f", "json").stdout)["vms"] == ["web"]
+    assert json.loads(run_cli(node, "node", "start-waiting-vms", "--yes", "-f", "json").stdout)["vms"] == ["web"]
     node.wait_until(lambda: power_states(node) == ["running"], "the VM to run")
 
     start_node("n2", again=True)

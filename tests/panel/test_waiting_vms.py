@@ -62,5 +62,5 @@ def test_administrator_starts_the_waiting_vms_after_the_risk_is_named(
 def test_viewer_gets_the_command_in_place_of_the_button(open_page: Any, daemon: Any, starts: list[Any]) -> None:
     page = open_page("#/overview", user="viewer")
     starts.append(boot_without_quorum(daemon))
-    expect(page.locator(".waiting-vms")).to_contain_text("girginosvm vm start-waiting", timeout=30_000)
+    expect(page.locator(".waiting-vms")).to_contain_text("girginosvm node start-waiting-vms", timeout=30_000)
     expect(page.locator(".waiting-vms button")).to_have_count(0)

@@ -278,7 +278,7 @@ export default {
   "advice.raft.lacking": "bekleyin, sonra denetimi tekrarlayın; girginosvm explain database-behind",
   "advice.raft.stands": "girginosvm quorum",
   "advice.vms.frozen": "standby düğümlerini ya da oy veren düğümlerin çoğunu geri getirin; girginosvm explain vm-frozen",
-  "advice.vms.waiting": "oy veren düğümlerin çoğunu geri getirin; bu sanal makineler başka hiçbir yerde çalışmıyorsa bu sunucuda: girginosvm vm start-waiting",
+  "advice.vms.waiting": "oy veren düğümlerin çoğunu geri getirin; bu sanal makineler başka hiçbir yerde çalışmıyorsa bu sunucuda: girginosvm node start-waiting-vms",
   "advice.vms.unknown": "virsh list --all; journalctl -u girginosvm -n 50",
   "advice.raft.unreached": "bu düğümlerde: systemctl status girginosvm-raft",
   "advice.raft.late": "denetimi tekrarlayın; sorun sürerse liderin adresine ping atın",

@@ -18,7 +18,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     },
     "vm order rm": "{vm} has nothing beyond its plan any more. Its disk keeps its size.",
     "vm address rm": "{vm} no longer has the address {address}.[ The guest {guest}]",
-    "vm start-waiting": {
+    "node start-waiting-vms": {
         "vms": "{node} starts these VMs without a quorum: {vms}.",
         "": "No VM on {node} waits for a quorum.",
     },

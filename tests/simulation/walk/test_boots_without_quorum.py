@@ -49,7 +49,7 @@ async def test_host_that_reaches_nobody_starts_nothing_until_it_has_a_quorum(sce
     await asyncio.sleep(300)
     assert (running(scene), scene.answered(), await waiting(scene)) == ([], set(), ["db", "web"])
     says = (await local_vms(scene)).says[0]
-    assert all(part in says for part in ("db, web", "recovered or moved", "quorum is back", "vm start-waiting"))
+    assert all(part in says for part in ("db, web", "recovered or moved", "quorum is back", "node start-waiting-vms"))
     scene.old.catch_up()
     await asyncio.sleep(8)  # no growing pause delays the start
     assert running(scene) == ["web"]

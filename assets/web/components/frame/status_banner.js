@@ -103,7 +103,7 @@ function waitingNote() {
   }
   const override = isAllowed("cluster.recover")
     ? h("button", { type: "button", class: "btn compact", onclick }, t("quorum.waiting.start"))
-    : h("p", {}, t("quorum.waiting.root"), " ", h("code", {}, "girginosvm vm start-waiting"));
+    : h("p", {}, t("quorum.waiting.root"), " ", h("code", {}, "girginosvm node start-waiting-vms"));
   const text = h("p", {}, h("b"), " ", t("quorum.waiting.why"));
   return h("div", { class: "status-note attn waiting-vms", hidden: true }, shape("attn"), h("div", {}, text, override));
 }

@@ -25,7 +25,7 @@ export const openStartWaiting = (node, names) =>
     needsQuorum: false,
     name: node,
     nameLabel: (name) => t("waiting.type", { name }),
-    equivalent: { line: "girginosvm vm start-waiting", method: "POST", path: PATH, body: { confirm: true } },
+    equivalent: { line: "girginosvm node start-waiting-vms", method: "POST", path: PATH, body: { confirm: true } },
     action: () => send("POST", "/v1/host/waiting-vms/start", { confirm: true }),
     afterwards() {
       toast(t("waiting.started", { node }));

@@ -255,7 +255,7 @@ ADVICE: Final = {
     "raft.lacking": "wait, then run the check again; girginosvm explain database-behind",
     "vms.frozen": "bring their standby nodes or a majority of the voting nodes back; girginosvm explain vm-frozen",
     "vms.waiting": "bring a majority of the voting nodes back; only if these VMs run nowhere else, on this host: "
-    "girginosvm vm start-waiting",
+    "girginosvm node start-waiting-vms",
     "vms.unknown": "virsh list --all; journalctl -u girginosvm -n 50",
     "raft.stands": "girginosvm quorum",
     "raft.unreached": "on these nodes: systemctl status girginosvm-raft",

@@ -25,7 +25,7 @@ class ShowQuorum(AgentRequest, frozen=True, kw_only=True):
     "GET /v1/host/vms",
     cli="vm local",
     permission="diagnostics.read",
-    summary="Ask the host of this node which VMs run, are frozen or wait for a quorum",
+    summary="Ask the host of this node which VMs run, are frozen or wait",
     response=LocalVms,
     examples=("girginosvm vm local",),
 )

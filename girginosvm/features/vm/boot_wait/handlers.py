@@ -1,4 +1,4 @@
-"""Answers `vm start-waiting`, which needs no quorum."""
+"""Answers `node start-waiting-vms`, which needs no quorum."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _answer(context: NodeContext, vms: dict[str, str]) -> WaitingVms:
 
 
 async def show_waiting_vms(context: NodeContext, request: ShowWaitingVms, actor: Actor) -> WaitingVms:
-    """Return the VMs that `vm start-waiting` would start."""
+    """Return the VMs that `node start-waiting-vms` would start."""
     return _answer(context, await _waiting(context))
 
 
@@ -37,7 +37,7 @@ async def start_waiting_vms(context: NodeContext, request: StartWaitingVms, acto
     if vms := await _waiting(context):
         if not request.confirm:
             detail = phrase("no VM was started, since the risk is not confirmed: {risk}", risk=_RISK)
-            raise SafetyCheckFailed("confirm-missing", detail, hint="girginosvm vm start-waiting")
+            raise SafetyCheckFailed("confirm-missing", detail, hint="girginosvm node start-waiting-vms")
         await record_override(context, actor.name, sorted(vms.values()))
         start_gate(context).override(vms)
     return _answer(context, vms)

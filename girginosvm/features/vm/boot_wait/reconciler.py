@@ -1,4 +1,4 @@
-"""Keeps each use of `vm start-waiting` in a file, until the event log has it."""
+"""Keeps each use of `node start-waiting-vms` in a file, until the event log has it."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ _YEAR_9000_MS: Final = 221_845_392_000_000
     levels=(5,),
 )
 class ReportStartWithoutQuorum(Command, frozen=True, kw_only=True):
-    """Writes one event for each use of `vm start-waiting`, however often it is reported."""
+    """Writes one event for each use of `node start-waiting-vms`, however often it is reported."""
 
     node: Annotated[str, field("ID of the reporting node.", max_length=64)]
     user: Annotated[str, field("Name of the user.", max_length=320)]

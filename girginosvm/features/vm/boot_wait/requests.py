@@ -25,18 +25,18 @@ class WaitingVms(msgspec.Struct, frozen=True, kw_only=True):
     response=WaitingVms,
 )
 class ShowWaitingVms(AgentRequest, frozen=True, kw_only=True):
-    """The preview of `vm start-waiting`."""
+    """The preview of `node start-waiting-vms`."""
 
 
 @action(
     "POST /v1/host/waiting-vms/start",
-    cli="vm start-waiting",
+    cli="node start-waiting-vms",
     permission="cluster.recover",
     summary="Start the VMs of this host that wait for a quorum",
     response=WaitingVms,
     destructive=True,
     preview_path="/v1/host/waiting-vms/start",
-    examples=("girginosvm vm start-waiting --dry-run", "girginosvm vm start-waiting"),
+    examples=("girginosvm node start-waiting-vms --dry-run", "girginosvm node start-waiting-vms"),
 )
 class StartWaitingVms(AgentRequest, frozen=True, kw_only=True):
     """After a boot without a quorum, VMs on local disks wait, since they may have been recovered or moved elsewhere.

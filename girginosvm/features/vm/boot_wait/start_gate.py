@@ -109,5 +109,5 @@ class StartGate:
 
 @once_per_agent
 def start_gate(context: NodeContext) -> StartGate:
-    """Return the gate that the reconciler of VMs shares with `vm local` and `vm start-waiting`."""
+    """Return the gate that the reconciler of VMs shares with `vm local` and `node start-waiting-vms`."""
     return StartGate(context)

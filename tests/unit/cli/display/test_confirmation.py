@@ -184,6 +184,7 @@ def test_every_destructive_command_has_preview(
         "/v1/vms/x",
         "/v1/vms/x/snapshots/x",
         "/v1/vms/x/conversion",
+        "/v1/host/waiting-vms/start",
         "/v1/images/x",
         "/v1/disks?filter=id~x",
         "/v1/membership/members/x/parting",

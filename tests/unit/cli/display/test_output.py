@@ -256,7 +256,7 @@ def test_every_list_command_has_default_columns() -> None:
     lists = {command["name"] for command in COMMANDS if command.get("paged")}
     lists |= {"installation list", "node evacuation", "node numa", "operation results", "schedule list"}
     lists |= {"customer quota", "module list", "quota set", "quota show", "backup site list", "backup site status"}
-    lists |= {"net test", "node disks", "cluster encryption status", "vm device list"}
+    lists |= {"net test", "node disks", "cluster encryption status", "vm device list", "safeguard list"}
     lists |= {"alert rule list", "backup list", "image mirror list", "node network", "vm address list", "vm local"}
     lists |= {"quota default set", "quota default show", "image distribution list", "ssh-key list", "user passkey list"}
     assert lists | {"cpu-model list", "ha outages", "vm disk list", "vm snapshot list", "vm top"} == set(output.COLUMNS)

@@ -73,7 +73,9 @@ class Joining:
         self.admitted = bool(admission.request)
         if hook := self.on_admission if self.admitted else self.on_check:
             await hook()
-        return SimpleNamespace(restored_at_ms=0, cluster="new", nodes=1, conflicts=(), encrypted=False)
+        return SimpleNamespace(
+            restored_at_ms=0, cluster="new", nodes=1, conflicts=(), encrypted=False, takes_former=False
+        )
 
 
 @pytest.fixture

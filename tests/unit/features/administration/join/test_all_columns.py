@@ -44,7 +44,8 @@ TABLES_LEFT_OUT = {
     "it concerns a node of the old cluster from which the VM was recovered": {"vm_recovered"},
     "rules and moves of balancing belong to the old cluster": {"placement_member", "balance_vm"},
     "it is only shown, and ends with its wait": {"start_wait"},
-    "it concerns a VM that the old cluster has lost": {"lost_settings"},
+    "it concerns a VM that the old cluster has lost": {"lost_settings", "lost_row"},
+    "the survey of the pool finds it again": {"pool_silent_client"},
     "it needs the list of backups, which stays in the archive": {"restore_user_data"},
     "backup policies stay in the archive": {"backup_attempt", "copy_debt"},
     "a copy ends with its operation, and can be requested again": {"backup_copy"},
@@ -61,6 +62,7 @@ TABLES_LEFT_OUT = {
     "the firewall comes with the rules of its groups": {"security_group_use"},
     "the VM brings only its own copy, which gets the address of its node anew": {
         *("replica_replaced", "replica_incomplete", "replica_diverged", "replica_address", "reprotection_hold"),
+        "replica_last_write",
     },
     "the standby node stays in the old cluster": {"shared_takeover", "chosen_standby"},
     "a join waits for it, or the disks become retained ones": {"vm_leftover", "disk_change"},

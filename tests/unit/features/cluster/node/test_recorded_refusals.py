@@ -41,6 +41,7 @@ from girginosvm.features.backup.policy import steps as policy_steps
 from girginosvm.features.backup.policy.deleted_vms import ExpireBackups
 from girginosvm.features.backup.policy.restore_tests import AttemptRestoreTest
 from girginosvm.features.backup.second_site.steps import ContinueSecondSite
+from girginosvm.features.backup.stranded_work.commands import TakeOverBackupWork
 from girginosvm.features.backup.vm_backup.losses import ReportLostBackups
 from girginosvm.features.backup.vm_backup.reports import BeginVmBackup, ReportVmBackup, ReportVmBackupDeletion
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan
@@ -157,6 +158,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "BeginBackupCopy": lambda: BeginBackupCopy(copy="c", node=NODE, backup="b"),
     "ReportBackupCopy": lambda: ReportBackupCopy(copy="c", node=NODE, backup="b"),
     "EndBackupCopy": lambda: EndBackupCopy(copy="c", node=NODE),
+    "TakeOverBackupWork": lambda: TakeOverBackupWork(operation="o", node=NODE),
     "PurgeDeletedBackups": lambda: PurgeDeletedBackups(node=NODE),
     "ReportLostBackups": lambda: ReportLostBackups(destination="d", node=NODE),
     "ReportMissingArchives": lambda: ReportMissingArchives(node=NODE, backups=("b",)),

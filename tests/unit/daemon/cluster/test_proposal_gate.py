@@ -13,6 +13,7 @@ from girginosvm.daemon.cluster import join
 from girginosvm.daemon.cluster.join_token import encode_token
 from girginosvm.daemon.cluster.proposal_gate import ProposalGate
 from girginosvm.features.cluster.membership.requests import JoinCluster
+from girginosvm.features.registry import REGISTRY
 from girginosvm.features.vm.hardware.disks import GrowDisk
 from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.http.certificates import tls
@@ -74,7 +75,13 @@ class Joining:
         if hook := self.on_admission if self.admitted else self.on_check:
             await hook()
         return SimpleNamespace(
-            restored_at_ms=0, cluster="new", nodes=1, conflicts=(), encrypted=False, takes_former=False
+            restored_at_ms=0,
+            cluster="new",
+            nodes=1,
+            conflicts=(),
+            encrypted=False,
+            takes_former=False,
+            level=REGISTRY.level,
         )
 
 

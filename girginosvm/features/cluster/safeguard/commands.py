@@ -10,6 +10,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.safeguard.catalogue import SafeguardName
+from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.state.tx import Tx
 
 
@@ -38,6 +39,8 @@ class SetSafeguard(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         state = "on" if self.enabled else "off"
+        was_on = is_safeguard_on(tx, self.safeguard)
         tx.execute("INSERT OR REPLACE INTO safeguard VALUES (?, ?)", (self.safeguard, int(bool(self.enabled))))
-        tx.event(f"safeguard.{state}", "cluster", tx.node, event_text(f"safeguard.{state}", name=self.safeguard))
+        if was_on != bool(self.enabled):
+            tx.event(f"safeguard.{state}", "cluster", tx.node, event_text(f"safeguard.{state}", name=self.safeguard))
         return {"safeguard": self.safeguard, "state": state}

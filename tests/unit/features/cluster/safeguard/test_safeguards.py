@@ -50,6 +50,14 @@ def test_new_cluster_has_all_safeguards_until_one_is_switched_off() -> None:
         assert engine.event_texts("safeguard.%") == ["the safeguard join-level was switched off"]
 
 
+def test_only_a_change_is_an_event() -> None:
+    with closing(Engine()) as engine:
+        engine.run(ADMIN)
+        for enabled in (True, False, False, True, True):
+            engine.run(SetSafeguard(safeguard="join-level", enabled=enabled))
+        assert [text.split()[-1] for text in engine.event_texts("safeguard.%")] == ["off", "on"]
+
+
 def test_upgraded_cluster_has_a_line_for_each_safeguard_until_it_is_switched_on(old: Engine) -> None:
     assert (states(old), next_steps(old)) == ({("unavailable", False)}, {})
     old.raise_level(5)

@@ -8,6 +8,7 @@ import pytest
 
 from girginosvm.cli.display import chosen_fields, labels
 from girginosvm.cli.display.columns import COLUMNS
+from girginosvm.features.backup.cluster_restore.responses import MissingVm, RestoreStatus
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.storage.shared_pool.responses import SharedPoolDetails
 from tests.unit.cli.conftest import VM
@@ -23,6 +24,12 @@ def test_no_label_is_an_internal_name() -> None:
     names = {name for fields in (*FIELDS.values(), *COLUMNS.values()) for name in fields}
     internal = re.compile(r"_|\b(heard|ours|generation|says|said|mb|gb|ms|mib|mbit)\b| s$", re.IGNORECASE)
     assert [name for name in names if not labels.is_internal(name) and internal.search(labels.label(name))] == []
+
+
+@pytest.mark.parametrize("kind", [RestoreStatus, MissingVm, SharedPoolDetails])
+def test_no_label_repeats(kind: Any) -> None:
+    shown = [labels.label(name) for name in kind.__struct_encode_fields__]
+    assert len(shown) == len(set(shown))
 
 
 def test_chosen_fields_exist() -> None:

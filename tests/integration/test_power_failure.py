@@ -70,5 +70,7 @@ def test_host_whose_journal_lacks_what_it_has_acted_on_starts_its_vms_only_with_
     first.wait_until(lambda: power_of(first, vm) == "running" or time.monotonic() > due_s, "a start that is too early")
     assert "agent.database-behind" in (first.root / "log").read_text()
     assert power_of(first, vm) == "stopped"
+    (shown,) = first.call("GET", "/v1/host/vms")["items"]
+    assert (shown["waits_for_quorum"], shown["override_applies"]) == (True, False)
     second.resume()
     first.wait_until(lambda: power_of(first, vm) == "running", "the start of the VM")

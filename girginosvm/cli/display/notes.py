@@ -196,10 +196,16 @@ def _restore_notes(result: dict[str, Any]) -> list[str]:
         "girginosvm backup scan DESTINATION. Then restore them: girginosvm vm backup restore-all"
     )
     disks = "Ceph or NFS still has the disks of some VMs, with all their writes: girginosvm vm backup restore-all"
+    claims = [
+        f"The storage pool {name} is not claimed, so the disks in it cannot be used yet. Before you restore VMs, let "
+        f"each former host join or switch it off, then: girginosvm storage pool claim {name}"
+        for name in result.get("unclaimed_pools", ())
+    ]
     other = "Another line has newer backups of some VMs, perhaps a rehearsal: girginosvm explain backup-other-line"
     return [
         *([other] if any(vm.get("other_line") for vm in result.get("missing", ())) else []),
         *([join] if result["absent_nodes"] and not result.get("rehearsal") else []),
+        *claims,
         *([scan] if result["vms_missing"] else []),
         *([disks] if any(vm.get("found") == "disks" for vm in result.get("missing", ())) else []),
         "Schedules and backup policies are paused. Check the lists, then: girginosvm cluster restored --confirm",

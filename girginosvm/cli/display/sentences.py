@@ -20,7 +20,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "vm address rm": "{vm} no longer has the address {address}.[ The guest {guest}]",
     "node start-waiting-vms": {
         "vms": "{node} starts these VMs without a quorum: {vms}.",
-        "": "No VM on {node} waits for a quorum.",
+        "": "{node} has no waiting VM that this command can start.",
     },
     "vm adopt": "{vm} is now managed by girginosvm[ and {status}].",
     "vm clone": "{name} was cloned from {vm}[ and {status}].",

@@ -100,7 +100,8 @@ class VmOnHost(msgspec.Struct, frozen=True, kw_only=True):
     writes_wait: bool = False
     network_waits: bool = False
     frozen_since_ms: int = 0
-    waits_for_quorum: bool = False  # it is off, and its node may not start it yet
+    waits_for_quorum: bool | None = False  # it is off, and its node may not start it yet; None if that is unknown
+    override_applies: bool = False  # `node start-waiting-vms` ends the wait
 
 
 class CopyOnHost(msgspec.Struct, frozen=True):

@@ -49,6 +49,7 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.health import feature as storage_health
 from girginosvm.features.storage.image.reconciler import ImageReconciler
 from girginosvm.features.storage.pool.local_pools import identify_pools
+from girginosvm.features.vm.boot_wait.start_gate import start_gate
 from girginosvm.http.app import create_app
 from girginosvm.http.certificates.challenge_responder import ChallengeResponder
 from girginosvm.http.events import EventHub
@@ -186,7 +187,7 @@ class Agent:
         if starts_vms_early and await seen.is_database_behind():
             detail = "the database lacks changes that this node has acted on, so it manages no VM before it has them"
             self._log.warning("agent.database-behind", detail=detail)
-            starts_vms_early = False
+            starts_vms_early, start_gate(context).is_database_behind = False, True
         self._controllers.start(group, channel_reconcilers(context, components.membership, components.own_host))
         self._controllers.start(group, (QuorumLossReporter(context, self._client, components.own_host.view),))
         if self._config.witness:  # it has the whole database, and may be the only voter that survives
@@ -244,6 +245,7 @@ class Agent:
 
     def _start_vm_reconcilers(self, context: NodeContext, group: asyncio.TaskGroup) -> None:
         """Start the reconcilers of VMs, and of the bridges and filters that VMs need before they start."""
+        start_gate(context).is_database_behind = False
         self._controllers.start(group, feature_reconcilers(REGISTRY, context, without_quorum=True))
         self._tasks += tuple(
             group.create_task(watch(context)) for watch in (self._watch_domain_events, self._watch_host_shutdown)

@@ -17,7 +17,7 @@ from girginosvm.features.monitoring.diagnostics.responses import LocalVm, LocalV
 from girginosvm.features.monitoring.diagnostics.vm_checks import host_sentences
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.features.vm.boot_wait.start_gate import start_gate
+from girginosvm.features.vm.boot_wait.start_gate import Wait, start_gate
 from girginosvm.state.reader import Reader, Viewpoint
 from girginosvm.state.records import Record
 
@@ -50,6 +50,13 @@ class _Answers(NamedTuple):
     replicas: dict[str, ObservedReplica] | None = None
     leases: dict[str, ObservedLease] | None = None
     problem: str = ""
+
+
+def _with_wait(vm: VmOnHost, waiting: dict[str, Wait] | None) -> VmOnHost:
+    if waiting is None:
+        return replace(vm, waits_for_quorum=None)
+    wait = waiting.get(vm.id)
+    return vm if wait is None else replace(vm, waits_for_quorum=True, override_applies=wait.override_applies)
 
 
 class OwnHost:
@@ -94,6 +101,7 @@ class OwnHost:
                 network_waits=vm.network_waits,
                 frozen_since=rfc3339(vm.frozen_since_ms) if vm.frozen_since_ms else None,
                 waits_for_quorum=vm.waits_for_quorum,
+                override_applies=vm.override_applies,
             )
             for vm in view.vms
             if vm.is_managed
@@ -142,13 +150,14 @@ class OwnHost:
         now_ms = self._context.clock.monotonic_ms()
         try:
             stored = await self._context.read(load)
-            waiting = {} if answers.domains is None else await start_gate(self._context).waiting_vms(answers.domains)
+            domains = answers.domains
+            waiting = None if domains is None else await start_gate(self._context).waiting_vms(domains)
         except Problem as problem:
             return HostView(problem=problem.detail)
         # DRBD does not say since when writes wait, so that is remembered while the host is asked again and again.
         earlier = self._view.frozen if self._age_ms() < _MAX_AGE_MS else {}
         vms = tuple(self._describe_vm(vm, answers, earlier.get(vm.id), now_ms) for vm in stored)
-        vms = tuple(replace(vm, waits_for_quorum=True) if vm.id in waiting else vm for vm in vms)
+        vms = tuple(_with_wait(vm, waiting) for vm in vms)
         if answers.replicas is None:
             return HostView(vms=vms, problem=answers.problem)
         copies = tuple(CopyOnHost(each.vm, each.known_disk, each.connection) for each in answers.replicas.values())

@@ -1,17 +1,19 @@
 """The host h1 boots without a quorum while the safeguard ``boot-quorum`` is on. It has the VMs "db" and "web"."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
 from girginosvm.core.access import Actor, Role
-from girginosvm.core.errors import SafetyCheckFailed
+from girginosvm.core.errors import HostError, SafetyCheckFailed
 from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.node_control import RaftView
 from girginosvm.daemon.diagnostics.own_host import OwnHost
 from girginosvm.features.vm.boot_wait.handlers import start_waiting_vms
 from girginosvm.features.vm.boot_wait.requests import StartWaitingVms
 from tests.simulation.walk.isolated_node import CURRENT, copy_database
+from tests.simulation.walk.pool_requests import create_pool
 from tests.simulation.walk.sequences import step
 from tests.simulation.walk.test_returning_host import BOOT_S, NEWER, with_scene
 
@@ -77,6 +79,43 @@ async def test_override_starts_the_vms_that_no_member_has_elsewhere_and_is_an_ev
     assert event.startswith("ada@example.org told node h1 at ")
     assert event.endswith("without a quorum: web")
     assert not list(scene.old.host.settings.path("starts-without-quorum").iterdir())
+
+
+@with_scene
+async def test_wait_is_shown_and_can_be_ended_while_the_first_entry_is_under_way(scene):
+    async def never(command):
+        await asyncio.Event().wait()
+
+    await switch_on(scene)
+    await scene.fail()
+    scene.old.reached = {"h2": CURRENT, "witness": CURRENT}
+    with patch.object(scene.old, "propose", never):
+        scene.old.start()
+        await asyncio.sleep(0.1)
+        assert await waiting(scene) == ["db", "web"]
+        await asyncio.sleep(BOOT_S)
+        await start_waiting_vms(scene.old.context, StartWaitingVms(confirm=True), ADA)
+        await asyncio.sleep(2)
+        assert running(scene) == ["db", "web"]
+
+
+@with_scene
+async def test_vm_on_shared_disks_is_shown_as_waiting_and_is_not_overridden(scene):
+    await switch_on(scene)
+    await create_pool(scene.run, "nfs")
+    await step(scene.run, "CreateVm", name="files", image="linux", node="h1", pool="nfs")
+    await scene.fail()
+    await scene.boot()
+    assert (await waiting(scene), await override(scene)) == (["db", "files", "web"], ["db", "web"])
+    assert (running(scene), await waiting(scene)) == (["db", "web"], ["files"])
+    says = (await local_vms(scene)).says[0]
+    assert "only with a quorum: files. `node start-waiting-vms` does not apply" in says
+
+
+@with_scene
+async def test_wait_is_unknown_while_libvirt_does_not_answer(scene):
+    with patch.object(scene.old.context.host.domains, "observe", side_effect=HostError("libvirt-away", "no answer")):
+        assert {vm.waits_for_quorum for vm in (await local_vms(scene)).items} == {None}
 
 
 @with_scene

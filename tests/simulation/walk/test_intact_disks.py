@@ -131,6 +131,7 @@ def test_nothing_is_restored_before_the_claim_unless_the_pool_is_replaced():
         hosts["h2"][0].lose_power()
         await restore(run, archive, *hosts["h1"])
         await run.do("wait", seconds=10)
+        assert status(run).unclaimed_pools == ["ceph"]
         assert await restore_all(run) == ["pool-unclaimed"]
         assert await restore_all(run, pools=["ceph=default"]) == []
         assert ["is not claimed" in row["text"] for row in run.cluster.engine.rows(_REMARKS)] == [True]

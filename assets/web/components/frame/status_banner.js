@@ -86,7 +86,7 @@ function quorumBanner(kind) {
   );
 }
 
-const waitingVms = () => (cluster.host?.items ?? []).filter((vm) => vm.waits_for_quorum);
+const waitingVms = () => (cluster.host?.items ?? []).filter((vm) => vm.override_applies);
 
 function firstNames(vms) {
   const more = vms.length > MAX_NAMES ? ` (+${number(vms.length - MAX_NAMES)})` : "";

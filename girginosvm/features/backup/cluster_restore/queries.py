@@ -21,6 +21,7 @@ from girginosvm.features.backup.cluster_restore.responses import (
 from girginosvm.features.backup.vm_restore.intact_disks import find_intact_disks
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.storage.shared_pool.records import shared_pools
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 
@@ -107,6 +108,7 @@ class ShowRestore(Query, frozen=True, kw_only=True):
             restored_at=rfc3339(restore.restored_at_ms),
             confirmed_at=rfc3339(restore.confirmed_at_ms) if restore.confirmed_at_ms else None,
             absent_nodes=absent_nodes(reader),
+            unclaimed_pools=tuple(pool.name for pool in shared_pools(reader) if not pool.is_claimed),
             vms_returned=reader.value("SELECT count(*) FROM expected_vm WHERE state <> 'missing'"),
             vms_missing=count_missing(reader),
             vms_changed=reader.value(f"SELECT count(*) FROM ({_CHANGED})"),

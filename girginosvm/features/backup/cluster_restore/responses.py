@@ -72,7 +72,8 @@ class DifferingSetting(msgspec.Struct, frozen=True, kw_only=True):
 class RestoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     """What the cluster has got back since the last restore of its center. The lists of VMs end at the limit; the
     numbers are complete. ``absent_nodes`` have neither joined nor been removed. ``tenants`` are the users of
-    customers. ``rehearsal``: the cluster was restored for practice."""
+    customers. ``rehearsal``: the cluster was restored for practice. ``unclaimed_pools`` wait for `storage pool claim`.
+    """
 
     state: Literal["never-restored", "unconfirmed", "confirmed"]
     rehearsal: bool = False
@@ -81,6 +82,7 @@ class RestoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     restored_at: str | None = None
     confirmed_at: str | None = None
     absent_nodes: tuple[str, ...] = ()
+    unclaimed_pools: tuple[str, ...] = ()
     vms_returned: int = 0
     vms_missing: int = 0
     vms_changed: int = 0

@@ -39,6 +39,8 @@ MESSAGES: Final = {
     "changes are possible",
     "vms.frozen": "frozen on this host since {since}: {names}. Their writes or their network wait for their standby "
     "node or a quorum",
+    "vms.need-quorum": "these VMs of this host start only with a quorum: {names}. `node start-waiting-vms` does not "
+    "apply to replicated or shared disks, or while the database of this node is behind",
     "vms.waiting": "waiting for a quorum on this host: {names}. They may have been recovered or moved to another node "
     "meanwhile, and start by themselves when the quorum is back",
     "vms.unknown": "this host does not say what state its VMs are in ({why}); unknown: {names}",
@@ -254,6 +256,7 @@ ADVICE: Final = {
     "raft.parted": "girginosvm membership status",
     "raft.lacking": "wait, then run the check again; girginosvm explain database-behind",
     "vms.frozen": "bring their standby nodes or a majority of the voting nodes back; girginosvm explain vm-frozen",
+    "vms.need-quorum": "bring a majority of the voting nodes back",
     "vms.waiting": "bring a majority of the voting nodes back; only if these VMs run nowhere else, on this host: "
     "girginosvm node start-waiting-vms",
     "vms.unknown": "virsh list --all; journalctl -u girginosvm -n 50",

@@ -92,7 +92,8 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
 class LocalVm(msgspec.Struct, frozen=True, kw_only=True):
     """A VM as its host sees it. ``state``: running, paused, stopped, crashed, frozen, or unknown if the host does not
     say. It is frozen while its ``writes_wait`` or its ``network_waits``, and has been since ``frozen_since`` at the
-    latest. ``waits_for_quorum``: it is off, and starts when its node has a quorum."""
+    latest. ``waits_for_quorum``: it is off, and starts when its node has a quorum; null if the host does not say.
+    ``override_applies``: it waits, and `node start-waiting-vms` starts it."""
 
     id: str
     name: str
@@ -100,7 +101,8 @@ class LocalVm(msgspec.Struct, frozen=True, kw_only=True):
     writes_wait: bool
     network_waits: bool
     frozen_since: str | None
-    waits_for_quorum: bool = False
+    waits_for_quorum: bool | None = False
+    override_applies: bool = False
 
 
 class LocalVms(msgspec.Struct, frozen=True, kw_only=True):

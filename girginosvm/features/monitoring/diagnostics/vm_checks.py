@@ -24,8 +24,10 @@ def describe_host(host: HostView) -> list[Check]:
     if frozen := list(host.frozen.values()):
         since = readable_time(min(vm.frozen_since_ms for vm in frozen))
         results.append(check_result("vms", "fail", "vms.frozen", "vms.frozen", since=since, names=_names(frozen)))
-    if waiting := [vm for vm in vms if vm.waits_for_quorum]:
+    if waiting := [vm for vm in vms if vm.override_applies]:
         results.append(check_result("vms", "fail", "vms.waiting", "vms.waiting", names=_names(waiting)))
+    if held := [vm for vm in vms if vm.waits_for_quorum and not vm.override_applies]:
+        results.append(check_result("vms", "fail", "vms.need-quorum", "vms.need-quorum", names=_names(held)))
     unknown = [vm for vm in vms if vm.state == "unknown"]
     if unknown or (host.problem and not vms):
         values = {"why": host.problem or "libvirt", "names": _names(unknown) or "*"}

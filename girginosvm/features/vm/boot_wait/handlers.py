@@ -20,7 +20,8 @@ _RISK: Final = phrase(
 
 async def _waiting(context: NodeContext) -> dict[str, str]:
     domains = () if context.settings.witness else await context.host.domains.observe()
-    return await start_gate(context).waiting_vms({domain.id: domain for domain in domains})
+    waits = await start_gate(context).waiting_vms({domain.id: domain for domain in domains})
+    return {vm: wait.name for vm, wait in waits.items() if wait.override_applies}
 
 
 def _answer(context: NodeContext, vms: dict[str, str]) -> WaitingVms:

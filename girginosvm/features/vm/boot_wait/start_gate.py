@@ -8,9 +8,10 @@ gate: their node needs an entry of its own before it may write to them. Starts t
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Collection, Mapping
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from girginosvm.core.errors import Unavailable
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
@@ -25,6 +26,17 @@ from girginosvm.state.reader import Reader
 _RETRY_S: Final = 0.5
 
 
+class Wait(NamedTuple):
+    """A VM that waits for a quorum. ``override_applies``: `node start-waiting-vms` starts it."""
+
+    name: str
+    override_applies: bool
+
+
+def _is_local(vm: DesiredVm) -> bool:
+    return not any(disk.is_replicated or disk.is_shared for disk in vm.disks)
+
+
 class StartGate:
     """What it knows is only in memory. A boot of the host has to end it, and a new agent errs towards waiting."""
 
@@ -33,6 +45,8 @@ class StartGate:
         self._in_service: set[str] = set()  # their guests have run since the boot, and were not meant to be off since
         self._overridden: set[str] = set()  # a user has let them start, and their guests have not run yet
         self._refused: set[str] = set()  # they are at the gate, and the log has not taken their entry
+        self._attempts: dict[str, asyncio.Timeout] = {}  # by VM; with these an override ends the wait for an entry
+        self.is_database_behind = False  # while it is, the agent manages no VM
 
     def note_guest(self, vm: DesiredVm, domain: ObservedDomain | None) -> None:
         """Take what the host shows of a VM. libvirt forgets a crash when the host boots."""
@@ -48,8 +62,11 @@ class StartGate:
         self._overridden.difference_update(vms)
 
     def override(self, vms: Collection[str]) -> None:
-        """Let these VMs start without an entry."""
+        """Let these VMs start without an entry, also those whose entry is under way."""
         self._overridden.update(vms)
+        for vm in vms:
+            if (attempt := self._attempts.pop(vm, None)) is not None:
+                attempt.reschedule(0)
 
     def is_overridden(self, vm: DesiredVm) -> bool:
         """Return whether a user has let a VM start without an entry."""
@@ -61,22 +78,28 @@ class StartGate:
         context = self._context
         is_wanted = partial(is_current, context=context, vm=vm)
         try:
-            while self._concerns(vm) and await self._is_on():
-                try:
-                    return await read_after_own_entry(context, is_wanted)
-                except Unavailable as error:
-                    if not self._refused:
-                        context.log.warning("vm.waits-for-quorum", vm=vm.name, detail=error.detail)
-                    self._refused.add(vm.id)
-                if not await context.read(is_wanted):
-                    return False
-                await asyncio.sleep(_RETRY_S)
-            return None
+            async with asyncio.timeout(None) as attempt:
+                self._attempts[vm.id] = attempt
+                while self._concerns(vm) and await self._is_on():
+                    try:
+                        return await read_after_own_entry(context, is_wanted)
+                    except Unavailable as error:
+                        if not self._refused:
+                            context.log.warning("vm.waits-for-quorum", vm=vm.name, detail=error.detail)
+                        self._refused.add(vm.id)
+                    if not await context.read(is_wanted):
+                        return False
+                    await asyncio.sleep(_RETRY_S)
+        except TimeoutError:
+            if not attempt.expired():
+                raise
         finally:
+            self._attempts.pop(vm.id, None)
             self._refused.discard(vm.id)
+        return None
 
-    async def waiting_vms(self, domains: Mapping[str, ObservedDomain]) -> dict[str, str]:
-        """Return the names, by ID, of the VMs that wait at the gate, and of those that will when it is their turn."""
+    async def waiting_vms(self, domains: Mapping[str, ObservedDomain]) -> dict[str, Wait]:
+        """Return, by ID, the VMs that wait for a quorum, and those that will when it is their turn."""
 
         def load(reader: Reader) -> list[DesiredVm]:
             leaving, _ = vms_to_leave_alone(reader, self._context)
@@ -87,24 +110,37 @@ class StartGate:
             is_off = domain is None or (domain.power is PowerState.STOPPED and domain.reason != "shutdown")
             return vm.id in self._refused or (vm.power == "on" and not vm.deletion and is_off)
 
-        vms = await self._context.read(load) if self._refused else ()
-        return {vm.id: vm.name for vm in vms if self._concerns(vm) and is_to_boot(vm)}
+        is_held_up = bool(self._refused) or self.is_database_behind
+        if not is_held_up and (await self._context.has_leader() or await self._is_alone()):
+            return {}
+        vms = [vm for vm in await self._context.read(load) if is_to_boot(vm) and vm.id not in self._in_service]
+        if self.is_database_behind:
+            return {vm.id: Wait(vm.name, override_applies=False) for vm in vms}
+        is_on = await self._is_on()
+        waiting = (vm for vm in vms if not _is_local(vm) or (is_on and self._concerns(vm)))
+        return {vm.id: Wait(vm.name, override_applies=_is_local(vm)) for vm in waiting}
 
     def _concerns(self, vm: DesiredVm) -> bool:
-        is_local = not any(disk.is_replicated or disk.is_shared for disk in vm.disks)
-        return is_local and vm.id not in self._in_service and vm.id not in self._overridden
+        return _is_local(vm) and vm.id not in self._in_service and vm.id not in self._overridden
 
     async def _is_on(self) -> bool:
         """The log cannot have gone on without the only member, or without one of two voters."""
         context = self._context
         if not await context.read(partial(is_safeguard_on, name="boot-quorum")):
             return False
-        try:
+        with contextlib.suppress(Unavailable):
             voters = (await context.control.view()).voters
-            return not (len(voters) == 2 and context.node in voters) and not await is_only_member(context)
+            if len(voters) == 2 and context.node in voters:
+                return False
+        return not await self._is_alone()
+
+    async def _is_alone(self) -> bool:
+        context = self._context
+        try:
+            return await is_only_member(context)
         except Unavailable:  # without the Raft process, only the database says who else is a member
             sql = "SELECT 1 FROM member WHERE id <> ? LIMIT 1"
-            return await context.read(lambda reader: reader.one(sql, (context.node,)) is not None)
+            return await context.read(lambda reader: reader.one(sql, (context.node,)) is None)
 
 
 @once_per_agent

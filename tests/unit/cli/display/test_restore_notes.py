@@ -9,3 +9,9 @@ from girginosvm.cli.display.notes import result_notes
 def test_scan_is_advised_while_vms_are_missing(vms_missing: int) -> None:
     notes = result_notes("cluster restored", {"state": "unconfirmed", "absent_nodes": [], "vms_missing": vms_missing})
     assert ("girginosvm backup scan" in " ".join(notes)) == bool(vms_missing)
+
+
+def test_claim_of_a_pool_is_advised_before_the_restore_of_vms() -> None:
+    result = {"state": "unconfirmed", "absent_nodes": [], "vms_missing": 1, "unclaimed_pools": ["nas"]}
+    text = " ".join(result_notes("cluster restored", result))
+    assert text.index("girginosvm storage pool claim nas") < text.index("restore-all")

@@ -19,7 +19,7 @@ from tests.support.released_files import (
     unpack_node,
 )
 
-pytestmark = pytest.mark.host
+pytestmark = [pytest.mark.host, pytest.mark.usefixtures("port_of_released_center")]
 
 
 @pytest.mark.parametrize("release", releases_in("backups"))

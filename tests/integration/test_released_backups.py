@@ -33,6 +33,8 @@ from tests.support.released_files import (
 )
 from tests.support.vm_pair import wait_for_end
 
+pytestmark = pytest.mark.usefixtures("port_of_released_center")
+
 # What the center has without its nodes. The VMs, with all that belongs to them, return with their hosts.
 PATHS_OF_THE_CENTER = (
     *("networks", "vpcs", "reservations", "security-groups", "plans", "offers", "retention", "alert-rules"),

@@ -25,6 +25,8 @@ from tests.support.released_files import (
 )
 from tests.support.vm_pair import host_of, power_of, wait_for_end
 
+pytestmark = pytest.mark.usefixtures("port_of_released_center")
+
 # Fields that differ in every run: log position, times, release, free resources of the host.
 CHANGING_FIELDS = {
     "applied_index",

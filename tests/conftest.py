@@ -19,8 +19,7 @@ from xdist.scheduler import LoadScopeScheduling
 from tests.support.lab.machine import IN_TARGET_SYSTEM
 from tests.support.selection import LIST, runs_always, section_of, unused_entries
 
-# What several folders use.
-pytest_plugins = ("tests.support.node_cluster", "tests.support.failed_logs", "tests.support.released_center")
+pytest_plugins = ("tests.support.node_cluster", "tests.support.failed_logs")  # what several folders use
 settings.load_profile("ci")  # Hypothesis's own profile: the same examples in every run, and no limits of time
 
 LEVELS = ("unit", "host", "web", "lab", "build")

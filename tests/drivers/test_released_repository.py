@@ -9,6 +9,7 @@ import pytest
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from tests.integration.test_released_backups import move_destination, run, run_instead_of_due_work
 from tests.integration.test_vm_backups import BackupNode
+from tests.support.released_center import port_of_released_center  # noqa: F401
 from tests.support.released_files import (
     HOST,
     recorded_backups,

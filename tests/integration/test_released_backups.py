@@ -20,6 +20,7 @@ from tests.integration.test_released_data import find_differences
 from tests.integration.test_vm_backups import BackupNode
 from tests.support.center_archives import recovery_key, restore
 from tests.support.old_release import RELEASES
+from tests.support.released_center import port_of_released_center  # noqa: F401
 from tests.support.released_files import (
     ADA,
     HOST,

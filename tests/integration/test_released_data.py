@@ -15,6 +15,7 @@ import pytest
 from girginosvm.core.feature_levels import HIGHEST_SUPPORTED
 from girginosvm.hypervisor.fake.shared_storage.driver import FakeSharedPools
 from tests.support.node_processes import Node
+from tests.support.released_center import port_of_released_center  # noqa: F401
 from tests.support.released_files import (
     HOST,
     SHARED_VMS,

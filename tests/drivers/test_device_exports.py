@@ -9,8 +9,8 @@ import pytest
 
 from girginosvm.core.parsing.units import MIB
 from tests.drivers.export_hosts import REPO
-from tests.support.lab.drbd_nodes import QEMU_CONF
 from tests.support.lab.kernel_host import DATA_DISKS, KernelHosts
+from tests.support.lab.kvm_host import QEMU_CONF
 
 pytestmark = [pytest.mark.lab, pytest.mark.soak]
 START_LIBVIRT = """

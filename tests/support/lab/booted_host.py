@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.support.lab import kvm
-from tests.support.lab.kernel_host import KERNEL_OPTIONS, KernelHost, processor_options
+from tests.support.lab.kernel_host import KERNEL_OPTIONS, KernelHost
 
 CHECKOUT: Final = "/opt/checkout"
 PYTHON: Final = "/opt/venv/bin/python"
@@ -71,7 +71,7 @@ class BootedHost(KernelHost):
         self._spawn(
             "qemu-system-x86_64",
             *("-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", "-machine", "q35"),
-            *(*processor_options(), "-m", str(self._memory_mib), "-serial", f"file:{self.state}/console.log"),
+            *(*self._processor_options(), "-m", str(self._memory_mib), "-serial", f"file:{self.state}/console.log"),
             *self._boot_options(),
             *("-drive", system, "-device", "nvme,drive=system,serial=system"),
             *("-device", "virtio-serial-pci", *self._port_options("agent")),

@@ -20,6 +20,7 @@ from typing import Any
 from tests.support import fork_client
 from tests.support.lab.kernel_host import KernelHost
 from tests.support.lab.kernel_network import ReplicationSwitch
+from tests.support.lab.kvm_host import QEMU_CONF
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, LabNode
 from tests.support.lab.namespaces import wait_until
@@ -28,8 +29,6 @@ from tests.support.lab.remote_drbd_release import DRBD_ADDRESS, NUMBER_OFFSET
 from tests.support.lab.remote_replicas import start_service
 from tests.support.lab.warm_standbys import vm_pids
 
-# QEMU runs as root, since these hosts have no cgroups and their devices no other owner.
-QEMU_CONF = 'user = "root"\ngroup = "root"\nsecurity_driver = "none"\ncgroup_controllers = []\nremember_owner = 0\n'
 START = """
 modprobe --all tun bridge loop
 mkdir -p /run/libvirt /var/log/libvirt /etc/girginosvm

@@ -162,7 +162,8 @@ class KernelHost(Startable):
         memory = f"memory-backend-memfd,id=memory,share=on,size={self._memory_mib}M"
         return (
             *("-nodefaults", "-no-user-config", "-no-reboot", "-display", "none", *self.board_options),
-            *(*processor_options(), "-m", str(self._memory_mib), "-object", memory, "-numa", "node,memdev=memory"),
+            *self._processor_options(),
+            *("-m", str(self._memory_mib), "-object", memory, "-numa", "node,memdev=memory"),
             *("-kernel", str(kernel / "vmlinuz"), "-initrd", str(kernel / "initramfs"), "-append", command_line),
             *("-serial", f"file:{self.state}/console.log"),
             *("-chardev", f"socket,id=files,path={self.state}/files.sock"),
@@ -171,6 +172,10 @@ class KernelHost(Startable):
             *(word for name in ("system", "data1", "data2") for word in self._disk_options(name)),
             *(word for tap in self.switch.connect_taps(self.name) for word in self._network_options(tap)),
         )
+
+    def _processor_options(self) -> tuple[str, ...]:
+        """QEMU's options for the fastest processor that this machine can give a host."""
+        return ("-accel", "kvm", "-cpu", "host") if kvm.is_usable() else ("-accel", "tcg", "-cpu", "Westmere,+rdrand")
 
     def _port_options(self, name: str) -> tuple[str, ...]:
         socket_options = f"socket,id={name},path={self.state}/{name}.sock,server=on,wait=off"
@@ -209,11 +214,6 @@ def compile_sources(source: Path) -> None:
     """Write the bytecode that is missing in a checkout. An emulated host would need minutes to compile it."""
     for folder in ("girginosvm", "tests/support"):
         compileall.compile_dir(source / folder, quiet=1)
-
-
-def processor_options() -> tuple[str, ...]:
-    """QEMU's options for the fastest processor that this machine can give a host."""
-    return ("-accel", "kvm", "-cpu", "host") if kvm.is_usable() else ("-accel", "tcg", "-cpu", "Westmere,+rdrand")
 
 
 def _children(process: subprocess.Popen[bytes]) -> list[int]:

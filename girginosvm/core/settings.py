@@ -19,6 +19,7 @@ from girginosvm.core.parsing.units import MIB, parse_dead_after_ms, parse_durati
 
 Port = Annotated[int, msgspec.Meta(ge=1, le=65_535)]
 Days = Annotated[int, msgspec.Meta(ge=0, le=36_500)]
+KVM_TEST_TIMEOUT_S: Final = 5
 _ALL_ADDRESSES: Final = "0.0.0.0"
 
 
@@ -56,6 +57,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     libvirt_uri: str = "qemu:///system"
     # A node that has had KVM may emulate its VMs while KVM does not work.
     allow_emulation: bool = False
+    # Seconds in which the small guest that tests KVM has to end. With a slower guest, KVM counts as not working.
+    kvm_test_timeout: Annotated[int, msgspec.Meta(ge=1, le=120)] = KVM_TEST_TIMEOUT_S
     fake_host: bool = False
     # Mirror of the image catalogue, and the file with its trust key; empty: none.
     image_mirror: str = ""
@@ -148,6 +151,7 @@ _DURATIONS: Final = (
     "shutdown_timeout",
     "shutdown_migration_timeout",
     "center_backup_delay",
+    "kvm_test_timeout",
 )
 _TYPES: Final = get_type_hints(Settings, include_extras=True)
 

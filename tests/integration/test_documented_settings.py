@@ -49,6 +49,7 @@ def samples(root: Path) -> Values:
         "raft_port": free_port(),
         "members_only": False,
         "allow_emulation": True,
+        "kvm_test_timeout": 60,
         "acme_port": free_port(),
         "portal_bind": "127.0.0.1",
         "portal_port": free_port(),

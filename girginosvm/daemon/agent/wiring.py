@@ -391,4 +391,5 @@ def _open_host(config: Settings) -> Host:
         root=config.root,
         node_name=config.node_name,
         image_sources=config.allowed_image_sources(),
+        kvm_timeout_s=config.kvm_test_timeout,
     )

@@ -16,6 +16,7 @@ from girginosvm.core.host.host_types import Acceleration, HostFacts, KvmProbe
 from girginosvm.core.host.network_types import LINK_GATEWAY
 from girginosvm.core.host.processor_types import HostProcessor
 from girginosvm.core.host.tuning_types import HostCapabilities
+from girginosvm.core.settings import KVM_TEST_TIMEOUT_S
 from girginosvm.hypervisor import file_ownership
 from girginosvm.hypervisor.firmware.descriptors import DESCRIPTOR_DIRECTORIES, efi_descriptors
 from girginosvm.hypervisor.libvirt.capabilities import probe_io_uring, read_numa_nodes
@@ -32,10 +33,17 @@ _NOT_REPORTED: Final = re.compile(rf"127\.|::1$|fe[89ab].:|{re.escape(LINK_GATEW
 class LibvirtFacts:
     """The interface ``Facts``. The test of KVM keeps its file in ``probe_dir``."""
 
-    def __init__(self, connection: LibvirtConnection, probe_dir: Path, *, node_name: str = "") -> None:
+    def __init__(
+        self,
+        connection: LibvirtConnection,
+        probe_dir: Path,
+        *,
+        node_name: str = "",
+        kvm_timeout_s: float = KVM_TEST_TIMEOUT_S,
+    ) -> None:
         self._connection = connection
         self._node_name = node_name
-        self._kvm = KvmWatch(probe_dir)
+        self._kvm = KvmWatch(probe_dir, timeout_s=kvm_timeout_s)
         self._has_io_uring: bool | None = None
         self._processors = ProcessorReader()
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.host.pool_paths import DATA_DIRECTORY, path_on_host
+from girginosvm.core.settings import KVM_TEST_TIMEOUT_S
 from girginosvm.hypervisor.backup.carriers import QEMU_LOGS, Carriers
 from girginosvm.hypervisor.backup.change_lists import ChangeLists
 from girginosvm.hypervisor.backup.driver import LibvirtDiskExports
@@ -82,6 +83,7 @@ class LibvirtHost:
         node_name: str = "",
         image_sources: tuple[str, ...] = (),
         qemu_logs: Path = QEMU_LOGS,
+        kvm_timeout_s: float = KVM_TEST_TIMEOUT_S,
     ) -> None:
         self._connection, self._observer = LibvirtConnection(libvirt_uri), LibvirtConnection(libvirt_uri)
         self._shared = HostSharedPools(Path(root), runtime_dir, self._observer)
@@ -115,7 +117,7 @@ class LibvirtHost:
         keys = Path(root, DATA_DIRECTORY.lstrip("/"), "wireguard")
         self.encryption: Encryption = with_failpoints(WireGuardEncryption(keys), "encryption")
         self.neighbours: Neighbours = with_failpoints(HostNeighbours(), "neighbours")
-        self._facts = LibvirtFacts(self._observer, runtime_dir, node_name=node_name)
+        self._facts = LibvirtFacts(self._observer, runtime_dir, node_name=node_name, kvm_timeout_s=kvm_timeout_s)
         self.facts: Facts = with_failpoints(self._facts, "facts")
         self.consoles: Consoles = with_failpoints(LibvirtConsoles(self._connection), "consoles")
         self.devices: Devices = with_failpoints(LibvirtDevices(self._connection, gate, stopped), "devices")

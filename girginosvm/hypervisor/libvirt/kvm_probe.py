@@ -1,7 +1,7 @@
 """Tests whether KVM works by running a guest: a boot sector that counts down and ends QEMU.
 
 ``/dev/kvm`` can exist and still be useless: without nested virtualization, or emulated in software that runs a guest
-far slower than TCG. So the guest also has to end in time.
+far slower than TCG. So the guest also has to end in time, which is the setting ``kvm_test_timeout``.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration, KvmProbe
+from girginosvm.core.settings import KVM_TEST_TIMEOUT_S
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.stored_messages import encode_message
 from girginosvm.hypervisor.process import run
@@ -28,7 +29,6 @@ _EXPECTED_EXIT_CODE: Final = (_EXIT_VALUE << 1) | 1
 # Firmware and 20 million loops take a fraction of a second with KVM, 0.4 s with TCG, over 15 s with emulated KVM.
 _LOOPS: Final = 20_000_000
 _IMAGE_BYTES: Final = 1 << 20  # SeaBIOS does not read a disk of one sector
-_TIMEOUT_S: Final = 5
 # The first test runs at the worst moments: at a boot, and after an update. A failure is certain after these pauses.
 _PAUSES_S: Final = (3.0, 15.0)
 _INTERVAL_S: Final = 60.0
@@ -84,7 +84,7 @@ def _write_image(directory: Path) -> Path:
 
 
 async def probe_kvm(
-    binary: str, directory: Path, *, device: str = "/dev/kvm", timeout_s: float = _TIMEOUT_S
+    binary: str, directory: Path, *, device: str = "/dev/kvm", timeout_s: float = KVM_TEST_TIMEOUT_S
 ) -> tuple[Acceleration, Message | str]:
     """Return KVM or TCG, and the reason. Never raises; when KVM cannot be tested the result is TCG.
 
@@ -115,8 +115,8 @@ async def probe_kvm(
 class KvmWatch:
     """Keeps the result of the test, and repeats one that has failed. A caller waits for the first test only."""
 
-    def __init__(self, directory: Path, *, device: str = "/dev/kvm") -> None:
-        self._directory, self._device = directory, device
+    def __init__(self, directory: Path, *, device: str = "/dev/kvm", timeout_s: float = KVM_TEST_TIMEOUT_S) -> None:
+        self._directory, self._device, self._timeout_s = directory, device, timeout_s
         self._result: KvmProbe | None = None
         self._has_result = asyncio.Event()
         self._tests: asyncio.Task[None] | None = None
@@ -144,7 +144,9 @@ class KvmWatch:
 
     async def _test(self, pauses_s: tuple[float, ...]) -> None:
         for pause_s in (*pauses_s, None):
-            acceleration, reason = await probe_kvm(await self._loaded_qemu(), self._directory, device=self._device)
+            acceleration, reason = await probe_kvm(
+                await self._loaded_qemu(), self._directory, device=self._device, timeout_s=self._timeout_s
+            )
             works = acceleration is Acceleration.KVM
             self._result = KvmProbe(works, encode_message(reason), is_certain=works or pause_s is None)
             self._tested_s = time.monotonic()

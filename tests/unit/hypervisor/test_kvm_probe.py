@@ -2,13 +2,13 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from functools import partial
 from pathlib import Path
 
 import pytest
 
 from girginosvm.core.host.host_types import Acceleration, KvmProbe
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.stored_messages import decode_text
 from girginosvm.hypervisor.firmware.descriptors import efi_descriptors
 from girginosvm.hypervisor.libvirt import kvm_probe
 from girginosvm.hypervisor.libvirt.facts import cpu_model, os_name
@@ -81,12 +81,11 @@ async def watch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     """Watches a QEMU whose test VM hangs while the file ``slow`` exists."""
     program = _program(tmp_path, f'[ "$1" != --version ] || exit 0; cd {tmp_path}\n{_HANGS_IF_SLOW}')
     monkeypatch.setattr(kvm_probe, "qemu_binary", lambda: program)
-    monkeypatch.setattr(kvm_probe, "probe_kvm", partial(probe_kvm, timeout_s=0.3))
     monkeypatch.setattr(kvm_probe, "_PAUSES_S", (0.01, 0.01))
     monkeypatch.setattr(kvm_probe, "_INTERVAL_S", 0)
     for name in ("kvm", "slow"):
         (tmp_path / name).touch()
-    watch = KvmWatch(tmp_path / "run", device=str(tmp_path / "kvm"))
+    watch = KvmWatch(tmp_path / "run", device=str(tmp_path / "kvm"), timeout_s=0.3)
     yield watch
     await watch.close()
 
@@ -101,6 +100,7 @@ async def _wait_for(watch: KvmWatch, *, works: bool, keeps_trying: bool = False)
 async def test_one_slow_test_is_not_certain_and_is_repeated(watch: KvmWatch, tmp_path: Path) -> None:
     first = await watch.result()
     assert (first.works, first.is_certain) == (False, False)
+    assert "within 0.3 s" in decode_text(first.reason, "acceleration")
     (tmp_path / "slow").unlink()
     await _wait_for(watch, works=True, keeps_trying=True)
     (tmp_path / "kvm").unlink()

@@ -133,6 +133,7 @@ class DomainSpec(msgspec.Struct, frozen=True, kw_only=True):
     headroom: Headroom | None = None  # never together with ``tuning``
     cpu_model: str = ""  # empty: that of the existing definition, else the host's processor
     machine_type: str = ""  # empty: that of the existing definition, else the newest
+    nested: bool | None = False  # whether the guest may run VMs of its own; None: as its CPU model has it
     pauses_on_disk_errors: bool = False  # instead of passing them to the guest
     os: GuestOs = "linux"
     nic_model: NicModel = "virtio"
@@ -199,6 +200,7 @@ class ObservedDomain(msgspec.Struct, frozen=True, kw_only=True, rename={"managed
     agent_connected: bool = False
     watchdog: bool = False
     processor: GuestProcessor | None = None  # of the guest; of the definition while it is off
+    nested: bool | None = None  # as in ``DomainSpec``
     os: GuestOs = "linux"  # windows if it has Hyper-V enlightenments
     emulated_nics: tuple[str, ...] = ()  # the MAC addresses of the interfaces that are not virtio
     disconnected_nics: tuple[str, ...] = ()  # by MAC address

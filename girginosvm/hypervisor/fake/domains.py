@@ -148,7 +148,7 @@ class FakeDomains:
             else:
                 _require_managed(record, spec.generation)
                 record.defined = _defined_domain(spec, record.defined.name, record.defined.reboot_count)
-            record.defined = msgspec.structs.replace(record.defined, processor=processor)
+            record.defined = msgspec.structs.replace(record.defined, processor=processor, nested=spec.nested)
             record.serial_log = spec.serial_log
             domains[spec.id] = msgspec.to_builtins(record)
         self.guests.define(spec, is_new=is_new)
@@ -223,7 +223,7 @@ class FakeDomains:
                 require_acceleration(self._state, record.defined.acceleration)
                 require_attachable(self._state, record.defined.host_devices)
                 record.defined = _with_reboots(record.defined, reboots)
-                processor = started_processor(self._state, record.defined.processor)
+                processor = started_processor(self._state, record.defined)
                 self.shared_pools.open_disks(vm, (disk.path for disk in record.defined.disks))
                 record.boot()
                 record.started_s = int(time.time())
@@ -441,12 +441,13 @@ class FakeDomains:
                 record.live = grown_guest(record.live, spec)
                 domains[spec.id] = msgspec.to_builtins(record)
 
-    def restore_paused(self, vm: str, processor: GuestProcessor | None = None) -> None:
+    def restore_paused(self, vm: str, processor: GuestProcessor | None = None, nested: bool | None = None) -> None:
         """Give a stopped VM a paused guest, which has the processor that it was saved with."""
         with self._state.edit("domains") as domains:
             record = _require_domain(domains, vm)
             self.shared_pools.open_disks(vm, (disk.path for disk in record.defined.disks))
-            record.live = msgspec.structs.replace(record.defined, processor=processor or record.defined.processor)
+            saved = {"processor": processor, "nested": nested} if processor else {}
+            record.live = msgspec.structs.replace(record.defined, **saved)
             record.power, record.reason = PowerState.PAUSED, "user"
             record.started_s = int(time.time())
             domains[vm] = msgspec.to_builtins(record)

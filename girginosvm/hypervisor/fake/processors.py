@@ -1,4 +1,7 @@
-"""The processor of the fake host, and libvirt's checks of it. The section ``processor`` overrides any field."""
+"""The processor of the fake host, and libvirt's checks of it.
+
+The section ``processor`` overrides any field. Its ``differences`` give machine types their own features, as QEMU does.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +75,7 @@ def require_runnable(state: FakeHostState, guest: GuestProcessor | None) -> None
         raise HostError("libvirt-refused", f"the emulator does not support machine type '{guest.machine_type}'")
 
 
-def started_processor(state: FakeHostState, defined: GuestProcessor | None) -> GuestProcessor | None:
+def started_processor(state: FakeHostState, defined: ObservedDomain) -> GuestProcessor | None:
     """Return the processor of a guest that starts here. Raises HostError as ``require_runnable`` does."""
-    require_runnable(state, defined)
-    return defined and defined.started_on(host_processor(state))
+    require_runnable(state, defined.processor)
+    return defined.processor and defined.processor.started_on(host_processor(state), nested=defined.nested)

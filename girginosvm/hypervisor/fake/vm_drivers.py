@@ -123,6 +123,8 @@ class FakeSnapshots:
             holder = self._shared.holder_of(spec.memory_path)
             with holder.edit("saved_processors") as saved:
                 saved[spec.id] = msgspec.to_builtins(domain.processor)
+            with holder.edit("saved_nesting") as saved:
+                saved[spec.id] = domain.nested
             with holder.edit("saved_guests") as saved:
                 saved[spec.id] = msgspec.to_builtins(self._domains.guests.save(spec.vm))
         if capture is not None:
@@ -160,7 +162,7 @@ class FakeSnapshots:
             holder = self._shared.holder_of(spec.memory_path)
             guest = msgspec.convert(holder.section("saved_processors").get(spec.id), GuestProcessor | None)
             require_runnable(self._state, guest)
-            self._domains.restore_paused(spec.vm, guest)
+            self._domains.restore_paused(spec.vm, guest, holder.section("saved_nesting").get(spec.id))
             saved = msgspec.convert(holder.section("saved_guests").get(spec.id, {}), Guest)
             self._domains.guests.load(spec.vm, saved, defines=False)
             if spec.domain is not None:

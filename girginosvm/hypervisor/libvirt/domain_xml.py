@@ -29,7 +29,7 @@ from girginosvm.core.host.host_types import (
 from girginosvm.core.storage.sources import libvirt_source, source_of
 from girginosvm.hypervisor.firmware import boot_xml
 from girginosvm.hypervisor.growth.size_xml import add_headroom, parse_memory, parse_vcpu
-from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_processor
+from girginosvm.hypervisor.libvirt.processor_xml import add_cpu, parse_nested, parse_processor
 from girginosvm.hypervisor.libvirt.tuning_xml import add_guest_tuning, add_io_threads, add_nic_queues, set_host_tuning
 from girginosvm.hypervisor.passthrough.device_xml import add_host_devices, ordinary_interfaces, parse_host_devices
 from girginosvm.hypervisor.shared_disks.source_xml import set_disk_path, source_path
@@ -124,13 +124,13 @@ def read_metadata(element: ET.Element) -> DomainMetadata:
 
 
 def domain_xml(
-    spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int = 0, has_io_threads: bool = True
+    spec: DomainSpec, *, name: str = "", kind: str = "", reboots: int = 0, has_io_threads: bool = True, vendor: str = ""
 ) -> str:
     """Return the persistent definition.
 
     When a domain is defined again, ``reboots`` and ``name`` keep its reboot count and the name of an adopted domain.
-    ``kind`` overrides the domain type; libvirt's test driver supports only ``test``. Raises HostError
-    ``domain-unwritable`` for text that XML cannot hold."""
+    ``kind`` overrides the domain type; libvirt's test driver supports only ``test``. ``vendor`` is that of the host's
+    processor. Raises HostError ``domain-unwritable`` for text that XML cannot hold."""
     name = name or spec.domain_name
     if "/" in name or not name.strip() or name.startswith("."):
         raise HostError("domain-unwritable", f"{name[:80]!r} is not a valid name for a libvirt domain")
@@ -149,7 +149,7 @@ def domain_xml(
         add_io_threads(root, spec.vcpu)
     add_nic_queues(root, spec.vcpu)
     if spec.tuning is not None:
-        add_guest_tuning(root, spec.tuning, spec.vcpu, spec.memory_bytes)
+        add_guest_tuning(root, spec.tuning, spec.vcpu, spec.memory_bytes, vendor=vendor)
         set_host_tuning(root, spec.tuning)
     elif spec.headroom is not None:
         add_headroom(root, spec.headroom)
@@ -334,6 +334,7 @@ def parse_domain(
         smbios_uuid=boot_xml.parse_smbios_uuid(root),
         host_devices=parse_host_devices(root),
         processor=parse_processor(root, has_guest=power in (PowerState.RUNNING, PowerState.PAUSED)),
+        nested=parse_nested(root),
     )
 
 

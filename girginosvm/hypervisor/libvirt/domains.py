@@ -44,7 +44,7 @@ from girginosvm.hypervisor.libvirt.managed_domains import (
     write_metadata,
 )
 from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
-from girginosvm.hypervisor.libvirt.processors import record_origin
+from girginosvm.hypervisor.libvirt.processors import host_vendor, record_origin
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
 from girginosvm.hypervisor.shared_disks.resumption import LOCK_COMMAND, disks_to_wait_for, lock_disks, resume_guest
 from girginosvm.hypervisor.shared_disks.source_xml import with_present_addresses
@@ -225,7 +225,8 @@ def _define(connection: Any, spec: DomainSpec) -> None:
             _undefine(connection, spec.id, spec.generation, keep_tpm=True, keep_variables=False)
             previous = ""
     kind = "test" if connection.getType() == "TEST" else ""
-    definition = domain_xml(spec, name=name, kind=kind, reboots=reboots, has_io_threads=supports_io_threads(connection))
+    has_io_threads, vendor = supports_io_threads(connection), host_vendor(connection, spec)
+    definition = domain_xml(spec, name=name, kind=kind, reboots=reboots, has_io_threads=has_io_threads, vendor=vendor)
     domain = connection.defineXML(keep_firmware(definition, previous) if previous else definition)
     if domain.isActive():  # so that both definitions show the same generation
         write_metadata(domain, metadata_for(spec, reboots), libvirt.VIR_DOMAIN_AFFECT_LIVE)

@@ -22,7 +22,8 @@ from girginosvm.hypervisor.firmware.descriptors import DESCRIPTOR_DIRECTORIES, e
 from girginosvm.hypervisor.libvirt.capabilities import probe_io_uring, read_numa_nodes
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.kvm_probe import KvmWatch, qemu_binary
-from girginosvm.hypervisor.libvirt.processors import ProcessorReader
+from girginosvm.hypervisor.libvirt.machine_features import MACHINE_FEATURES
+from girginosvm.hypervisor.libvirt.processors import ProcessorReader, with_libvirt_names
 from girginosvm.hypervisor.net.name_servers import name_servers
 from girginosvm.hypervisor.process import run
 
@@ -87,8 +88,14 @@ class LibvirtFacts:
     async def processor(self) -> HostProcessor:
         """See ``Facts``."""
         acceleration = _acceleration(await self._kvm.result())
-        return await self._connection.call(
+        general = await self._connection.call(
             "asking for the processor", lambda connection: self._processors.read(connection, acceleration)
+        )
+        host = await MACHINE_FEATURES.add_differences(
+            general, qemu_binary(), general.machine_types, repeats_failed=True
+        )
+        return await self._connection.call(
+            "naming CPU features", lambda connection: with_libvirt_names(connection, host)
         )
 
     def name_servers(self) -> tuple[str, ...]:

@@ -15,6 +15,7 @@ from girginosvm.core.parsing.units import MIB
 
 _MAX_IO_THREADS: Final = 4
 _MAX_NIC_QUEUES: Final = 16  # each has a thread of vhost-net on the host, and receive buffers in the guest
+_TOPOEXT_VENDORS: Final = ("AMD", "Hygon")
 _VIRTIO_NICS: Final = "devices/interface/model[@type='virtio']/.."
 
 
@@ -63,10 +64,15 @@ def _nic_driver(nic: ET.Element) -> ET.Element:
     return ET.SubElement(nic, "driver") if driver is None else driver
 
 
-def add_guest_tuning(root: ET.Element, tuning: Tuning, vcpu: int, memory_bytes: int) -> None:
-    """Add what a guest with dedicated cores can notice. It stays the same in a migration."""
+def add_guest_tuning(root: ET.Element, tuning: Tuning, vcpu: int, memory_bytes: int, *, vendor: str = "") -> None:
+    """Add what a guest with dedicated cores can notice. It stays the same in a migration.
+
+    ``vendor`` is that of the host's processor. AMD's processors tell a guest through the feature ``topoext`` which
+    vCPUs share a core. QEMU leaves that feature out of the host's processor; the named models of EPYC have it."""
     layout = tuning.pinning.layout
     for cpu in root.iterfind("cpu"):
+        if layout.threads > 1 and vendor in _TOPOEXT_VENDORS and cpu.get("mode") == "host-passthrough":
+            ET.SubElement(cpu, "feature", policy="require", name="topoext")
         _add_topology(cpu, layout, vcpu, memory_bytes)
     if layout.huge_pages:
         backing = ET.SubElement(root, "memoryBacking")

@@ -36,7 +36,7 @@ from girginosvm.hypervisor.libvirt.managed_domains import (
     write_metadata,
 )
 from girginosvm.hypervisor.libvirt.processor_xml import keep_processor
-from girginosvm.hypervisor.libvirt.processors import record_origin
+from girginosvm.hypervisor.libvirt.processors import host_vendor, record_origin
 from girginosvm.hypervisor.libvirt.tuning_xml import io_threads
 from girginosvm.hypervisor.shared_disks.gate import WriteGate
 from girginosvm.hypervisor.shared_disks.source_xml import with_present_addresses
@@ -152,7 +152,8 @@ class LibvirtWarmStandbys:
         domain.reset(0)  # QEMU gives the firmware its list of boot devices only then
         previous = domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE)
         has_io_threads = bool(io_threads(ET.fromstring(previous)))
-        definition = domain_xml(keep_processor(spec.domain, previous), reboots=reboots, has_io_threads=has_io_threads)
+        vm, vendor = keep_processor(spec.domain, previous), host_vendor(connection, spec.domain)
+        definition = domain_xml(vm, reboots=reboots, has_io_threads=has_io_threads, vendor=vendor)
         connection.defineXML(keep_firmware(definition, previous))
         write_metadata(domain, metadata_for(spec.domain, reboots), _LIVE)
         domain.setMetadata(_ELEMENT, None, None, WARM_STANDBY_URI, _LIVE)
@@ -167,7 +168,8 @@ def _define(connection: Any, spec: WarmStandbySpec) -> tuple[tuple[str, ...], Va
     if (domain := look_up_domain(connection, spec.domain.id)) is not None:
         raise _domain_exists(domain)
     vm = msgspec.structs.replace(spec.domain, generation=0)
-    domain = connection.defineXML(with_mark(domain_xml(vm, has_io_threads=supports_io_threads(connection))))
+    whole = domain_xml(vm, has_io_threads=supports_io_threads(connection), vendor=host_vendor(connection, vm))
+    domain = connection.defineXML(with_mark(whole))
     definition, disks = split_disks(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_INACTIVE))
     connection.defineXML(definition)
     return disks, find_variable_file(definition)

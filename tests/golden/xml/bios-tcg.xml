@@ -1,8 +1,9 @@
-<domain xmlns:girginosvm="urn:girginosvm:machine:1" type="qemu">
+<domain xmlns:girginosvm="urn:girginosvm:machine:1" xmlns:girginosvm-nesting="urn:girginosvm:nesting:1" type="qemu">
   <name>web01-0192f0c1</name>
   <uuid>0192f0c1-1111-7222-8333-444455556666</uuid>
   <metadata>
     <girginosvm:machine id="0192f0c1-1111-7222-8333-444455556666" generation="3" epoch="0" reboots="0" addresses="52:54:00:00:00:01=198.51.100.10" />
+    <girginosvm-nesting:nesting allowed="no" />
   </metadata>
   <memory unit="KiB">8388608</memory>
   <currentMemory unit="KiB">8388608</currentMemory>
@@ -15,7 +16,10 @@
     <acpi />
     <apic />
   </features>
-  <cpu mode="maximum" check="none" />
+  <cpu mode="maximum" check="none">
+    <feature policy="disable" name="svm" />
+    <feature policy="disable" name="vmx" />
+  </cpu>
   <clock offset="utc">
     <timer name="rtc" tickpolicy="catchup" />
     <timer name="pit" tickpolicy="delay" />

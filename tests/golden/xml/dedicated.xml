@@ -1,9 +1,10 @@
-<domain xmlns:girginosvm="urn:girginosvm:machine:1" type="kvm">
+<domain xmlns:girginosvm="urn:girginosvm:machine:1" xmlns:girginosvm-nesting="urn:girginosvm:nesting:1" type="kvm">
   <name>web01-0192f0c1</name>
   <uuid>0192f0c1-1111-7222-8333-444455556666</uuid>
   <title>Web server</title>
   <metadata>
     <girginosvm:machine id="0192f0c1-1111-7222-8333-444455556666" generation="3" epoch="2" reboots="0" />
+    <girginosvm-nesting:nesting allowed="no" />
   </metadata>
   <memory unit="KiB">68157440</memory>
   <currentMemory unit="KiB">68157440</currentMemory>
@@ -22,6 +23,8 @@
     <smm state="on" />
   </features>
   <cpu mode="host-passthrough" check="none" migratable="on">
+    <feature policy="disable" name="svm" />
+    <feature policy="disable" name="vmx" />
     <topology sockets="2" cores="1" threads="2" />
     <numa>
       <cell id="0" cpus="0,1" memory="33554432" unit="KiB" />

@@ -1,9 +1,10 @@
-<domain xmlns:girginosvm="urn:girginosvm:machine:1" type="kvm">
+<domain xmlns:girginosvm="urn:girginosvm:machine:1" xmlns:girginosvm-nesting="urn:girginosvm:nesting:1" type="kvm">
   <name>web01-0192f0c1</name>
   <uuid>0192f0c1-1111-7222-8333-444455556666</uuid>
   <title>Web server</title>
   <metadata>
     <girginosvm:machine id="0192f0c1-1111-7222-8333-444455556666" generation="3" epoch="2" reboots="0" />
+    <girginosvm-nesting:nesting allowed="no" />
   </metadata>
   <memory unit="KiB">8388608</memory>
   <currentMemory unit="KiB">8388608</currentMemory>
@@ -20,7 +21,10 @@
     <acpi />
     <apic />
   </features>
-  <cpu mode="host-passthrough" check="none" migratable="on" />
+  <cpu mode="host-passthrough" check="none" migratable="on">
+    <feature policy="disable" name="svm" />
+    <feature policy="disable" name="vmx" />
+  </cpu>
   <clock offset="utc">
     <timer name="rtc" tickpolicy="catchup" />
     <timer name="pit" tickpolicy="delay" />

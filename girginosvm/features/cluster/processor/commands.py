@@ -11,7 +11,7 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.features.cluster.processor import service
-from girginosvm.features.cluster.processor.compatibility import name_features
+from girginosvm.features.cluster.processor.compatibility import lost_features, name_features
 from girginosvm.features.cluster.processor.overview import describe_default
 from girginosvm.features.cluster.processor.responses import DefaultCpuModel
 from girginosvm.state.tx import Tx
@@ -67,7 +67,7 @@ class ResetDefaultCpuModel(Command, frozen=True, kw_only=True):
     summary="Report the processor and the machine types of a node",
     audit="report the processor of node {node}",
     response=dict[str, str],
-    levels=(3,),
+    levels=(3, 5),
 )
 class ReportProcessor(Command, frozen=True, kw_only=True):
     """Each node reports this for itself after a change. It is too long to be a part of the heartbeat."""
@@ -76,6 +76,9 @@ class ReportProcessor(Command, frozen=True, kw_only=True):
     processor: Annotated[HostProcessor, field("What the host offers to guests.")]
     sequence: ReportNumber = 0
 
+    def needs_version(self) -> int:
+        return 2 if self.processor.differences or self.processor.probe_error else 1
+
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
         name, before = nodes.get_node(tx, self.node).name, host_processor(tx, self.node)
@@ -83,7 +86,7 @@ class ReportProcessor(Command, frozen=True, kw_only=True):
         encoded = msgspec.json.encode(self.processor).decode()
         tx.execute("INSERT OR REPLACE INTO node_processor VALUES (?, ?)", (self.node, encoded))
         # An update of microcode or kernel can take features away. VMs that left before it then cannot return.
-        if before and (lost := set(before.features).difference(self.processor.features)):
+        if before and (lost := lost_features(before, self.processor)):
             text = event_text("processor.features-lost", name=name, features=name_features(lost))
             tx.event("processor.features-lost", "node", self.node, text)
         return {"node": self.node}

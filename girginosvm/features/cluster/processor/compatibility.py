@@ -52,9 +52,21 @@ def lacks_to_continue(host: HostProcessor, guest: GuestProcessor) -> PlacementMe
         return PlacementMessage("cpu-acceleration", {"has": host.acceleration, "needs": guest.acceleration})
     if guest.vendor and host.vendor and guest.vendor != host.vendor:
         return PlacementMessage("cpu-vendor", {"has": host.vendor, "needs": guest.vendor})
-    if host.features and (missing := set(guest.features.split()).difference(host.features)):
+    if missing := missing_features(host, guest):
         return PlacementMessage("cpu-features", {"features": name_features(missing)})
     return lacks_to_start(host, ProcessorSettings(cpu_model=guest.model, machine_type=guest.machine_type))
+
+
+def missing_features(host: HostProcessor, guest: GuestProcessor) -> set[str]:
+    """Return the features of a guest that a host does not give to the guest's machine type."""
+    return set(guest.features.split()).difference(host.features_for(guest.machine_type)) if host.features else set()
+
+
+def lost_features(before: HostProcessor, after: HostProcessor) -> set[str]:
+    """Return the features that a host no longer gives to a machine type that it still offers."""
+    kept = [kind for kind in before.machine_types if kind in after.machine_types] or [""]
+    lost = (set(before.features_for(kind)).difference(after.features_for(kind)) for kind in kept)
+    return set[str]().union(*lost).difference(after.features)
 
 
 def name_features(features: Iterable[str]) -> str:

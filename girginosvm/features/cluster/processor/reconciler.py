@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 from girginosvm.features.cluster.node.kvm import kvm_status
 from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.features.cluster.processor import service
@@ -36,6 +38,8 @@ class ProcessorReconciler:
         if (await kvm_status(self._context)).is_in_doubt:  # the host would describe its emulator
             return _WAIT_S
         node, processor = self._context.node, await self._context.host.facts.processor()
+        if not await self._context.read(service.knows_machine_features):
+            processor = msgspec.structs.replace(processor, differences=(), probe_error="")
         if processor != await self._context.read(lambda reader: host_processor(reader, node)):
             await self._context.propose(ReportProcessor(node=node, processor=processor))
         return None

@@ -25,6 +25,8 @@ from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 LEVEL: Final = 3
+# From this level on, nodes report the features of each machine type.
+MACHINE_FEATURES_LEVEL: Final = 5
 DEFAULT_MODEL: Final = "default"
 LATEST_MACHINE_TYPE: Final = "latest"
 # The name of a CPU model or of a machine type.
@@ -39,6 +41,11 @@ def decode_guest(text: str) -> GuestProcessor | None:
 def encode_guest(guest: GuestProcessor | None) -> str:
     """Return a processor as the text of a column."""
     return msgspec.json.encode(guest).decode() if guest else ""
+
+
+def knows_machine_features(db: Reader | Tx) -> bool:
+    """Whether the cluster compares the features of each machine type, or only those of the hosts."""
+    return db.level >= MACHINE_FEATURES_LEVEL
 
 
 def default_model(db: Reader | Tx) -> str:

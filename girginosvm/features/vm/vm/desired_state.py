@@ -115,6 +115,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     tuning: Tuning | None = None
     host_devices: tuple[WantedDevice, ...] = ()
     processor: ProcessorSettings = ProcessorSettings()
+    nested: bool | None = None  # as in ``DomainSpec``
     reports_processor: bool = False  # true from feature level 3 on, unless it was adopted
     iso_waiting_for: Message | None = None  # why the ISO image is not on this node yet
     awaits_fence: bool = False  # a former client may still write to its disks on shared pools

@@ -325,6 +325,7 @@ class StepExecutor:
             headroom=headroom_for(vm.vcpu, vm.memory_bytes) if can_grow else None,
             cpu_model=vm.processor.cpu_model,
             machine_type=vm.processor.machine_type,
+            nested=vm.nested,
             pauses_on_disk_errors=vm.task is not None and decode_task(vm.task).has_incomplete_disks,
         )
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from girginosvm.core.fields import field_metadata
+from girginosvm.core.guests.pauses import INTERNAL_ERROR, PANICKED
 from girginosvm.core.texts import messages as core
 from girginosvm.core.texts.sentence_parser import parse_sentence
 from girginosvm.core.texts.stored_messages import decode_text, encode_message
@@ -217,7 +218,7 @@ def test_unknown_text_is_not_parsed_as_message() -> None:
 def test_libvirt_states_are_translated() -> None:
     reasons = {to_power_state(state, number)[1] for state in range(8) for number in range(32)} - {""}
     assert len(reasons) > 15
-    own_reasons = {"no domain on the host", "host failed", "host shutdown"}
+    own_reasons = {"no domain on the host", "host failed", "host shutdown", INTERNAL_ERROR, PANICKED}
     expected = {f"reason.{word.replace(' ', '-')}" for word in reasons | own_reasons}
     for language in ("en", "tr"):
         assert {key for key in catalogue(language) if key.startswith("reason.")} == expected

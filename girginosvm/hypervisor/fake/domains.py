@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.errors import HostError, PreconditionFailed
+from girginosvm.core.guests.pauses import INTERNAL_ERROR
 from girginosvm.core.host.host_types import (
     DiskCopySpec,
     DiskSpec,
@@ -86,6 +87,7 @@ class _Record(msgspec.Struct):
     serial_log: str = ""
     is_hung: bool = False
     started_s: int | None = None
+    needs_reset: bool = False  # QEMU is in the run state ``internal-error``
 
     def observed(self) -> ObservedDomain:
         """Return the running definition with the metadata of the persistent one."""
@@ -102,6 +104,17 @@ class _Record(msgspec.Struct):
 
     def stop(self, power: PowerState, reason: str) -> None:
         self.live, self.power, self.reason, self.is_hung = None, power, reason, False
+        self.needs_reset = False
+
+    def pause(self, reason: str) -> None:
+        """Pause the guest. One that KVM has stopped stays as it is."""
+        if not self.needs_reset:
+            self.power, self.reason, self.needs_reset = PowerState.PAUSED, reason, reason == INTERNAL_ERROR
+
+    def require_not_stopped_by_kvm(self) -> None:
+        """Refuse a request that the guest itself has to carry out."""
+        if self.needs_reset:
+            raise HostError("libvirt-refused", "Requested operation is not valid: domain is not running")
 
     def boot(self) -> None:
         self.live, self.power, self.reason = self.defined, PowerState.RUNNING, "booted"
@@ -212,6 +225,9 @@ class FakeDomains:
             if record.power is PowerState.PAUSED:
                 if vm in self._state.section("copies"):
                     raise still_copying(record.defined.name)
+                if record.needs_reset:
+                    detail = "unable to execute QEMU command 'cont': Resetting the Virtual Machine is required"
+                    raise HostError("libvirt-refused", detail)
                 used = record.live.disks if record.live else ()
                 require_defined_disks(record.defined.name, used, record.defined.disks)
                 self.shared_pools.open_disks(vm, (disk.path for disk in used))
@@ -245,6 +261,8 @@ class FakeDomains:
         """Shut the VM down. Its guest agent always answers."""
         await self._state.apply_faults("domains.shutdown")
         self.require_responding(vm)
+        if record := _lookup(self._state.section("domains"), vm):
+            record.require_not_stopped_by_kvm()
         return "agent" if self._stop(vm, generation, "shutdown") else ""
 
     async def power_off(self, vm: str, *, generation: int) -> None:
@@ -255,7 +273,7 @@ class FakeDomains:
         self._stop(vm, generation, "destroyed")
 
     async def reboot(self, vm: str, *, generation: int, count: int, force: bool = False) -> str:
-        """Reboot the VM with its running definition."""
+        """Reboot the VM with its running definition. A paused guest that is reset stays paused."""
         await self._state.apply_faults("domains.reboot")
         with self._state.edit("domains") as domains:
             record = _require_domain(domains, vm)
@@ -264,10 +282,13 @@ class FakeDomains:
                 return ""
             if record.live is None:
                 raise HostError("domain-off", f"cannot reboot {record.defined.name}: it is not running")
+            if not force:
+                record.require_not_stopped_by_kvm()
             live = record.live
             record.defined = _with_reboots(record.defined, count)
-            record.boot()
-            record.live = live
+            if record.power is PowerState.RUNNING:
+                record.boot()
+            record.live, record.needs_reset = live, False
             domains[vm] = msgspec.to_builtins(record)
         self._emit(vm, "rebooted")
         return "reset" if force else "agent"
@@ -351,7 +372,7 @@ class FakeDomains:
                 for disk in record.live.disks
             )
             record.live = msgspec.structs.replace(record.live, disks=disks)
-            record.power, record.reason = PowerState.PAUSED, "user"
+            record.pause("user")
             domains[spec.vm] = msgspec.to_builtins(record)
         self.backup_jobs.keep_bitmaps(spec.vm, {disk.path for disk in disks})
         self._emit(spec.vm, "suspended")
@@ -468,6 +489,7 @@ class FakeDomains:
             paths = [disk.path for disk in domain.disks if live]
             self.shared_pools.open_disks(domain.id, paths, locks=domain.power is PowerState.RUNNING)
             record = _Record(domain, live, domain.reason, domain.power, started_s=int(time.time()) - uptime_s)
+            record.needs_reset = live is not None and domain.reason == INTERNAL_ERROR
             domains[domain.id] = msgspec.to_builtins(record)
         self._emit(domain.id, "defined")
 
@@ -482,10 +504,10 @@ class FakeDomains:
         self._emit(vm, "stopped")
 
     def pause(self, vm: str, *, reason: str = "user") -> None:
-        """Pause the VM, with the reason ``ioerror`` because of a full disk."""
+        """Pause the VM: with the reason ``ioerror`` as a full disk does, with ``internal error`` as KVM does."""
         with self._state.edit("domains") as domains:
             record = _require_domain(domains, vm)
-            record.power, record.reason = PowerState.PAUSED, reason
+            record.pause(reason)
             domains[vm] = msgspec.to_builtins(record)
         self._emit(vm, "suspended")
 

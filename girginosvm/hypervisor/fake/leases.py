@@ -8,7 +8,7 @@ from typing import Final
 from girginosvm.core.clock import Clock
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.lease.frame_filter import RENEWALS
-from girginosvm.hypervisor.lease.guests import STUCK_REASONS, WorkingGuests
+from girginosvm.hypervisor.lease.guests import WorkingGuests, is_stuck
 
 LEASE_DIRECTORY: Final = "fake-leases"  # beside the state file of the fake host
 
@@ -17,8 +17,8 @@ def fake_guests(state: FakeHostState) -> WorkingGuests:
     """Return the function that tells the guard which guests of a fake host work."""
 
     def working() -> set[str]:
-        domains = state.section("domains")
-        return {vm for vm, each in domains.items() if each["live"] and each["reason"] not in STUCK_REASONS}
+        guests = {vm: each for vm, each in state.section("domains").items() if each["live"]}
+        return {vm for vm, each in guests.items() if each["power"] != "paused" or not is_stuck(each["reason"])}
 
     return working
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.guests.pauses import INTERNAL_ERROR
 from girginosvm.core.host.host_types import DiskCopySpec, DomainSpec, MigrationSpec, ObservedDomain, PowerState
 from girginosvm.core.host.pool_paths import format_of
 from girginosvm.core.host.vm_types import SnapshotFiles
@@ -199,7 +200,8 @@ class FakeMigrations:
                 raise HostError("libvirt-refused", "a disk is missing or too small")
             require_runnable(self._state, domain.processor)
             self._domains.guests.load(domain.id, guest, defines=True)
-            self._domains.add_domain(msgspec.structs.replace(domain, power=PowerState.PAUSED, reason="user"), uptime_s)
+            reason = INTERNAL_ERROR if domain.reason == INTERNAL_ERROR else "user"  # QEMU sends its run state along
+            self._domains.add_domain(msgspec.structs.replace(domain, power=PowerState.PAUSED, reason=reason), uptime_s)
             self._domains.backup_jobs.receive_bitmaps(domain.id, bitmaps)
             writer.write(b"received\n")
             await writer.drain()

@@ -8,15 +8,22 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Final
 
+from girginosvm.core.guests.pauses import is_harmless
+
 # Returns the IDs of the VMs whose QEMU exists, and is not stuck in a pause. None: that is not known.
 WorkingGuests = Callable[[], Collection[str] | None]
 
 # libvirt keeps the state of each running domain here, so that it can continue after its own restart.
 STATUS_DIRECTORY: Final = Path("/run/libvirt/qemu")
-# Only the agent ends these pauses once they have lasted: after an error of the disks, and after a broken migration.
-STUCK_REASONS: Final = frozenset(("ioerror", "migration"))
-_STATUS: Final = re.compile(rb"<domstatus state='[^']*' reason='([^']*)' pid='(\d+)'")
+# The harmless reasons of a pause that have other names in these files than in libvirt's API.
+_API_NAMES: Final = {"shutdown": "shutting down", "post-copy": "postcopy"}
+_STATUS: Final = re.compile(rb"<domstatus state='([^']*)' reason='([^']*)' pid='(\d+)'")
 _UUID: Final = re.compile(rb"<domain type=.*?<uuid>([^<]+)</uuid>", re.DOTALL)
+
+
+def is_stuck(reason: str) -> bool:
+    """Return whether only the agent ends a pause that has lasted. No migration ends without the agent."""
+    return reason == "migration" or not is_harmless(reason)
 
 
 def working_guests(directory: Path = STATUS_DIRECTORY) -> set[str] | None:
@@ -30,7 +37,9 @@ def working_guests(directory: Path = STATUS_DIRECTORY) -> set[str] | None:
         status, uuid = _STATUS.search(text), _UUID.search(text)
         if status is None or uuid is None:
             return None
-        if status[1].decode() not in STUCK_REASONS and _exists(int(status[2])):
+        state, reason = status[1].decode(), status[2].decode()
+        has_stopped = state in ("paused", "crashed") and is_stuck(_API_NAMES.get(reason, reason))
+        if not has_stopped and _exists(int(status[3])):
             working.add(uuid[1].decode())
     return working
 

@@ -22,6 +22,7 @@ from girginosvm.hypervisor.libvirt import hung_qemu
 from girginosvm.hypervisor.libvirt.domain_xml import parse_domain
 from girginosvm.hypervisor.libvirt.managed_domains import is_warm_standby, metadata_of, write_metadata
 from girginosvm.hypervisor.libvirt.states import to_power_state
+from girginosvm.hypervisor.pauses.run_state import explained_state, needs_explanation
 from girginosvm.hypervisor.shared_disks.gate import HOLD_URI
 
 # The longest time from the first guest that a host shuts down to the host's next boot.
@@ -76,6 +77,8 @@ def _undescribed_domain(domain: Any, reason: str) -> ObservedDomain:
 
 def _observe(domain: Any, ended_by_host: Collection[str], host_shutdown: HostShutdown | None) -> ObservedDomain:
     power, reason = to_power_state(*domain.state())
+    if needs_explanation(power, reason) and metadata_of(domain) is not None:  # libvirt marks a domain that was asked
+        power, reason = explained_state(domain, reason)
     persistent = bool(domain.isPersistent())
     is_exclusive = power is PowerState.PAUSED and reason in _EXCLUSIVE_PAUSES
     if is_exclusive or (power is not PowerState.STOPPED and hung_qemu.is_busy(domain)):

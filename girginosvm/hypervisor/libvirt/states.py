@@ -6,6 +6,7 @@ from typing import Final
 
 import libvirt
 
+from girginosvm.core.guests.pauses import ASLEEP, UNEXPLAINED
 from girginosvm.core.host.host_types import PowerState
 
 _POWER_STATES: Final = {
@@ -15,17 +16,17 @@ _POWER_STATES: Final = {
     libvirt.VIR_DOMAIN_PAUSED: PowerState.PAUSED,
     libvirt.VIR_DOMAIN_PMSUSPENDED: PowerState.PAUSED,
     libvirt.VIR_DOMAIN_SHUTOFF: PowerState.STOPPED,
-    libvirt.VIR_DOMAIN_CRASHED: PowerState.CRASHED,
+    libvirt.VIR_DOMAIN_CRASHED: PowerState.PAUSED,  # the guest has panicked, and its QEMU still exists
 }
 _REASON_PREFIX: Final = {
     libvirt.VIR_DOMAIN_RUNNING: "VIR_DOMAIN_RUNNING_",
     libvirt.VIR_DOMAIN_PAUSED: "VIR_DOMAIN_PAUSED_",
     libvirt.VIR_DOMAIN_SHUTDOWN: "VIR_DOMAIN_SHUTDOWN_",
     libvirt.VIR_DOMAIN_SHUTOFF: "VIR_DOMAIN_SHUTOFF_",
-    libvirt.VIR_DOMAIN_CRASHED: "VIR_DOMAIN_CRASHED_",
 }
 # VIR_DOMAIN_SHUTDOWN_* also names the flags of virDomainShutdownFlags.
 _NO_REASONS: Final = ("ACPI_POWER_BTN", "GUEST_AGENT", "INITCTL", "SIGNAL", "PARAVIRT")
+_REASON_OF_STATE: Final = {libvirt.VIR_DOMAIN_PMSUSPENDED: ASLEEP, libvirt.VIR_DOMAIN_CRASHED: "crashed"}
 _EVENTS: Final = (
     "defined",
     "undefined",
@@ -49,11 +50,13 @@ _REASONS: Final = {
 
 
 def to_power_state(state: int, reason: int) -> tuple[PowerState, str]:
-    """Return the power state, and libvirt's name of the reason or an empty string."""
+    """Return the power state, and libvirt's name of the reason or an empty string. A pause always has a reason."""
     name = _REASONS.get((state, reason), "")
     if (state, name) == (libvirt.VIR_DOMAIN_SHUTOFF, "CRASHED"):
         return PowerState.CRASHED, "crashed"
-    return _POWER_STATES.get(state, PowerState.UNKNOWN), name.lower().replace("_", " ").replace("unknown", "")
+    power = _POWER_STATES.get(state, PowerState.UNKNOWN)
+    words = _REASON_OF_STATE.get(state) or name.lower().replace("_", " ").replace("unknown", "")
+    return power, words or (UNEXPLAINED if power is PowerState.PAUSED else "")
 
 
 def event_name(number: int) -> str:

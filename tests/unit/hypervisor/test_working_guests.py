@@ -26,6 +26,12 @@ WARNING: THIS IS AN AUTO-GENERATED FILE.
     [
         ("running", "booted", {"ID"}),
         ("paused", "snapshot", {"ID"}),
+        ("paused", "shutdown", {"ID"}),
+        ("paused", "user", {"ID"}),
+        ("running", "unknown", {"ID"}),
+        ("paused", "unknown", set()),
+        ("paused", "api error", set()),
+        ("crashed", "panicked", set()),
         ("paused", "ioerror", set()),
         ("paused", "migration", set()),
     ],

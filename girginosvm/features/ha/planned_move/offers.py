@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.guests.pauses import is_harmless
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.features.ha.planned_move.losses import protected_bridges
@@ -58,5 +59,5 @@ def _has_failed(domain: ObservedDomain | None) -> bool:
     if domain is None or is_hung(domain):
         return True
     if domain.power is PowerState.PAUSED:
-        return domain.reason == "ioerror"
+        return not is_harmless(domain.reason)
     return domain.power in (PowerState.STOPPED, PowerState.CRASHED) and domain.reason != "shutdown"

@@ -35,7 +35,7 @@ def record_changes(tx: Tx, command: Command) -> None:
 
 def _follow(tx: Tx, vm: VmFacts, old: Interval | None) -> None:
     stop_reason = _stop_reason(tx, vm, old)
-    reason = reasons.present_reason(vm, old.reason if old else "", stop_reason)
+    reason = reasons.present_reason(vm, old.reason if old else "", stop_reason, level=tx.level)
     new = Interval(
         vm=vm.vm,
         from_ms=old.from_ms if old else 0,

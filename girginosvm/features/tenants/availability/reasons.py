@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.core.guests.pauses import ASLEEP, is_harmless, pause_kind
 from girginosvm.core.host.host_shutdown import STOP_REASON
 from girginosvm.core.host.hung_domains import NOT_RESPONDING
 from girginosvm.features.tenants.availability.records import CAUSE_OF, DELETING, NEW, OUR_CAUSES, UP
@@ -46,8 +47,11 @@ def is_taken_over(vm: VmFacts) -> bool:
     return (vm.state, vm.detail) == ("stopped", "host failed")
 
 
-def present_reason(vm: VmFacts, before: str, stop_reason: str) -> str:
-    """Return why a VM does not run, or ``UP``. ``before`` is its reason until now, or empty if it had none."""
+def present_reason(vm: VmFacts, before: str, stop_reason: str, *, level: int) -> str:
+    """Return why a VM does not run, or ``UP``. ``before`` is its reason until now, or empty if it had none.
+
+    Below the feature ``level`` 5, only two reasons of a pause count as failures.
+    """
     if vm.is_deleting:
         return DELETING
     if vm.state == "running" and vm.detail != NOT_RESPONDING:
@@ -61,7 +65,7 @@ def present_reason(vm: VmFacts, before: str, stop_reason: str) -> str:
     if vm.state == "unknown":
         return "unreadable"
     if vm.state == "paused":
-        return _while_paused(vm, before)
+        return _after_fault(vm) if level >= 5 and not is_harmless(vm.detail) else _while_paused(vm, before, level)
     return _while_off(vm, before, stop_reason) if vm.power == "off" else _without_guest(vm, before)
 
 
@@ -96,7 +100,16 @@ def _while_running(vm: VmFacts, before: str) -> str:
     return "hung" if vm.is_hung else UP
 
 
-def _while_paused(vm: VmFacts, before: str) -> str:
+def _after_fault(vm: VmFacts) -> str:
+    """Return the reason of a VM whose pause is not harmless."""
+    if vm.detail == "watchdog":
+        return "hung"
+    if pause_kind(vm.detail) == "storage":
+        return "storage"
+    return "crashed" if pause_kind(vm.detail) == "crash" or vm.detail == "crashed" else "not-responding"
+
+
+def _while_paused(vm: VmFacts, before: str, level: int) -> str:
     if vm.detail in ("ioerror", "crashed"):
         return "storage" if vm.detail == "ioerror" else "crashed"
     if vm.has_problem and CAUSE_OF.get(before) not in OUR_CAUSES:
@@ -107,7 +120,8 @@ def _while_paused(vm: VmFacts, before: str) -> str:
         return "migration"
     if vm.has_task or vm.is_backed_up or vm.detail in ("starting up", "shutting down", "snapshot", "save"):
         return "changed"
-    return "asleep" if vm.detail in ("", "watchdog") else "paused-by-operator"
+    is_asleep = vm.detail == ASLEEP if level >= 5 else vm.detail in ("", "watchdog")
+    return "asleep" if is_asleep else "paused-by-operator"
 
 
 def _while_off(vm: VmFacts, before: str, stop_reason: str) -> str:

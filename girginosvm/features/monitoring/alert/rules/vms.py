@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.guests.pauses import CHOSEN_PAUSES, PASSING_PAUSES
 from girginosvm.core.host.hung_domains import NOT_RESPONDING
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import clauses, phrase
@@ -20,6 +21,7 @@ from girginosvm.features.monitoring.alert.lifecycle import Cause
 from girginosvm.features.monitoring.alert.rules.rule import INCIDENT_MS, Rule, Situation, command, first_names
 from girginosvm.features.monitoring.alert.rules.storage import TROUBLED_POOLS
 from girginosvm.features.replication.protection.failover_policy import Policy, has_enough_nodes, load_policy
+from girginosvm.features.shared import activity
 from girginosvm.features.shared.needed_copies import IS_NEEDED
 from girginosvm.state.records import Record
 
@@ -27,13 +29,18 @@ _MAX_ALERTS: Final = 100
 # How many replicated VMs are examined as `ha status` does it. Of the others, only what one query shows counts.
 _MAX_EXAMINED: Final = 200
 
+# A pause is harmless if somebody wants it (parameter 2), or while the work lasts that it belongs to (parameter 3).
+_HAS_HARMLESS_PAUSE: Final = f"""f.reason IN (SELECT value FROM json_each(?2))
+  OR f.reason IN (SELECT value FROM json_each(?3)) AND {activity.has_work("f.vm", *activity.CHANGES)}"""
 # VMs that have run, should run, and do not. CROSS JOIN makes SQLite begin with the table that excludes the most.
-_DOWN: Final = f"""SELECT vm.id, vm.name, vm.project, vm.node, iif(f.problem <> '', f.problem, f.reason) AS why,
+_DOWN: Final = f"""SELECT vm.id, vm.name, vm.project, vm.node,
+  coalesce(nullif(f.problem, ''), nullif(f.reason, ''), f.state) AS why,
   EXISTS (SELECT 1 FROM doctor_finding d WHERE d.node = vm.node AND d.name = 'libvirt')
   OR EXISTS (SELECT 1 FROM vm_disk d JOIN ({TROUBLED_POOLS}) p ON p.pool = d.pool
     WHERE d.vm = vm.id AND p.node = vm.node AND p.trouble <> 'low') AS is_explained
 FROM vm_found f CROSS JOIN vm ON vm.id = f.vm
-WHERE (f.state = 'crashed' OR f.state <> 'running' AND f.problem_code <> '' OR f.reason IN ('ioerror', ?))
+WHERE (f.state = 'crashed' OR f.state <> 'running' AND f.problem_code <> '' OR f.reason = ?1
+    OR f.state = 'paused' AND NOT ({_HAS_HARMLESS_PAUSE}))
   AND f.generation > 0 AND vm.power = 'on' AND vm.doomed = '' AND vm.id NOT IN ({TEMPORARY_VMS})
 ORDER BY vm.name, vm.id"""
 _CRASHED: Final = f"""SELECT vm.id, vm.name, vm.project, vm.node, c.at_ms, f.state <> 'running' AS is_explained
@@ -90,7 +97,8 @@ def _cause(vm: _Vm | _ReplicatedVm, text: Message, advice: Message, *, is_hidden
 
 
 def _down(situation: Situation) -> Iterator[Cause]:
-    for vm in situation.db.load(_Vm, _DOWN, (NOT_RESPONDING,)):
+    harmless = (msgspec.json.encode(reasons).decode() for reasons in (CHOSEN_PAUSES, PASSING_PAUSES))
+    for vm in situation.db.load(_Vm, _DOWN, (NOT_RESPONDING, *harmless)):
         yield _cause(
             vm,
             phrase("VM {name} should run, but does not: {why}", name=vm.name, why=vm.why),
@@ -212,7 +220,7 @@ def _failovers(situation: Situation) -> Iterator[Cause]:
 RULES: Final = (
     Rule(
         name="vm-down",
-        description=phrase("a VM that should run does not start, hangs, or is paused by an error of its disk"),
+        description=phrase("a VM that should run does not start, hangs, or is paused by a fault"),
         severity="critical",
         delay_s=120,
         find=_down,

@@ -10,6 +10,7 @@ from functools import partial
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.guests.pauses import IO_ERROR
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import InterfaceFilter
 from girginosvm.core.host.pool_space import is_full
@@ -95,7 +96,7 @@ async def _full_pools(
     host: Host, vms: tuple[DesiredVm, ...], domains: dict[str, ObservedDomain], queue: WorkQueue
 ) -> frozenset[str]:
     """Return the pools that are still full, among those of the guests that a disk error has paused."""
-    paused = [vm for vm in vms if vm.id in domains and domains[vm.id].reason == "ioerror"]
+    paused = [vm for vm in vms if vm.id in domains and domains[vm.id].reason == IO_ERROR]
     full = set()
     for pool in sorted(set().union(*(pools_in_use(vm, domains[vm.id]) for vm in paused))):
         with contextlib.suppress(HostError):  # its guests are resumed from time to time, as after any error of a disk

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.guests.pauses import may_resume, pause_kind
 from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, Acceleration, ObservedDomain, PowerState, drive_serial
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.storage.kinds import kind_of
@@ -107,6 +108,10 @@ class PowerOff(msgspec.Struct, frozen=True):
     reason: str
 
 
+class EndCrashedGuest(msgspec.Struct, frozen=True):
+    """End the QEMU of a guest that cannot continue, and report the crash. The VM then starts as after any crash."""
+
+
 class Reboot(msgspec.Struct, frozen=True):
     """Ask the guest to reboot, or reset it."""
 
@@ -143,15 +148,14 @@ Step = (
     | Start
     | Shutdown
     | PowerOff
+    | EndCrashedGuest
     | Reboot
     | Undefine
     | RemoveFiles
     | Done
 )
-# Reasons for which libvirt pauses a guest briefly and resumes it by itself.
-_TRANSIENT_PAUSES: Final = frozenset(
-    {"migration", "save", "dump", "snapshot", "starting up", "shutting down", "postcopy"}
-)
+# Time between two starts of a guest that KVM stops again and again.
+CRASH_INTERVAL_MS: Final = 30_000
 # Time between two attempts to resume a guest that a full disk has paused.
 RESUME_INTERVAL_MS: Final = 30_000
 _DEVICES: Final = frozenset(("disks", "nics", *(option.name for option in OPTIONS if option.guest_lacks == "devices")))
@@ -174,6 +178,7 @@ class ObservedVm(msgspec.Struct, frozen=True):
     wall_ms: int = 0  # the host's time
     full_pool: str = ""  # a pool of its disks without free space; checked for paused guests only
     resumed_ms: int = 0  # when it was last resumed after a full disk had paused it
+    crashed_ms: int | None = None  # when a crashed guest was last ended in this generation
     request_confirmed: bool = False  # the cluster has confirmed that the present request is not too old
     host_shuts_down: bool = False  # the host is shutting all guests down
     unreadable: frozenset[str] = frozenset()  # directories and volume groups whose volumes cannot be seen now
@@ -190,6 +195,8 @@ def plan(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
         return (Wait(obstacle),)
     if desired.deletion:
         return _plan_deletion(desired, observed)
+    if domain and has_crashed(domain) and observed.crashed_ms is not None:
+        return (Wait(message("step.paused", why=domain.reason), observed.crashed_ms + CRASH_INTERVAL_MS),)
     if domain and _counts_former_reboots(desired, domain):
         return (LowerRebootCount(domain.generation), *_plan_existing(desired, observed))
     return _plan_existing(desired, observed)
@@ -210,7 +217,7 @@ def _plan_existing(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]
     return (*steps, *_plan_running(desired, observed))
 
 
-def urgent_power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
+def urgent_power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | EndCrashedGuest | None:
     """Return the power-off that has to come before every other step, or None.
 
     It comes first because the other steps may wait for a QEMU that does not answer.
@@ -222,10 +229,16 @@ def urgent_power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | Non
         return None
     if desired.deletion:  # otherwise the power-off is the first step of the deletion
         return PowerOff("it is being deleted") if is_hung(domain) else None
+    is_repeated = observed.crashed_ms is not None and observed.now_ms < observed.crashed_ms + CRASH_INTERVAL_MS
+    if has_crashed(domain) and not is_repeated:
+        return EndCrashedGuest()
     if desired.power == "off":
         return forced_stop(desired, observed)
-    is_reset = desired.reboot_force and _reboot_is_due(desired, domain) and not _is_expired(desired, observed)
-    return PowerOff("it is reset") if is_reset and is_hung(domain) else None
+    return PowerOff("it is reset") if is_hung(domain) and _is_reset_due(desired, observed) else None
+
+
+def _is_reset_due(desired: DesiredVm, observed: ObservedVm) -> bool:
+    return desired.reboot_force and _reboot_is_due(desired, observed.domain) and not _is_expired(desired, observed)
 
 
 def forced_stop(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
@@ -292,6 +305,11 @@ def has_guest(domain: ObservedDomain | None) -> bool:
     return domain is not None and domain.power in (PowerState.RUNNING, PowerState.PAUSED)
 
 
+def has_crashed(domain: ObservedDomain) -> bool:
+    """Whether the domain has a guest that cannot continue."""
+    return domain.power is PowerState.PAUSED and pause_kind(domain.reason) == "crash"
+
+
 def _guest_shut_down(desired: DesiredVm, domain: ObservedDomain | None) -> bool:
     """Whether the guest shut itself down after this generation was reached. It then stays off until a user starts it.
     After a crash, a kill or a restart of the host the reason is another one, and the guest is started again."""
@@ -332,7 +350,10 @@ def _plan_definition(desired: DesiredVm, domain: ObservedDomain | None) -> tuple
 def _plan_guest(desired: DesiredVm, observed: ObservedVm) -> tuple[Step, ...]:
     """Start or resume the guest of a defined domain, then reboot it if that was requested."""
     domain = observed.domain
-    resume = _plan_resume(desired, observed, domain) if domain and domain.power is PowerState.PAUSED else ()
+    is_paused = domain is not None and domain.power is PowerState.PAUSED
+    if is_paused and _is_reset_due(desired, observed) and not observed.host_shuts_down:
+        return (PowerOff("it is reset"), Done())  # QEMU would stay paused after a reset, and may be unable to resume
+    resume = _plan_resume(desired, observed, domain) if domain and is_paused else ()
     if resume and isinstance(resume[-1], Wait):
         return resume
     if observed.host_shuts_down:  # a paused guest could not react to the host's request
@@ -386,11 +407,11 @@ def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tup
 
 
 def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomain) -> tuple[Step, ...]:
-    """Resume a paused guest. One that a full disk paused is resumed when there is space again. One that was paused by
-    hand, or has suspended itself, is resumed by the next request, or when the host shuts down."""
+    """Resume a paused guest. One that a full disk paused is resumed when there is space again. One that may be part of
+    a migration is never resumed here. The others are resumed by the next request, or when the host shuts down."""
     if domain.reason == AWAITS_RECORD:
         return (Start("it waits until its clients of Ceph are recorded"),)
-    if domain.reason == "ioerror":
+    if pause_kind(domain.reason) == "storage":
         # With replicated disks, the other node's copy is enough.
         checks = (RequireCopy(),) if any(disk.is_replicated for disk in desired.disks) else ()
         if observed.full_pool and not checks:
@@ -400,10 +421,10 @@ def _plan_resume(desired: DesiredVm, observed: ObservedVm, domain: ObservedDomai
                 return (LostLock(),)
             return (Wait(message("step.full-again"), observed.resumed_ms + RESUME_INTERVAL_MS),)
         return (*checks, Start("an I/O error paused it, and its disks may work again"))
+    if not may_resume(domain.reason):
+        return (Wait(message("step.paused", why=domain.reason)),)
     if desired.reported_generation >= desired.generation and not observed.host_shuts_down:
         return ()
-    if domain.reason in _TRANSIENT_PAUSES:
-        return (Wait(message("step.paused", why=domain.reason)),)
     return (Start("it is paused, and its desired state is on"),)
 
 

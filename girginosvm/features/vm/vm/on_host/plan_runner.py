@@ -7,7 +7,10 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
+
 from girginosvm.core.errors import Problem, Unavailable
+from girginosvm.core.guests.pauses import IO_ERROR
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.own_entry import read_after_own_entry
@@ -40,9 +43,9 @@ class PlanRunner:
 
     async def run(self, vm: DesiredVm, domain: ObservedDomain | None, steps: tuple[plans.Step, ...]) -> None:
         """Run the steps in order until one fails or a newer generation is desired."""
-        if vm.reported_state == PowerState.RUNNING and domain is not None and domain.power != PowerState.RUNNING:
-            self._states.of(vm).unreported_stop = domain
-            await self._reporter.send_first(vm, build_report(vm, domain, node=self._context.node))
+        was_running = vm.reported_state == PowerState.RUNNING
+        if was_running and domain is not None and domain.power != PowerState.RUNNING and not plans.has_crashed(domain):
+            await self._report_stop(vm, domain)
         state = self._states.of(vm)
         try:
             if any(isinstance(step, _ENDS_GUEST) for step in steps) and not await self._is_still_requested(vm):
@@ -54,8 +57,10 @@ class PlanRunner:
                     return
                 self._context.log.info("vm.step", vm=vm.name, generation=vm.generation, step=repr(step)[:200])
                 await self._run_step(vm, step)
-                if isinstance(step, plans.Start) and domain is not None and domain.reason == "ioerror":
+                if isinstance(step, plans.Start) and domain is not None and domain.reason == IO_ERROR:
                     state.resumed_ms = self._context.log_clock.now_ms()
+                if isinstance(step, plans.EndCrashedGuest) and domain is not None:
+                    await self._report_crash(vm, domain)
         except Problem as problem:
             self._context.log.warning("vm.failed", vm=vm.name, code=problem.code, detail=problem.detail)
             report = build_report(vm, domain, node=self._context.node, problem=problem)
@@ -63,6 +68,16 @@ class PlanRunner:
                 await self._reporter.send_first(vm, report)
             state.failed_generation = vm.generation
             raise
+
+    async def _report_stop(self, vm: DesiredVm, domain: ObservedDomain) -> None:
+        self._states.of(vm).unreported_stop = domain
+        await self._reporter.send_first(vm, build_report(vm, domain, node=self._context.node))
+
+    async def _report_crash(self, vm: DesiredVm, domain: ObservedDomain) -> None:
+        """Report a crash when its QEMU has ended, because the cluster takes a crashed VM for one without open disks."""
+        state = self._states.of(vm)
+        state.crashed_generation, state.crashed_ms = vm.generation, self._context.log_clock.now_ms()
+        await self._report_stop(vm, replace(domain, power=PowerState.CRASHED, agent_connected=False))
 
     async def _may_run(self, vm: DesiredVm, domain: ObservedDomain | None, step: plans.Step) -> bool:
         """Whether a step is still wanted. With an old database, the VM may belong to another node by now."""

@@ -17,6 +17,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError, Problem
+from girginosvm.core.guests.pauses import pause_problem
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.texts.messages import message
@@ -63,6 +64,11 @@ def _only_lacks_seed(vm: DesiredVm, domain: ObservedDomain | None, steps: tuple[
     is_running = domain is not None and domain.power == PowerState.RUNNING == vm.reported_state
     is_settled = is_running and vm.reported_generation == vm.generation and vm.task is None
     return is_settled and [type(step) for step in steps] == [plans.EnsureSeed, plans.Done]
+
+
+def _pause_problem(vm: DesiredVm, domain: ObservedDomain | None) -> Problem | None:
+    """Return the problem of a VM whose guest is paused, and for which no step is planned."""
+    return pause_problem(vm.name, domain.reason) if domain and domain.power is PowerState.PAUSED else None
 
 
 class VmReconciler:
@@ -258,7 +264,8 @@ class VmReconciler:
         steps = plans.plan(msgspec.structs.replace(vm, reported_generation=generation), observed)
         steps = waits(self._context).hold(vm, observed, steps)
         last = steps[-1]
-        problem = self._overdue(vm, last, observed.now_ms)
+        overdue = self._overdue(vm, last, observed.now_ms)
+        problem = _pause_problem(vm, observed.domain) or overdue
         if state.seed is None and _only_lacks_seed(vm, observed.domain, steps):
             self._seed_checks.submit(vm.id, partial(self._runner.run, vm, observed.domain, steps), queue)
         elif len(steps) > 1:
@@ -274,12 +281,15 @@ class VmReconciler:
                 observed.domain,
                 node=self._context.node,
                 observed_generation=vm.generation,
+                problem=problem,
                 disks_never_created=plans.disks_never_created(vm, observed),
             )
             self._reporter.send_if_changed(vm, queue, report)
             subject = f"{vm.id} disks"
             if vm.unmeasured_disks and not state.disks_measured and subject not in queue.active():
                 queue.submit(subject, partial(self._reporter.measure_disks, vm))
+        if problem is not None and not isinstance(last, plans.Wait):  # QEMU may still tell why the guest is paused
+            return _MAX_WAIT_S
         if isinstance(last, plans.Wait):
             left_s = (last.until_ms - observed.now_ms) / 1000 if last.until_ms else _MAX_WAIT_S
             return max(_MIN_WAIT_S, min(left_s, _MAX_WAIT_S))
@@ -317,6 +327,7 @@ class VmReconciler:
             full_pool=min(pools & host.full_pools, default=""),
             wall_ms=self._context.clock.wall_ms(),
             resumed_ms=state.resumed_ms,
+            crashed_ms=state.crashed_ms if state.crashed_generation == vm.generation else None,
             host_shuts_down=self._context.host_shutdown.has_begun(),
             request_confirmed=state.confirmed_generation == vm.generation,
             unreadable=host.unreadable,

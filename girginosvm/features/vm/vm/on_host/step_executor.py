@@ -158,7 +158,7 @@ class StepExecutor:
                 await self._start(vm)
             case plans.Shutdown():
                 await domains.shutdown(vm.id, generation=generation)
-            case plans.PowerOff():
+            case plans.PowerOff() | plans.EndCrashedGuest():
                 await domains.power_off(vm.id, generation=generation)
             case plans.Reboot(force):
                 await domains.reboot(vm.id, generation=generation, force=force, count=vm.reboot_requests)

@@ -12,7 +12,14 @@ from girginosvm.core.host.hung_domains import is_hung
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.vm.vm.desired_state import DesiredVm
-from girginosvm.features.vm.vm.on_host.plan import ObservedVm, PowerOff, forced_stop, has_guest, urgent_power_off
+from girginosvm.features.vm.vm.on_host.plan import (
+    EndCrashedGuest,
+    ObservedVm,
+    PowerOff,
+    forced_stop,
+    has_guest,
+    urgent_power_off,
+)
 from girginosvm.features.vm.vm.on_host.report_diff import build_report
 from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.features.vm.vm.tasks import decode_task
@@ -35,7 +42,7 @@ def cancellation(desired: DesiredVm, observed: ObservedVm, deleted: Collection[s
     return None
 
 
-def power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | None:
+def power_off(desired: DesiredVm, observed: ObservedVm) -> PowerOff | EndCrashedGuest | None:
     """Return the power-off that does not wait for any task, or None."""
     if desired.deletion and has_guest(observed.domain):
         return PowerOff("it is being deleted")

@@ -26,6 +26,7 @@ from girginosvm.features.monitoring.diagnostics.messages import check_result
 from girginosvm.features.replication.protection.commands import ReportProtected, ReportUnprotected
 from girginosvm.features.storage.health.commands import ReportStorageHealth
 from girginosvm.features.storage.health.records import StoragePart
+from girginosvm.features.vm.snapshot.commands import CreateSnapshot
 from girginosvm.features.vm.vm.commands import DestroyVm
 from girginosvm.features.vm.vm.power import StopVm
 from girginosvm.state.sqlite import open_writer
@@ -200,6 +201,21 @@ async def test_vm_is_down_until_it_is_no_longer_wanted(engine, watch, state, fie
     await assert_only(watch, "vm-down", "web", "girginosvm vm show shop/web")
     engine.run(end(vm=vm, force=True))
     await assert_all_end(watch)
+
+
+@pytest.mark.parametrize("reason", ["", "unexplained", "internal error", "api error", "watchdog", "migration", "save"])
+async def test_pause_that_nobody_wants_raises_an_alert(engine, watch, reason):
+    report_vm(engine, run_vm(engine, "web"), "paused", reason=reason)
+    await assert_only(watch, "vm-down", "web", f"does not: {reason or 'paused'}")
+
+
+async def test_harmless_pauses_raise_nothing(engine, watch):
+    report_vm(engine, run_vm(engine, "one"), "paused", reason="user")
+    report_vm(engine, run_vm(engine, "two"), "paused", reason="asleep")
+    engine.run(CreateSnapshot(vm=(vm := run_vm(engine, "three")), name="before", memory=True))
+    report_vm(engine, vm, "paused", reason="snapshot")
+    await watch.wait(HOUR_S)
+    assert watch.listed() == []
 
 
 async def test_guest_that_shuts_itself_down_raises_nothing(engine, watch):

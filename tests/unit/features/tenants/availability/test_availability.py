@@ -138,7 +138,11 @@ def test_only_maintenance_and_failures_lower_the_percentage(site: Site) -> None:
         ("stopped", "", "failure", "host-failed"),
         ("paused", "migration", "maintenance", "migration"),
         ("paused", "user", "maintenance", "paused-by-operator"),
-        ("paused", "", "guest", "asleep"),
+        ("paused", "asleep", "guest", "asleep"),
+        ("paused", "watchdog", "guest", "hung"),
+        ("paused", "internal error", "failure", "crashed"),
+        ("paused", "unexplained", "failure", "not-responding"),
+        ("paused", "api error", "failure", "not-responding"),
         ("unknown", "no state", "unknown", "unreadable"),
     ],
 )

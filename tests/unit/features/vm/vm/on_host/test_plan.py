@@ -12,6 +12,7 @@ from girginosvm.features.vm.vm.on_host.plan import (
     Adopt,
     Define,
     Done,
+    EndCrashedGuest,
     EnsureSeed,
     EnsureVolume,
     FullDisk,
@@ -235,7 +236,7 @@ def test_resume_after_io_error_names_no_cause() -> None:
     assert steps[0] == Start("an I/O error paused it, and its disks may work again")
 
 
-@pytest.mark.parametrize("reason", ["user", "", "suspended", "watchdog"])
+@pytest.mark.parametrize("reason", ["user", "unexplained", "asleep", "watchdog"])
 def test_guest_paused_by_hand_resumes_on_request(reason: str) -> None:
     assert kinds(plan(REACHED, observed(domain=paused(reason)))) == [Done]
     assert kinds(plan(REQUESTED, observed(domain=paused(reason, 2)))) == [Start, Done]
@@ -248,9 +249,26 @@ def test_guest_paused_by_hand_resumes_on_request(reason: str) -> None:
     ]
 
 
-def test_guest_paused_briefly_by_libvirt_is_left_alone() -> None:
-    assert kinds(plan(REACHED, observed(domain=paused("snapshot")))) == [Done]
-    assert kinds(plan(REQUESTED, observed(domain=paused("snapshot", 2)))) == [Wait]
+@pytest.mark.parametrize("reason", ["snapshot", "migration", "postcopy", "postcopy failed"])
+def test_guest_that_libvirt_works_on_or_that_may_run_elsewhere_is_not_resumed(reason: str) -> None:
+    (wait,) = plan(REACHED, observed(domain=paused(reason)))
+    assert isinstance(wait, Wait)
+    assert not wait.is_expected  # so that it becomes a problem if it lasts
+    assert kinds(plan(REQUESTED, observed(domain=paused(reason, 2)))) == [Wait]
+
+
+@pytest.mark.parametrize("reason", ["user", "ioerror", "migration", "postcopy failed", "api error", "unexplained"])
+def test_reset_of_a_paused_guest_needs_no_resume(reason: str) -> None:
+    reset = desired(generation=2, reported_generation=1, reboot_requests=1, reboot_force=True)
+    assert kinds(plan(reset, observed(domain=paused(reason, 2), full_pool="/pool"))) == [PowerOff, Done]
+
+
+@pytest.mark.parametrize("reason", ["internal error", "panicked"])
+def test_crashed_guest_is_ended_at_most_every_30_seconds(reason: str) -> None:
+    def steps(crashed_ms: int | None) -> list[type]:
+        return kinds(plan(REACHED, observed(domain=paused(reason), now_ms=60_000, crashed_ms=crashed_ms)))
+
+    assert (steps(None), steps(30_000), steps(30_001)) == ([EndCrashedGuest, Done], [EndCrashedGuest, Done], [Wait])
 
 
 def test_paused_guest_resumes_before_shutdown_but_not_power_off() -> None:

@@ -1,0 +1,1 @@
+"""What features and drivers share about the state of a guest."""

@@ -1,0 +1,1 @@
+"""Finds out why a guest is paused, on a host with libvirt."""

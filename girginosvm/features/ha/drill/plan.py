@@ -158,6 +158,8 @@ def _judge_return(reader: Reader, run: DrillRun, moves: list[Operation], now_ms:
         return PASSED if len(moves) > 1 else OVERTAKEN
     if len(moves) != 1:
         return OVERTAKEN
+    if not reader.one("SELECT 1 FROM vm_home WHERE vm = ?", (run.vm,)):
+        return Verdict("skipped", phrase("the VM stays on its new node; its events say why"))
     away_ms = now_ms - (moves[0].finished_at_ms or 0)
     is_due = away_ms >= _REFUSAL_PATIENCE_MS and not activity.is_busy(reader, run.vm, *activity.ALL_WORK)
     if away_ms < _MOVE_PATIENCE_MS and not (is_due and is_return_refused(reader, run.vm, run.home)):

@@ -8,11 +8,13 @@ import msgspec
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import NameOrId, field
-from girginosvm.core.texts.messages import event_text
+from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.ha.planned_move.failback_service import automatic_returns, displaced_vms
 from girginosvm.features.vm.migration import evacuation
+from girginosvm.features.vm.migration.planning.way_back import record_staying, require_rules_kept
 from girginosvm.features.vm.migration.start import start_migration
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 
@@ -72,5 +74,31 @@ class FailBackAutomatically(Command, frozen=True, kw_only=True):
         nodes.require_own_node(tx, self.node)
         if automatic_returns(tx, self.node).get(self.vm) != self.epoch:
             return {"accepted": False}
+        require_rules_kept(tx, self.vm, self.node)
         start_migration(tx, self.vm, target=self.node)
+        return {"accepted": True}
+
+
+@action(
+    "POST /v1/vms/{vm}/migration/failback/end",
+    permission="ha.report",
+    summary="Forget the former node of a VM that cannot return to it",
+    audit="end the return of VM {vm} to node {node}",
+    response=dict[str, bool],
+    levels=(5,),
+)
+class EndFailback(Command, frozen=True, kw_only=True):
+    """Sent by the former node when the automatic return is due. The VM still returns after a later failover."""
+
+    vm: Annotated[str, field("ID of the VM.", min_length=1, max_length=64)]
+    node: Annotated[str, field("ID of the reporting node.", max_length=64)]
+    epoch: Annotated[int, field("Epoch of the replicated disks when the node has decided.", ge=0)]
+    why: Annotated[Message, field("What keeps the VM away.")]
+
+    def apply(self, tx: Tx) -> dict[str, bool]:
+        nodes.require_own_node(tx, self.node)
+        if automatic_returns(tx, self.node).get(self.vm) != self.epoch:
+            return {"accepted": False}
+        tx.execute("DELETE FROM former_node WHERE vm = ?", (self.vm,))
+        record_staying(tx, get_vm(tx, self.vm), self.node, self.why)
         return {"accepted": True}

@@ -16,7 +16,7 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
 
 MANIFEST: Final = Feature(
     name="failback",
-    actions=(failback_commands.FailBack, failback_commands.FailBackAutomatically),
+    actions=(failback_commands.FailBack, failback_commands.FailBackAutomatically, failback_commands.EndFailback),
     schema=failback_schema.CHANGES,
     # These rows are deleted with the replicated disks.
     holdings=(

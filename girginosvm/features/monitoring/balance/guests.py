@@ -11,16 +11,13 @@ from girginosvm.features.backup.restore_test.records import TEMPORARY_VMS
 from girginosvm.features.monitoring.balance.records import DAY_MS, HOUR_MS
 from girginosvm.features.replication.protection.service import NODES
 from girginosvm.features.shared import activity
+from girginosvm.features.vm.placement_rule.returns import RETURNS
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.tx import Tx
 
 STAY_TAG: Final = "no-balance"
 LEAVES_SNAPSHOTS: Final = phrase("it would leave snapshots behind")
-# The VMs that return to another node by themselves, after a maintenance or a failover.
-RETURNS: Final = """SELECT r.vm, r.node AS home FROM (
-    SELECT vm, node FROM vm_home UNION ALL SELECT vm, node FROM former_node JOIN failback_vm USING (vm)) r
-  JOIN vm away ON away.id = r.vm AND away.node <> r.node JOIN node ON node.id = r.node"""
 _IS_LOCAL: Final = "pool NOT IN (SELECT pool FROM shared_pool)"
 _MOVES: Final = """SELECT 1 FROM balance_vm b CROSS JOIN balance_move m ON m.number = b.move
   LEFT JOIN operation o ON o.id = b.operation WHERE b.vm = vm.id"""

@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.reserved_memory import reserved_by_node
 from girginosvm.features.monitoring.balance.figures import NodeFigures
-from girginosvm.features.monitoring.balance.guests import RETURNS
 from girginosvm.features.monitoring.balance.inventory import StoredInventory
 from girginosvm.features.monitoring.balance.plan import make_plan
 from girginosvm.features.monitoring.balance.plan_types import Host, Plan
@@ -16,6 +15,7 @@ from girginosvm.features.monitoring.balance.responses import BalanceNode, descri
 from girginosvm.features.monitoring.balance.waits import unsettled_nodes
 from girginosvm.features.replication.reserve.service import unused_memory
 from girginosvm.features.vm.placement_rule.loading import whole_book
+from girginosvm.features.vm.placement_rule.returns import RETURNS
 from girginosvm.state.reader import Reader
 
 HOSTS: Final = "SELECT id, name FROM node WHERE id NOT IN (SELECT id FROM member WHERE witness) ORDER BY name, id"

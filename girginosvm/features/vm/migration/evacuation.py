@@ -20,6 +20,7 @@ from girginosvm.features.vm.migration.handover import can_hand_over, moves_offli
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
 from girginosvm.features.vm.migration.planning.companions import companions_of, has_busy_companion, without_companions
 from girginosvm.features.vm.migration.planning.target_choice import has_target, standby_of
+from girginosvm.features.vm.migration.planning.way_back import require_rules_kept, would_break_rule
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
@@ -120,6 +121,7 @@ class BringVmBack(Command, frozen=True, kw_only=True):
         nodes.require_own_node(tx, self.node)
         if not tx.one("SELECT 1 FROM vm_home WHERE vm = ? AND node = ?", (self.vm, self.node)):
             raise Conflict("evacuation-over", phrase("VM {vm} does not return to this node", vm=self.vm))
+        require_rules_kept(tx, self.vm, self.node)
         return start_migration(tx, self.vm, target=self.node)
 
 
@@ -129,10 +131,18 @@ def wanted_moves(reader: Reader, node: str) -> list[Move]:
     if is_evacuated(reader, node):
         rows, keeps_stopped = _movable_vms(reader, "vm.node = ?", node), keeps_stopped_vms(reader, node)
         return [_move_away(reader, row, node) for row in rows if not (keeps_stopped and moves_offline(reader, row))]
+    return [
+        _move_back(reader, row, node)
+        for row in due_returns(reader, node)
+        if not (lacks_uplink(reader, row.id, node) or would_break_rule(reader, row.id, node))
+    ]
+
+
+def due_returns(reader: Reader, node: str) -> list[Vm]:
+    """Return the VMs that have left a node, and whose return waits neither for a cordon nor for their own state."""
     if reader.one("SELECT 1 FROM node_cordon WHERE node = ? LIMIT 1", (node,)):
         return []
-    rows = _movable_vms(reader, "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?", node, node)
-    return [_move_back(reader, row, node) for row in rows if not lacks_uplink(reader, row.id, node)]
+    return _movable_vms(reader, "vm.id IN (SELECT vm FROM vm_home WHERE node = ?) AND vm.node <> ?", node, node)
 
 
 def _move_away(reader: Reader, row: Vm, node: str) -> Move:

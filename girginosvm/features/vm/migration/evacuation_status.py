@@ -123,7 +123,7 @@ class ShowEvacuation(Query, frozen=True, kw_only=True):
         if reader.level < 2:
             return _without_migrations(reader, self.node, unmanaged)
         active = is_evacuated(reader, self.node)
-        planner = _Planner(reader)
+        planner = _Planner(reader, vacated=self.node if self.preview else "")
         rows = reader.load(_ListedVm, _VMS.format(condition="vm.node = ?"), (self.node,))
         rows.sort(key=lambda row: row.found_state in _OFF)  # running VMs move first, and get the room
         kept = {row.id for row in rows if planner.moves_offline(row)} if keeps_stopped_vms(reader, self.node) else set()
@@ -254,9 +254,9 @@ def _explain_state(row: _ListedVm) -> Message | None:
 class _Planner:
     """Finds nodes for VMs one after the other, and remembers what the earlier ones will take there."""
 
-    def __init__(self, reader: Reader) -> None:
+    def __init__(self, reader: Reader, *, vacated: str = "") -> None:
         self._reader = reader
-        self._planned = PlannedMoves()
+        self._planned = PlannedMoves(vacated=vacated)
         self._group_members: defaultdict[tuple[str, str, str], tuple[str, ...]] = defaultdict(tuple)
 
     def moves_offline(self, row: Vm) -> bool:
@@ -288,7 +288,7 @@ class _Planner:
             return _Reason(code="address-taken", detail=str(reason))
         if target and lacks_uplink(self._reader, row.id, target):
             return _Reason(code="network-unavailable", detail="a network of the VM has no link on this node")
-        if failure := recent_failure(self._reader, row.id):
+        if failure := recent_failure(self._reader, row.id, is_return=bool(target)):
             return _Reason(code=failure.problem_code, detail=failure.problem, retry_at=rfc3339(failure.retry_at_ms))
         self._reserve(row, result.node, request.memory_bytes, needs)
         for other in companions_of(self._reader, row):
@@ -326,7 +326,7 @@ class _Planner:
         return None
 
     def _members(self, row: Vm) -> dict[str, GroupMembers]:
-        members = group_members(self._reader, row)
+        members = group_members(self._reader, row, vacated=self._planned.vacated)
         for (project, group, node), names in self._group_members.items():
             if (project, group) == (row.project, row.anti_affinity):
                 others = members.get(node, GroupMembers())

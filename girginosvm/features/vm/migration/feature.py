@@ -4,6 +4,7 @@ from typing import Any, Final
 
 from girginosvm.core.registry import Feature
 from girginosvm.features.vm.migration import commands, evacuation, evacuation_status, holdings, reports, schema
+from girginosvm.features.vm.migration.automatic.return_end import END_RETURNS, EndReturn
 from girginosvm.features.vm.migration.previews import targets
 
 
@@ -12,7 +13,7 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
     from girginosvm.features.vm.migration.evacuation_reconciler import EvacuationReconciler
     from girginosvm.features.vm.migration.reconciler import MigrationReconciler
 
-    return (MigrationReconciler(context), EvacuationReconciler(context))
+    return (MigrationReconciler(context), EvacuationReconciler(context), *END_RETURNS.reconcilers(context))
 
 
 MANIFEST: Final = Feature(
@@ -25,6 +26,7 @@ MANIFEST: Final = Feature(
         evacuation_status.ShowEvacuation,
         evacuation.MoveVmAway,
         evacuation.BringVmBack,
+        EndReturn,
         reports.ReportTargetReady,
         reports.ReportMigrationStep,
         reports.CompleteMigration,
@@ -43,5 +45,6 @@ MANIFEST: Final = Feature(
         "vm.disk-moved": "disk {number} of VM {name} is in storage pool {pool} now",
         "vm.migrated": "VM {name} moved from {source} to {target}",
         "vm.migration-failed": "VM {name} stays on {source}: {why}",
+        "vm.return-ended": "VM {name} stays on {node}, and does not return to {former}: {why}",
     },
 )

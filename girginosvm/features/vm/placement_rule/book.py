@@ -44,6 +44,7 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     standby: str = ""
     memory_bytes: int = 0
     is_replicated: bool = False
+    must_leave: bool = False  # its node is being evacuated
 
 
 class Objection(msgspec.Struct, frozen=True):
@@ -122,6 +123,11 @@ class RuleBook:
             standby = member.standby and member.node
             self.members[vm] = msgspec.structs.replace(member, node=node, source="", standby=standby)
 
+    def evacuate(self, vm: str) -> None:
+        """Continue as if a VM and its companions could not stay on their node."""
+        for each in (vm, *self.companions(vm)) if vm in self.members else ():
+            self.members[each] = msgspec.structs.replace(self.members[each], must_leave=True)
+
     def misplaced(self, rule: Rule) -> list[str]:
         """Return the VMs that break a rule. Of VMs that belong together, these are the ones away from the most."""
         nodes = {vm: self.members[vm].node for vm in rule.vms}
@@ -171,7 +177,10 @@ class RuleBook:
                 # A prepared VM may have only one node to go to, so the standby nodes of others do not keep it away.
                 blocks_failover = purpose == "move" and not vm.standby and not rule.is_soft
                 fails_with_it = purpose == "standby" and other.node == vm.node
-                yield other.standby, objection if blocks_failover or fails_with_it else Objection(None, False, 1)
+                if blocks_failover and vm.must_leave:  # it goes there only if no other node can take it
+                    yield other.standby, Objection(None, False, _HARD)
+                else:
+                    yield other.standby, objection if blocks_failover or fails_with_it else Objection(None, False, 1)
         in_domain = Counter(self._domains.get(other.node) for other in others)
         for node, domain in self._domains.items():
             if domain and in_domain[domain]:

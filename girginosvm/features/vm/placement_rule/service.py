@@ -25,10 +25,22 @@ WHERE a.id = ? AND b.id = ? AND a.power = 'on' AND NOT ifnull(ha.paused, 0) AND 
 
 
 def with_rules(
-    db: Database, request: PlacementRequest, vm: str, purpose: Purpose, planned: Mapping[str, str] | None = None
+    db: Database,
+    request: PlacementRequest,
+    vm: str,
+    purpose: Purpose,
+    planned: Mapping[str, str] | None = None,
+    *,
+    must_leave: bool = False,
 ) -> PlacementRequest:
-    """Return the request for a VM with what its rules say. ``planned`` has the nodes to which others move before."""
-    return _with_objections(request, book_after(db, vm, planned).objections(vm, purpose))
+    """Return the request for a VM with what its rules say. ``planned`` has the nodes to which others move before.
+
+    ``must_leave`` says that the node of the VM is being evacuated.
+    """
+    book = book_after(db, vm, planned)
+    if must_leave:
+        book.evacuate(vm)
+    return _with_objections(request, book.objections(vm, purpose))
 
 
 def with_rules_for_new(

@@ -17,9 +17,13 @@ from girginosvm.state.records import Database, Record
 MIN_SLOTS: Final = 2
 # If its last migration has failed, a VM is tried again after this time.
 _RETRY_MS: Final = 10 * 60 * 1000
+# A cancellation is no fault that could repeat itself. It delays only a move that the cluster has begun by itself, and
+# for the same reason as now: otherwise that move would begin again at once.
 _RECENT_FAILURE: Final = """SELECT problem_code, problem, finished_at_ms + ?2 AS retry_at_ms FROM (
   SELECT * FROM operation WHERE subject_id = ?1 AND kind = 'vm.migrate' ORDER BY created_index DESC, id LIMIT 1
-) WHERE state = 'failed' AND finished_at_ms + ?2 > ?3"""
+) WHERE state = 'failed' AND finished_at_ms + ?2 > ?3 AND (problem_code <> 'migration-cancelled' OR ?4
+  OR EXISTS (SELECT 1 FROM vm_home WHERE vm = ?1) AND created_at_ms >= (
+    SELECT min(at_ms) FROM node_cordon WHERE moves_vms AND node = (SELECT node FROM vm WHERE id = ?1)))"""
 
 
 class Urgency(enum.Enum):
@@ -82,9 +86,9 @@ def duration_ms(db: Database, node: str, one_by_one_ms: int) -> int:
     return one_by_one_ms // max(MIN_SLOTS, count_migrations(db, node))
 
 
-def recent_failure(reader: Reader, vm: str) -> Failure | None:
+def recent_failure(reader: Reader, vm: str, *, is_return: bool) -> Failure | None:
     """Return the failure of the last migration of a VM, or None if it did not fail or the VM may be tried again."""
-    return reader.load_one(Failure, _RECENT_FAILURE, (vm, _RETRY_MS, reader.log_time_ms))
+    return reader.load_one(Failure, _RECENT_FAILURE, (vm, _RETRY_MS, reader.log_time_ms, is_return))
 
 
 def due_moves(reader: Reader, wanted: Iterable[Move]) -> list[Move]:
@@ -93,7 +97,9 @@ def due_moves(reader: Reader, wanted: Iterable[Move]) -> list[Move]:
         move
         for move in wanted
         if not (move.urgency is Urgency.ROUTINE and activity.is_busy(reader, move.vm, *activity.ALL_WORK))
-        and not (move.pauses_after_failure and recent_failure(reader, move.vm))
+        and not (
+            move.pauses_after_failure and recent_failure(reader, move.vm, is_return=move.urgency is Urgency.ROUTINE)
+        )
     ]
 
 

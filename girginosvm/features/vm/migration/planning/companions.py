@@ -26,11 +26,15 @@ from girginosvm.state.tx import Tx
 
 
 class PlannedMoves(msgspec.Struct, frozen=True):
-    """What a plan has given to earlier VMs: the node of each, the memory by node, and the space by node and pool."""
+    """What a plan has given to earlier VMs: the node of each, the memory by node, and the space by node and pool.
+
+    ``vacated`` is a node that the plan treats as if its evacuation had begun.
+    """
 
     nodes: dict[str, str] = {}
     memory: dict[str, int] = {}
     space: dict[str, Counter[str]] = {}
+    vacated: str = ""
 
     def add(self, vm: str, node: str, memory_bytes: int, space: Mapping[str, int]) -> None:
         """Give a node to a further VM."""

@@ -11,6 +11,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.placement_types import GroupMembers, PlacementRequest, PlacementResult
 from girginosvm.features.cluster.node.qemu_versions import nodes_with_older_qemu
+from girginosvm.features.cluster.node.records import cordons_of
 from girginosvm.features.cluster.node.reserved_memory import reserved_by_node
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
@@ -54,12 +55,13 @@ def placement_request(
     pool: str = "",
     live: bool = True,
     planned: Mapping[str, str] | None = None,
+    vacated: str = "",
 ) -> PlacementRequest:
     """Return what a VM needs on another node.
 
     Raises Conflict ``migration-unsupported`` if it cannot move. ``live`` says that its guest has to continue there, and
     does not only boot. ``with_space`` divides its disks among their pools. ``planned`` has the nodes to which other
-    VMs move before it.
+    VMs move before it, and ``vacated`` a node that counts as being evacuated.
     """
     require_movable(db, row, pool)
     disks = disks_of(db, row.id)
@@ -75,10 +77,27 @@ def placement_request(
         avoided=nodes_with_older_qemu(db, row.node) if live else frozenset(),
         excluded=networks.nodes_without(db, (nic.network.id for nic in interfaces_of(db, row.id))),
     )
-    request = with_rules(db, within_location_of(db, request, row.id), row.id, purpose, planned)
+    must_leave = purpose == "move" and _must_leave(db, row, vacated)
+    request = with_rules(db, within_location_of(db, request, row.id), row.id, purpose, planned, must_leave=must_leave)
+    if must_leave:
+        request = _sparing_group_copies(db, row, request)
     request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
     guest = processors.guest_processor(db, row) if live else None
     return with_processor(db, request, processors.get_settings(db, row.id), guest)
+
+
+@since(level=5, before=lambda *_: False)
+def _must_leave(db: Reader | Tx, row: Vm, vacated: str) -> bool:
+    """Return whether the node of a VM is being evacuated. The VM may then stand in the way of another VM's failover."""
+    return row.node == vacated or any(cordon.moves_vms for cordon in cordons_of(db, row.node))
+
+
+def _sparing_group_copies(db: Reader | Tx, row: Vm, request: PlacementRequest) -> PlacementRequest:
+    """Prefer the nodes that are not the standby node of a VM in the same anti-affinity group."""
+    members = group_members_by_node(db, row.project, row.anti_affinity, without_vm=row.id, with_copies=True)
+    return msgspec.structs.replace(
+        request, avoided=request.avoided | {node for node, others in members.items() if others.are_copies}
+    )
 
 
 def _with_uplinks(db: Reader | Tx, row: Vm, request: PlacementRequest) -> PlacementRequest:
@@ -141,7 +160,8 @@ def migration_request(
 
 def _with_companions(db: Reader | Tx, row: Vm, request: PlacementRequest, planned: PlannedMoves) -> PlacementRequest:
     def needs_of(other: Vm, moved: list[str]) -> tuple[PlacementRequest, dict[str, GroupMembers]]:
-        return _own_request(db, other, moved, planned, target=request.node), group_members(db, other)
+        members = group_members(db, other, vacated=planned.vacated)
+        return _own_request(db, other, moved, planned, target=request.node), members
 
     return with_companions(db, row, request, needs_of, planned)
 
@@ -165,7 +185,9 @@ def _own_request(
     if not is_off:
         refuse_live_migration(reader, row)
     purpose: Purpose = "failover" if uses_reserve else "move"
-    request = placement_request(reader, row, purpose, target=target, pool=pool, live=not is_off, planned=planned.nodes)
+    request = placement_request(
+        reader, row, purpose, target=target, pool=pool, live=not is_off, planned=planned.nodes, vacated=planned.vacated
+    )
     request = with_devices(reader, request, row.id, {vm: planned.nodes.get(vm, "") for vm in moved})
     if not uses_reserve:
         request = _with_free_addresses(reader, row, _with_uplinks(reader, row, request))
@@ -191,10 +213,10 @@ def reserved_memory(
     return {} if uses_reserve else {target: reserve.kept_from_move(db, row.id, target, moved=moved)}
 
 
-def group_members(db: Reader | Tx, row: Vm) -> dict[str, GroupMembers]:
+def group_members(db: Reader | Tx, row: Vm, *, vacated: str = "") -> dict[str, GroupMembers]:
     """Return the members of its anti-affinity group that a moving VM has to avoid. A replicated VM has only one node
-    to go to, so the copies of others do not count for it."""
-    with_copies = not protections.nodes_of(db, row.id)
+    to go to, so the copies of others do not count for it. Neither do they for a VM that has to leave its node."""
+    with_copies = not (protections.nodes_of(db, row.id) or _must_leave(db, row, vacated))
     return group_members_by_node(db, row.project, row.anti_affinity, with_copies=with_copies)
 
 

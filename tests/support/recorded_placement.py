@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.texts.messages import message
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.batch.commands import MigrateVms
 from girginosvm.features.cluster.node.commands import (
     BeginMaintenance,
@@ -17,6 +18,7 @@ from girginosvm.features.cluster.node.commands import (
     UncordonNode,
 )
 from girginosvm.features.storage.image.commands import ReportImage
+from girginosvm.features.vm.migration.automatic.return_end import EndReturn
 from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
 from girginosvm.features.vm.migration.evacuation import BringVmBack, MoveVmAway
 from girginosvm.features.vm.migration.reports import (
@@ -121,6 +123,9 @@ def _record_evacuation(log: LogRecorder, vm: str) -> None:
     )
     log.run(ReportLeftover(vm=vm, node="n2", generation=4), node="n2")
     log.report_vm(vm, "running", observed_generation=5)
+    if log.engine.reader.level >= 5:
+        why = phrase("its return would break the placement rule {rule}", rule="apart")
+        assert log.run(EndReturn(vm=vm, node="n2", why=why), node="n2")["accepted"]
     log.run(MigrateVms(vms=(vm,)))
     log.run(
         EndMigration(vm=vm, node=NODE, generation=5, problem_code="libvirt-refused", problem="the connection was lost")

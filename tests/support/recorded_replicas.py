@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from girginosvm.core.action import Command
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.commands import ReportReachability
 from girginosvm.features.ha.drill.commands import BeginComparison, MoveForDrill, ReportDrill, StartDrill
 from girginosvm.features.ha.failover.commands import (
@@ -26,7 +27,7 @@ from girginosvm.features.ha.failover.policy_commands import (
     ResumeFailover,
 )
 from girginosvm.features.ha.failover.settings_commands import ChangeHaSettings
-from girginosvm.features.ha.planned_move.failback_commands import FailBack, FailBackAutomatically
+from girginosvm.features.ha.planned_move.failback_commands import EndFailback, FailBack, FailBackAutomatically
 from girginosvm.features.ha.planned_move.host_shutdown_commands import (
     BeginHostShutdown,
     EndHostShutdown,
@@ -325,6 +326,9 @@ def _move_without_failover(log: LogRecorder, vm: str) -> None:
     lose_disk()
     (row,) = log.engine.rows("SELECT epoch FROM replica_set")
     log.run(ReportProtected(vm=vm, node=OTHER, epoch=row["epoch"]), node=OTHER)
+    if log.engine.reader.level >= 5:  # a decision from an earlier epoch
+        late = EndFailback(vm=vm, node=NODE, epoch=row["epoch"], why=phrase("the migration was cancelled"))
+        assert not log.run(late)["accepted"]
     assert log.run(FailBackAutomatically(vm=vm, node=NODE, epoch=row["epoch"] + 1))["accepted"]
     arrive(OTHER, NODE)
     log.run(ChangeHaSettings(vm=vm, failback=False), actor=ADA)

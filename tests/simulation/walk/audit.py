@@ -13,7 +13,7 @@ _EVENTS_OF_NODES = {
     *("host_run.turn-began", "host_run.turn-ended", "host_run.stopped", "host_run.done"),
     "vm.brought-twice",
     "vm.copy-returned",
-    "vm.return-remark",
+    *("vm.return-remark", "vm.return-ended"),
     *("vm.start-order-timeout", "vm.start-order-ended"),
     *("vm.host-device-lost", "device-mapping.created"),
     "group.brought",

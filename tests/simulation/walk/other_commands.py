@@ -93,9 +93,10 @@ LEFT_OUT = {
     "it changes no VM, only when a host counts as failed": {"liveness"},
     "the guests of the walk do not hang; a reset is a forced RebootVm": {"guest_probe"},
     "it changes no VM, and no walk lasts a week; see test_backup_checks.py": {"backup_check"},
+    "it needs a rule that a maintenance mends; see test_way_back.py": {"EndReturn"},
     "no walk lasts a month; see test_drills.py": {"BeginComparison"},
     "no host is rebooted, loses a link or waits ten minutes here; tests/simulation/failover has these": {
-        *("host_shutdown", "ReportLostUplinks", "FailBackAutomatically"),
+        *("host_shutdown", "ReportLostUplinks", "FailBackAutomatically", "EndFailback"),
     },
     "PrepareVm enters the log as this command": {"CreateReplicas"},
     "a node sends it only if its settings differ from the defaults": {"ReportHaSettings"},

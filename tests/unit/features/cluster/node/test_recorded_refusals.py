@@ -9,6 +9,7 @@ import pytest
 
 from girginosvm.core.action import Command
 from girginosvm.core.errors import WrongNode
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.center.acme_commands import ReportChallengePort, StartAcmeOrder
 from girginosvm.features.access.center.commands import ReportCenter
@@ -56,7 +57,7 @@ from girginosvm.features.ha.failover.failed_starts import MoveAfterFailedStart
 from girginosvm.features.ha.failover.failover import DecideFailover, ReportNetworkOpen
 from girginosvm.features.ha.failover.policy_commands import ReportHaSettings
 from girginosvm.features.ha.guest_probe.commands import ReportGuestProbe, ResetHungGuest
-from girginosvm.features.ha.planned_move.failback_commands import FailBackAutomatically
+from girginosvm.features.ha.planned_move.failback_commands import EndFailback, FailBackAutomatically
 from girginosvm.features.ha.planned_move.host_shutdown_commands import (
     BeginHostShutdown,
     EndHostShutdown,
@@ -103,6 +104,7 @@ from girginosvm.features.vm.console.requests import RecordConsole
 from girginosvm.features.vm.disk_change.reports import CommitDiskChange, ReportDiskChange
 from girginosvm.features.vm.hardware.attachment import ReportDiskCopied
 from girginosvm.features.vm.interface.commands import CommitInterfaceChange
+from girginosvm.features.vm.migration.automatic.return_end import EndReturn
 from girginosvm.features.vm.migration.evacuation import BringVmBack, MoveVmAway
 from girginosvm.features.vm.migration.former_host.reports import ReportOldGuest
 from girginosvm.features.vm.migration.reports import (
@@ -212,6 +214,8 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "MoveAfterLostDevice": lambda: MoveAfterLostDevice(vm="v", node=NODE, generation=1),
     "MoveVmAway": lambda: MoveVmAway(vm="v", node=NODE),
     "BringVmBack": lambda: BringVmBack(vm="v", node=NODE),
+    "EndReturn": lambda: EndReturn(vm="v", node=NODE, why=Message("why")),
+    "EndFailback": lambda: EndFailback(vm="v", node=NODE, epoch=0, why=Message("why")),
     "StartAcmeOrder": lambda: StartAcmeOrder(node=NODE),
     "ReportChallengePort": lambda: ReportChallengePort(node=NODE, order=1),
     "ImportDisk": lambda: ImportDisk(node=NODE, path="/p/d", pool="", size_bytes=1, image="", vm_name="v", at_ms=1),

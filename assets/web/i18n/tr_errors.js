@@ -1138,6 +1138,8 @@ export default {
   "the VM was stopped or moved, or its copies have changed": "sanal makine durduruldu, taşındı ya da kopyaları değişti",
   "a node of the VM is cordoned or in maintenance": "sanal makinenin düğümlerinden biri yerleştirmeye kapalı ya da bakımda",
   "the VM or its nodes were busy for too long": "sanal makine ya da düğümleri çok uzun süre meşguldü",
+  "its return would break the placement rule {rule}": "geri dönmesi {rule} yerleşim kuralını ihlal eder",
+  "the VM stays on its new node; its events say why": "sanal makine yeni düğümünde kalıyor; nedeni olaylarında yazıyor",
   "the VM has not returned; girginosvm node evacuation {node} says why": "sanal makine geri dönmedi; nedenini girginosvm node evacuation {node} gösterir",
   "the copies differ in {size}": "kopyalar arasında {size} fark var",
   "the standby node has no free memory for a second guest": "standby düğümde ikinci bir konuk için boş bellek yok",

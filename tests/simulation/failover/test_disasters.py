@@ -17,6 +17,7 @@ from tests.simulation.failover import simulated_cluster
 from tests.simulation.failover.disasters import DisasterCluster
 from tests.simulation.failover.faults import repair_node
 from tests.simulation.failover.shared_cluster import KINDS
+from tests.simulation.failover.storage_faults import repair_probes
 from tests.simulation.failover.test_shared_sequences import changes, faults, repair_some
 
 FIRST_SEED = int(os.environ.get("FIRST", "1"))
@@ -56,6 +57,7 @@ async def claim(cluster):
     cluster.change_storage(down=[], full=[], monitors_are_down=False)
     for node in cluster.members:
         repair_node(node)
+        repair_probes(node)
         cluster.stop_guests(node, is_stopped=False)
     cluster.set_cuts([link for link in cluster.cuts if any(node.id in link for node in cluster.lost)])
     cluster.commit_delay_s = lambda command: 0.01

@@ -14,7 +14,7 @@ from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.migration.automatic.mover import Mover
 from girginosvm.features.vm.migration.automatic.plan import Move, Urgency
 from girginosvm.features.vm.migration.evacuation import can_move_to_standby
-from girginosvm.features.vm.migration.planning.way_back import lasting_obstacle, would_break_rule
+from girginosvm.features.vm.migration.planning.way_back import lasting_obstacle, must_stay
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 
@@ -58,7 +58,7 @@ class FailbackReconciler:
 
 
 def _can_return(reader: Reader, vm: str, node: str) -> bool:
-    return not would_break_rule(reader, vm, node) and can_move_to_standby(reader, vm, target=node)
+    return not must_stay(reader, vm, node) and can_move_to_standby(reader, vm, target=node)
 
 
 def _ended_returns(reader: Reader, node: str, due: list[tuple[str, int]]) -> list[EndFailback]:

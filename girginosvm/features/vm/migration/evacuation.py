@@ -20,7 +20,7 @@ from girginosvm.features.vm.migration.handover import can_hand_over, moves_offli
 from girginosvm.features.vm.migration.planning.addresses import address_conflict
 from girginosvm.features.vm.migration.planning.companions import companions_of, has_busy_companion, without_companions
 from girginosvm.features.vm.migration.planning.target_choice import has_target, standby_of
-from girginosvm.features.vm.migration.planning.way_back import require_rules_kept, would_break_rule
+from girginosvm.features.vm.migration.planning.way_back import must_stay, require_rules_kept
 from girginosvm.features.vm.migration.start import start_migration
 from girginosvm.features.vm.vm.records import Vm
 from girginosvm.features.vm.vm.service import get_vm
@@ -134,7 +134,7 @@ def wanted_moves(reader: Reader, node: str) -> list[Move]:
     return [
         _move_back(reader, row, node)
         for row in due_returns(reader, node)
-        if not (lacks_uplink(reader, row.id, node) or would_break_rule(reader, row.id, node))
+        if not (lacks_uplink(reader, row.id, node) or must_stay(reader, row.id, node))
     ]
 
 

@@ -14,20 +14,22 @@ from girginosvm.features.vm.migration.automatic.plan import count_migrations
 from girginosvm.features.vm.migration.planning.companions import companions_of
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.migration.planning.target_choice import migration_request
+from girginosvm.features.vm.order.locations import present_location
 from girginosvm.features.vm.placement_rule.returns import rule_against_return
 from girginosvm.features.vm.vm.records import Vm
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 # Neither waiting nor a repair of the former node ends these refusals. A VM keeps its way back during all others.
-_LASTING: Final = ("cpu-incompatible", "host-device-attached", "outside-location", "replica-elsewhere")
+_LASTING: Final = ("cpu-incompatible", "host-device-attached", "replica-elsewhere")
 
 
 @since(level=5, before=lambda *_: False)
-def would_break_rule(db: Reader | Tx, vm: str, node: str) -> bool:
-    """Return whether a VM must not return to a node now, because of a hard or a soft rule."""
-    return rule_against_return(db, vm, node) is not None
+def must_stay(db: Reader | Tx, vm: str, node: str) -> bool:
+    """Return whether a hard rule, a soft rule or its location keeps a VM from returning to a node now."""
+    return bool(rule_against_return(db, vm, node) or _location_left(db, vm, node))
 
 
 @since(level=5)
@@ -41,7 +43,9 @@ def lasting_obstacle(reader: Reader, row: Vm, node: str) -> Message | None:
     """Return why a VM will never return to a node, or None. Nothing is decided while VMs move from or to that node."""
     if reader.level < 5 or count_migrations(reader, node):
         return None
-    if would_break_rule(reader, row.id, node) and (
+    if location := _location_left(reader, row.id, node):
+        return phrase("it would leave its location {location}", location=location)
+    if rule_against_return(reader, row.id, node) and (
         rule := rule_against_return(reader, row.id, node, when_others_are_home=True)
     ):
         return _breaks(rule.name)
@@ -52,6 +56,12 @@ def record_staying(tx: Tx, row: Vm, former_node: str, why: Message) -> None:
     """Write the event which says that a VM is at home where it is."""
     names = {"node": nodes.node_name(tx, row.node), "former": nodes.node_name(tx, former_node)}
     tx.event("vm.return-ended", "vm", row.id, event_text("vm.return-ended", name=row.name, why=[why], **names))
+
+
+def _location_left(db: Reader | Tx, vm: str, node: str) -> str:
+    """Return the location that a VM would leave. Placement does not check that for a named node."""
+    location = present_location(db, vm, get_vm(db, vm).node)
+    return location if location and not present_location(db, vm, node) else ""
 
 
 def _breaks(rule: str) -> Message:

@@ -113,6 +113,7 @@ def test_vm_does_not_return_to_a_node_that_has_left_its_location(three):
     evacuate(three, NODE, vm)
     three.run(SetNodeTags(node=NODE, tags=("ankara",)))
     three.run(EndMaintenance(node=NODE))
+    assert fates(three) == (set(), {vm})
     (end, _) = END_RETURNS.due(three.reader, NODE, 0)
     assert (three.run(end)["accepted"], "izmir" in end.why.text) == (True, True)
     assert ShowEvacuation(node=NODE).fetch(three.reader).items == []

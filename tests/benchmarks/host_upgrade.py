@@ -8,8 +8,10 @@ from __future__ import annotations
 import contextlib
 import subprocess
 import time
+from collections import defaultdict
 from typing import Any
 
+from girginosvm.features.administration.host_run.records import TURN
 from tests.benchmarks.result_table import print_row, ratio
 from tests.support.lab.cluster import LabCluster
 from tests.support.lab.guest_marks import has_mark, set_mark
@@ -74,12 +76,27 @@ class _Hosts:
         return self.apis[name].call("GET", path)["items"]
 
 
-def _by_command(hosts: _Hosts) -> None:
+class _StepTimes:
+    """The seconds of each step, as the sum of all hosts."""
+
+    def __init__(self) -> None:
+        self.seconds: defaultdict[str, float] = defaultdict(float)
+        self._step, self._since_s = "check", time.perf_counter()
+
+    def begin(self, step: str) -> None:
+        """End the present step."""
+        now_s = time.perf_counter()
+        self.seconds[self._step] += now_s - self._since_s
+        self._step, self._since_s = step, now_s
+
+
+def _by_command(hosts: _Hosts, times: _StepTimes) -> None:
     def has_ended() -> bool:
         for name, system in hosts.systems.items():
             if system.has_shut_down:
                 hosts.reboot(name)
         status = hosts.apis["h1"].call("GET", "/v1/host-run")
+        times.begin(next((host["step"] for host in status["hosts"] if host["step"] in ("check", *TURN)), "waiting"))
         if status["state"] == "stopped":
             raise LabError(status["why"])
         return status["state"] == "done"
@@ -92,22 +109,29 @@ def _by_command(hosts: _Hosts) -> None:
         time.sleep(0.1)
 
 
-def _by_script(hosts: _Hosts) -> None:
+def _by_script(hosts: _Hosts, times: _StepTimes) -> None:
     leader, old, new = hosts.cluster.wait_for_leader(), *KERNELS[1:]
     for name in (*hosts.cluster.other_nodes(leader), leader):
         node, system = hosts.cluster.nodes[name], hosts.systems[name]
+        times.begin("check")
         system.run(*_DNF, "--refresh", "check-update", check=False)
+        times.begin("download")
         system.run(*_DNF, "--downloadonly", "upgrade")
+        times.begin("drain")
         node("node", "maintenance", "on", name)
         hosts.wait_for_vms(name, count=0)
+        times.begin("install")
         system.run(*_DNF, "upgrade")
+        times.begin("restart")
         system.run("modinfo", "--set-version", new, "drbd")
         system.run(*_GRUB, f"saved_entry=lab-{old}", f"next_entry=lab-{new}")
         system.run("systemctl", "--no-block", "reboot", check=False)
         hosts.reboot(name)
         hosts.cluster.wait_for_leader()
+        times.begin("verify")
         node.run_text("selftest", "--host")
         system.run(*_GRUB, f"saved_entry=lab-{new}")
+        times.begin("return")
         node("node", "maintenance", "off", name)
         hosts.wait_for_vms(name, count=1)
 
@@ -118,18 +142,21 @@ def measure() -> None:
 
 def _measure_in_target_system() -> None:
     with contextlib.ExitStack() as stack:
-        hosts, seconds = _Hosts(stack), []
+        hosts, steps = _Hosts(stack), []
         for generation, patch in enumerate((_by_command, _by_script), 1):
             for system in hosts.systems.values():
                 system.publish(*(package(name, generation) for name in _PACKAGES))
-            began = time.perf_counter()
-            patch(hosts)
-            seconds.append(time.perf_counter() - began)
+            patch(hosts, times := _StepTimes())
+            times.begin("done")
+            steps.append(times.seconds)
             if {system.kernel for system in hosts.systems.values()} != {KERNELS[generation]}:
                 raise LabError("a host runs an old kernel")
         restarted = sum(not has_mark(hosts.cluster.hosts[name], vm) for name, vm in hosts.vms.items())
+        seconds = [sum(each.values()) for each in steps]
         comparison = f"{ratio(*seconds)} a script ({seconds[1]:.1f} s); {restarted} guests restarted"
         print_row("three hosts patched and rebooted, with a VM on each, 1 run", f"{seconds[0]:.1f} s", comparison)
+        for step in ("check", "waiting", *TURN):
+            print_row(f"of which: {step}", f"{steps[0][step]:.1f} s", f"the script: {steps[1][step]:.1f} s")
 
 
 if __name__ == "__main__":

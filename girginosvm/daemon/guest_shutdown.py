@@ -15,14 +15,14 @@ import time
 from typing import Final, NoReturn
 
 from girginosvm.core import settings
-from girginosvm.core.clock import Clock, SystemClock
+from girginosvm.core.clock import SystemClock
 from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.host.host_shutdown import HostShutdown, ShutdownOrder
 from girginosvm.core.logger import Logger
 from girginosvm.core.settings import Settings
 from girginosvm.core.system.root import resolve_root
 from girginosvm.daemon.process import raise_open_file_limit
-from girginosvm.daemon.shutdown_moves import moving_vms_away
+from girginosvm.daemon.shutdown_moves import moving_vms_away, wait_for_end_of_grants
 from girginosvm.hypervisor import systemd_units
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.libvirt.running_guests import Guest, RunningGuests
@@ -155,19 +155,6 @@ class GuestShutdown:
 
     def _elapsed_s(self) -> float:
         return time.monotonic() - self._began_s
-
-
-async def wait_for_end_of_grants(files: LeaseFiles, clock: Clock, timeout_s: float) -> None:
-    """Wait until the leases that this host has granted as a standby node have ended, for ``timeout_s`` at most.
-
-    Its guard grants no more, so the other hosts end the protection of their VMs before that. This needs a quorum, and
-    if all hosts go off together it is gone with this one. Their guests could then no longer write, nor shut down.
-    """
-    end_ms = clock.monotonic_ms() + timeout_s * 1000
-    while (now_ms := clock.monotonic_ms()) < end_ms:
-        if not any(files.observe(spec).is_granted(now_ms) for spec in files.specs().values()):
-            return
-        await asyncio.sleep(_POLL_S)
 
 
 def main(argv: list[str]) -> NoReturn:

@@ -10,6 +10,7 @@ from typing import Final
 from girginosvm.core.clock import Clock
 from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.core.logger import Logger
+from girginosvm.hypervisor.lease.files import LeaseFiles
 
 _POLL_S: Final = 0.25
 # The agent reports twice a second, but only while it has a quorum.
@@ -58,3 +59,16 @@ async def _wait_for_moves(record: HostShutdown, clock: Clock, log: Logger, timeo
         await asyncio.sleep(_POLL_S)
     log.warning("vms.not-moved", detail="the agent does not answer, or has no quorum")
     return False
+
+
+async def wait_for_end_of_grants(files: LeaseFiles, clock: Clock, timeout_s: float) -> None:
+    """Wait until the leases that this host has granted as a standby node have ended, for ``timeout_s`` at most.
+
+    Its guard grants no more, so the other hosts end the protection of their VMs before that. This needs a quorum, and
+    if all hosts go off together it is gone with this one. Their guests could then no longer write, nor shut down.
+    """
+    end_ms = clock.monotonic_ms() + timeout_s * 1000
+    while (now_ms := clock.monotonic_ms()) < end_ms:
+        if not any(files.observe(spec).is_granted(now_ms) for spec in files.specs().values()):
+            return
+        await asyncio.sleep(_POLL_S)

@@ -1,17 +1,6 @@
-"""What the network sees of a fake host, and what a power loss removes there."""
+"""What the network sees of a fake host."""
 
 from __future__ import annotations
-
-
-def forget_network(state):
-    """Remove what only the kernel had: routes, rules, leases, and the bridges that girginosvm has created."""
-    for name in ("routing", "guards", "taps", "leases"):
-        state.section(name).clear()
-    for standby in state.section("warm_standbys").values():  # their taps end with their QEMU
-        standby["power"] = "stopped"
-    bridges = state.section("bridges")
-    for name in [name for name, bridge in bridges.items() if bridge.get("ours")]:
-        del bridges[name]
 
 
 def answered_addresses(state, frame_filter):

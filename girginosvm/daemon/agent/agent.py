@@ -117,6 +117,10 @@ class Agent:
 
     async def run(self) -> int:
         """Run until SIGTERM or SIGINT, or until a restart is needed. Returns the exit code or ``RESTART``."""
+        if self._config.fake_host:
+            from girginosvm.daemon.fake_power import boot_if_off  # only such a node imports the fake drivers
+
+            boot_if_off(self._config)
         for signal_number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(signal_number, self._on_signal)
         async with asyncio.TaskGroup() as group:
@@ -177,6 +181,10 @@ class Agent:
         seen = seen_entry.SeenEntry(seen_path, self._identity.member, self._readers.read, self._log)
         components = build_components(self._dependencies, self._identity, keyring, seen, restart=self._request_restart)
         self._components, context = components, components.node_context
+        if self._config.fake_host:
+            from girginosvm.daemon.fake_power import open_packages
+
+            context.packages = open_packages(self._config, context.clock, self._log, self._request_restart)
         hub = await self._start_change_feed(group)
         # A member of a larger cluster may have no contact with the others. Its panel and its VMs do not wait for them,
         # but a node that has just joined imports the rows of its VMs first.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -272,6 +272,24 @@ class FakeReplicas:
             known = present
             for vm in changed:
                 yield vm
+
+    # For the end of the host:
+
+    def flush(self) -> None:
+        """Write the caches of all copies to their disks, as an orderly shutdown does."""
+        for copy in self._edit_copies():
+            copy.flushed = None
+
+    def lose_power(self) -> None:
+        """Take all resources down without a word to the other hosts."""
+        for copy in self._edit_copies():
+            copy.up = False
+
+    def _edit_copies(self) -> Iterator[FakeCopy]:
+        for spec in msgspec.convert(list(self._state.section("replicas").values()), list[ReplicaSpec]):
+            with _link(spec).edit() as resource:
+                if spec.node in resource.copies:
+                    yield resource.copies[spec.node]
 
     # For tests: what the guest does.
 

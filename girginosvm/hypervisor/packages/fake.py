@@ -1,6 +1,6 @@
 """The driver ``Packages`` of the fake host. Its state is the section ``packages``, which tests change with ``edit``.
 
-A job ends at the second call of ``result``. A reboot takes no time: it ends all guests, but not the node's processes.
+A job ends at the second call of ``result``. A reboot takes no time here; a node adds its shutdown (``fake_power``).
 """
 
 from __future__ import annotations
@@ -24,8 +24,8 @@ from girginosvm.core.host.package_types import (
     needs_reboot,
     replaces_qemu,
 )
-from girginosvm.hypervisor.fake.domains import FakeDomains
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.packages import fake_boot
 from girginosvm.hypervisor.packages.versions import version_key
 
 FIRST_KERNEL: Final = "6.1.0-fake"
@@ -136,14 +136,21 @@ class FakePackages:
             self._require_no_installation()
             if kernel and kernel not in self.system().kernels:
                 raise HostError("program-failed", f"the kernel {kernel} has no boot entry")
-            self.boot(kernel)
+            await self._go_off(kernel, reboots=True)
 
     async def power_off(self, boot_id: str) -> None:
         """End all guests. The host counts as off until ``boot``."""
         await self._state.apply_faults("packages.power_off")
         if boot_id == self.boot_id():
             self._require_no_installation()
-            self._end_guests()
+            await self._go_off("", reboots=False)
+
+    async def _go_off(self, kernel: str, *, reboots: bool) -> None:
+        for vm in self._guests():
+            fake_boot.shut_guest_down(self._state, vm)
+        if reboots:
+            self.boot(kernel)
+        else:
             with self.edit() as system:
                 system.is_off = True
 
@@ -174,7 +181,7 @@ class FakePackages:
 
     def boot(self, kernel: str = "") -> None:
         """Boot, also as after a power failure. An installation that has begun leaves ``damage``."""
-        self._end_guests()
+        fake_boot.lose_power(self._state)
         with self.edit() as system:
             for job in system.queue:
                 output = system.results[job.id].output
@@ -217,11 +224,7 @@ class FakePackages:
             system.old_qemus = dict.fromkeys(self._guests(), last_event)
 
     def _guests(self) -> list[str]:
-        return sorted(vm for vm, record in self._state.section("domains").items() if record["live"])
-
-    def _end_guests(self) -> None:
-        for vm in self._guests():
-            FakeDomains(self._state).kill(vm)
+        return fake_boot.guests_of(self._state)
 
     def _require_no_installation(self) -> None:
         if any(job.action == "install" for job in self.system().queue):

@@ -7,8 +7,7 @@ import io
 from unittest.mock import patch
 
 from girginosvm.core.logger import Logger
-from girginosvm.daemon.guest_shutdown import wait_for_end_of_grants
-from girginosvm.daemon.shutdown_moves import moving_vms_away
+from girginosvm.daemon.shutdown_moves import moving_vms_away, wait_for_end_of_grants
 from girginosvm.features.ha.planned_move.failback_reconciler import FailbackReconciler
 from girginosvm.features.ha.planned_move.host_shutdown_reconciler import HostShutdownReconciler
 from girginosvm.features.ha.planned_move.lost_devices_reconciler import LostDeviceReconciler

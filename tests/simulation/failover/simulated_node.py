@@ -45,11 +45,12 @@ from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
 from girginosvm.hypervisor.lease.guard import Guard
+from girginosvm.hypervisor.packages.fake_boot import forget_network
 from girginosvm.state import sqlite
 from girginosvm.state.reader import Reader
 from girginosvm.state.state_machine import SqliteStateMachine
 from tests.simulation.failover.simulated_drivers import MemoryState, NoEffect, SimulatedMigrations
-from tests.support.fake_network import answered_addresses, forget_network, open_taps
+from tests.support.fake_network import answered_addresses, open_taps
 from tests.support.feature_engine import START_MS, copy_new_database
 from tests.support.stand_in_workers import StandInWorkers
 

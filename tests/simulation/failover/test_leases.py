@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from girginosvm.daemon.guest_shutdown import wait_for_end_of_grants
+from girginosvm.daemon.shutdown_moves import wait_for_end_of_grants
 from girginosvm.features.ha.failover.policy_commands import ArmHa, DisarmHa
 from girginosvm.features.network.ipam.announcements import AnnounceVm
 from girginosvm.features.vm.hardware.interfaces import AddInterface

@@ -26,8 +26,8 @@ from girginosvm.hypervisor.fake.warm_standbys import FakeWarmStandbys
 from girginosvm.hypervisor.host_network.fake import FakeHostNetworking
 from girginosvm.hypervisor.lease.driver import HostLeases
 from girginosvm.hypervisor.lease.files import LeaseFiles
+from girginosvm.hypervisor.packages.fake_boot import forget_network
 from tests.simulation.walk import drivers
-from tests.support.fake_network import forget_network
 
 
 class Host:

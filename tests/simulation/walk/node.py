@@ -10,6 +10,7 @@ import msgspec
 
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.errors import Unavailable
+from girginosvm.core.host.host_shutdown import HostShutdown
 from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
 from girginosvm.daemon.agent.reporter import Reporter
 from girginosvm.features.administration.cluster_selftest.queries import AskSelftestGuest
@@ -58,7 +59,8 @@ class Node:
         """Start what does not run: the host, the guard and the agent."""
         self.off_since_s, self.has_lost_processes = None, False
         host, world = self.host, self._world
-        guard = Guard(host.lease_files, host.frame_filter, world, world.log, guests=fake_guests(host.state))
+        shutdown = HostShutdown(host.settings.runtime_path())
+        guard = Guard(host.lease_files, host.frame_filter, world, world.log, shutdown, fake_guests(host.state))
         self._guard = self._guard or Process(guard.run())
         self.agent = self.agent or Process(self._run_agent())
 

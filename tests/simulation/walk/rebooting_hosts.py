@@ -1,4 +1,4 @@
-"""Gives the hosts of the walk packages, a reboot that takes time, and a leader that can change."""
+"""Gives the hosts of the walk packages, a reboot with the shutdown service, and a leader that can change."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from girginosvm.core.node_control import RaftView
+from girginosvm.daemon.fake_power import empty_runtime_directory, run_shutdown_service
 from girginosvm.features.cluster.membership.service import members
 from girginosvm.hypervisor.packages.fake import FakePackages
 from tests.simulation.walk import audit
@@ -41,6 +42,7 @@ class Hosts:
     def power_cycle(self, name, kernel=""):
         node = self.run.cluster.node(name)
         node.lose_power()
+        empty_runtime_directory(node.host.settings)
         self.packages(name).boot(kernel)
         if name not in self.dead:
             asyncio.get_running_loop().call_later(BOOT_S, node.start)
@@ -69,6 +71,8 @@ class _Packages(FakePackages):
         node = self._node
         others_are_on = all(each.is_on for each in node.cluster.nodes)
         self._hosts.shutdowns.append(SimpleNamespace(name=node.name, vms=node.host.running_vms(), alone=others_are_on))
+        host, world = node.host, self._hosts.run.world
+        await run_shutdown_service(host.state, host.settings, host.lease_files, world, world.log)
         self._hosts.power_cycle(node.name, kernel)
 
     async def power_off(self, boot_id):

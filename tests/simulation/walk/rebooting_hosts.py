@@ -19,6 +19,7 @@ BOOT_S = 8
 _EVENTS = {
     *(f"host_run.{kind}" for kind in ("upgrade-asked", "reboot-asked", "poweroff-asked")),
     *("node.maintenance-begun", "node.maintenance-ended", "membership.drained", "membership.undrained"),
+    *("node.shutdown-begun", "node.shutdown-ended"),
 }
 
 

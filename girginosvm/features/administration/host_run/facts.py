@@ -8,16 +8,15 @@ from typing import Final
 from girginosvm.core.node_control import RaftView
 from girginosvm.features.administration.host_run.plan import Facts, Guests
 from girginosvm.features.administration.host_run.records import Turn
+from girginosvm.features.administration.host_run.returns import is_refused_for_now, is_returning, takes_vms_back
 from girginosvm.features.administration.host_run.service import is_update_at_work
 from girginosvm.features.administration.update import facts as update_facts
 from girginosvm.features.cluster.membership.service import members
-from girginosvm.features.cluster.node.records import cordons_of
 from girginosvm.features.vm.migration.evacuation_status import EvacuatedVm, ShowEvacuation
 from girginosvm.state.reader import Reader
 
 # These reasons against a migration usually end by themselves, so no VM is shut down for them.
 _PASSING: Final = ("replica-outdated", "replica-needed", "vm-stopping", "node-unheard")
-_WITHOUT_GUEST: Final = ("vm-off", "vm-paused", "vm-stopping")
 _MIGRATIONS: Final = """SELECT vm.name FROM vm CROSS JOIN operation o ON o.subject_id = vm.id
   WHERE vm.id IN (SELECT id FROM vm WHERE node = ?1 UNION SELECT vm FROM vm_home WHERE node = ?1)
   AND o.kind = 'vm.migrate' AND o.state = ?2 AND o.created_index > ?3
@@ -61,12 +60,13 @@ def _load_guests(reader: Reader, turn: Turn) -> Guests:
     # The operation of a migration lasts until its VM runs on the target.
     moving = {vm.name for vm in vms if vm.state in ("moving", "arriving")}
     moving.update(reader.column(_MIGRATIONS, (turn.node, "running", 0, 1)))
-    away = [vm.name for vm in vms if vm.state == "away" and vm.code not in _WITHOUT_GUEST]
+    expected = vms if takes_vms_back(reader, turn.node) else []
     return Guests(
         moving=tuple(sorted(moving)),
         leaving=tuple(vm.name for vm in vms if is_leaving(vm)),
         unmovable=tuple(vm.name for vm in vms if is_unmovable(vm)),
-        returning=() if cordons_of(reader, turn.node) else tuple(away),
+        returning=tuple(vm.name for vm in expected if is_returning(vm)),
+        refused=tuple(vm.name for vm in expected if is_refused_for_now(vm)),
         failing=tuple(reader.column(_MIGRATIONS, (turn.node, "failed", turn.step_index, 2))),
         behind=tuple(reader.column(_BEHIND, (turn.node,))),
     )

@@ -29,6 +29,7 @@ WAIT_LIMIT_MS: Final = 30 * _MINUTE_MS
 WORK_LIMIT_MS: Final = 180 * _MINUTE_MS  # for dnf on a host that is reachable
 # A run that is later than this has missed the quiet hours for which it was planned.
 START_LIMIT_MS: Final = 60 * _MINUTE_MS
+RETURN_PATIENCE_MS: Final = _MINUTE_MS
 _MAX_NAMES: Final = 5
 
 # ``hand-over`` concerns only Raft; the others are recorded in the log.
@@ -52,6 +53,7 @@ class Guests(msgspec.Struct, frozen=True, kw_only=True):
     leaving: tuple[str, ...] = ()  # they can leave it soon, or depend on its copy of their disks
     unmovable: tuple[str, ...] = ()
     returning: tuple[str, ...] = ()
+    refused: tuple[str, ...] = ()  # they cannot return, perhaps only until the host has reported after its boot
     failing: tuple[str, ...] = ()  # their migration has failed twice in this step
     behind: tuple[str, ...] = ()  # their copies are not in sync; each with its progress
 
@@ -160,17 +162,19 @@ def _watch_turn(run: Run, turn: Turn, facts: Facts) -> Decision:
         return Decision("wait", turn.node, _moving(guests), limit_ms=None)
     if turn.step == "handover":
         return _hand_over(run, turn, facts)
-    return _advance_unless(turn, _drain_obstacle(run, turn, facts) if turn.step == "drain" else _lag(turn, guests))
+    return _advance_unless(turn, _drain_obstacle(run, turn, facts) if turn.step == "drain" else _lag(turn, facts))
 
 
-def _lag(turn: Turn, guests: Guests) -> Message | None:
-    """Return what a host that is healthy again still lacks."""
+def _lag(turn: Turn, facts: Facts) -> Message | None:
+    """Return what a host that is healthy again still lacks. A VM whose return stays refused is left where it is."""
+    guests = facts.guests_of(turn)
+    is_early = facts.cluster.now_ms - turn.step_at_ms < RETURN_PATIENCE_MS
     if turn.step == "copies" and guests.behind:
         return phrase("the copies of these VMs have not caught up: {names}", names=_names(guests.behind))
-    if turn.step == "return" and guests.returning:
+    if turn.step == "return" and (awaited := (*guests.returning, *(guests.refused if is_early else ()))):
         return phrase(
             "these VMs have not returned: {names}; girginosvm node evacuation {node} says why",
-            names=_names(guests.returning),
+            names=_names(awaited),
             node=turn.name,
         )
     return None

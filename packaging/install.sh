@@ -180,7 +180,28 @@ check_host() {
         warn "the clock is not synchronized; it shows $(date). Use chrony, with a time server that all nodes reach"
     [ -n "$address" ] || [[ $(hostname -I) =~ [0-9] ]] ||
         problem "the host has no IP address; other nodes and users reach a node at a fixed address of its network"
+    check_lease
     check_size
+}
+
+# Prints the value of a text setting in the settings file, if it has one.
+setting() { sed -n "s/^$1 *= *[\"']\([^\"']*\)[\"'].*/\1/p" $SETTINGS 2>/dev/null || :; }
+
+# Prints the address at which other nodes reach this one. A new node takes the host's first IPv4 address.
+node_address() {
+    local found=${address:-$(setting address)}
+    [ -n "$found" ] || found=$(own_address | tr -d '[]') || :
+    [ -n "$found" ] || found=$(ip -o -4 address show scope global | awk -F '[ /]+' 'NR == 1 { print $4 }')
+    echo "$found"
+}
+
+# The default of AlmaLinux's installation is DHCP.
+check_lease() {
+    local own
+    own=$(node_address)
+    [ -z "$own" ] || [ -z "$(ip -o address show to "$own" dynamic 2>/dev/null)" ] ||
+        warn "the address $own is a lease, but the address of a node must never change. Make it a static address," \
+            "or reserve it in the DHCP server"
 }
 
 # Whether the cluster to join answers, and has the same time.
@@ -384,17 +405,49 @@ write_settings() {
     [ "$mode" != witness ] || set_setting witness true
 }
 
+# Prints firewalld's zone for packets from the subnet of this address of the host. A zone with that subnet as its
+# source comes before the zone of the device.
+zone_of() {
+    local device subnet
+    device=$(ip -o address show to "$1" 2>/dev/null | awk 'NR == 1 { print $2 }') || :
+    subnet=$(ip -o route show match "$1" proto kernel 2>/dev/null | awk 'NR == 1 { print $1 }') || :
+    { [ -n "$subnet" ] && firewall-cmd --get-zone-of-source="$subnet" 2>/dev/null; } ||
+        { [ -n "$device" ] && firewall-cmd --get-zone-of-interface="$device" 2>/dev/null; } ||
+        firewall-cmd --get-default-zone
+}
+
 open_firewall() {
+    local own zone
     local ports="TCP ports 80, 1995 to 1998, 7789 to 7988, 49152 to 49215 and UDP ports 1995, 4789"
     if ! firewall-cmd --state >/dev/null 2>&1; then
         say "firewalld does not run; another firewall has to let in $ports"
-    elif firewall-cmd --quiet --query-service=girginosvm; then
-        say "firewalld has the ports open"
-    else
-        say "opening $ports in firewalld (service girginosvm)"
-        firewall-cmd --quiet --permanent --add-service=girginosvm
-        firewall-cmd --quiet --reload
+        return
     fi
+    for own in "$(node_address)" $(setting replication_address); do
+        zone=$(zone_of "$own")
+        if firewall-cmd --quiet --zone="$zone" --query-service=girginosvm; then
+            say "firewalld has the ports open in the zone $zone, which has the address $own"
+        else
+            say "opening $ports in firewalld (service girginosvm), in the zone $zone, which has the address $own"
+            firewall-cmd --quiet --permanent --zone="$zone" --add-service=girginosvm
+            # A reload drops packets between nodes. It is needed only if firewalld has not read our service yet.
+            firewall-cmd --quiet --zone="$zone" --add-service=girginosvm || firewall-cmd --quiet --reload
+        fi
+    done
+}
+
+# A DRBD that was loaded before the package was installed lacks the options of girginosvm.modprobe. The argument is the
+# directory of the module's parameters. DRBD 8 and early releases of DRBD 9 lack one of them.
+set_drbd_options() {
+    local option file
+    [ -d "$1" ] || return 0
+    for option in $(modprobe --showconfig | sed -n 's/^options drbd //p'); do
+        file=$1/${option%%=*}
+        [[ $option == usermode_helper=* || $option == max_parallel_resyncs=* ]] || continue
+        [[ -e $file && $(<"$file") != "${option#*=}" ]] || continue
+        say "setting $option in the loaded DRBD module"
+        printf %s "${option#*=}" >"$file" || warn "DRBD gets the option $option only at the next boot"
+    done
 }
 
 # Whether both services started after the last change of program and settings.
@@ -595,8 +648,9 @@ main() {
     install_packages
     test_program
     write_settings
-    open_firewall
+    set_drbd_options /sys/module/drbd/parameters
     start_services
+    open_firewall # the node has chosen its address now
     [ ! -e $KEPT ] || keep_bundle # an upgrade is complete here, whatever the test of the host finds
     test_host
     join_cluster

@@ -1470,7 +1470,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist dismiss alerts --why "Prometheus alerts us"',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1486,7 +1486,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist restore alerts',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -4296,7 +4296,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/network-devices/{device}',
         'kind': 'command',
         'summary': 'Create or change a bond or a bridge, or set the MTU or the replication address of a device',
-        'doc': 'The hosts change one after the other, each while its VMs are elsewhere. A host that then reaches less than before undoes the change, and the run stops. The addresses of a card move to its bond or bridge. `node upgrade status`, `resume` and `cancel` control the run.',
+        'doc': 'The hosts change one after the other, each while its VMs are elsewhere. A host that then reaches less than before undoes the change, and the run stops. The addresses of a card move to its bond or bridge, and further cards give up their DHCP leases. `node upgrade status`, `resume` and `cancel` control the run.',
         'positionals': ['device'],
         'examples': [
             'girginosvm node interface set bond0 --bond eno1,eno2 --mode 802.3ad --all',
@@ -5724,7 +5724,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm safeguard set join-level --no-enabled',
         ],
         'fields': [
-            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'join-level', 'last-write', 'nfs-qemu'], 'required': True},
+            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'join-level', 'last-write', 'nfs-qemu', 'vlan-trunk'], 'required': True},
             {'name': 'enabled', 'help': 'Whether the rule holds.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,

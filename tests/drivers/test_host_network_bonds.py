@@ -12,7 +12,15 @@ pytestmark = pytest.mark.lab
 SCRIPT = Path(bond_host.__file__)
 
 
+def run_boot(host, boot):
+    program = f"sh {SCRIPT.with_suffix('.sh')} && {sys.executable} -m {bond_host.__name__} {boot.__name__}"
+    report = "ip -brief address; tail -n 60 /run/services.log; false"
+    done = host.run("sh", "-c", f"cd {SCRIPT.parents[3]}; {program} || {{ {report}; }}", check=False, timeout=400)
+    assert done.returncode == 0, f"{boot.__name__}:\n{done.stdout}{done.stderr}"
+
+
 def test_host_has_its_old_or_its_new_network_after_each_rollback_and_power_failure():
+    """Fails if a function of ``bond_host.py`` does not find the network that it expects."""
     boots = (bond_host.first_boot, bond_host.second_boot, bond_host.third_boot, bond_host.fourth_boot)
     with KernelHosts(1) as lab:
         (host,) = lab.hosts
@@ -20,9 +28,10 @@ def test_host_has_its_old_or_its_new_network_after_each_rollback_and_power_failu
             if boot is not boots[0]:
                 host.power_off()
                 host.start()
-            program = f"sh {SCRIPT.with_suffix('.sh')} && {sys.executable} -m {bond_host.__name__} {boot.__name__}"
-            report = "ip -brief address; tail -n 60 /run/services.log; false"
-            done = host.run(
-                "sh", "-c", f"cd {SCRIPT.parents[3]}; {program} || {{ {report}; }}", check=False, timeout=400
-            )
-            assert done.returncode == 0, f"{boot.__name__}:\n{done.stdout}{done.stderr}"
+            run_boot(host, boot)
+
+
+def test_host_whose_address_is_on_a_vlan_makes_those_of_vms_beside_it():
+    """Fails if the router of a VLAN does not answer, or if the host's VLAN gets the larger MTU of the bond."""
+    with KernelHosts(1) as lab:
+        run_boot(lab.hosts[0], bond_host.tagged_boot)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+import subprocess
+from contextlib import ExitStack, contextmanager
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -11,12 +13,14 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.system import durable_files
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.hypervisor.host_network import bus
+from girginosvm.hypervisor.net import firewalld
 from tests.support.host_network_lab import ChangingNode
 from tests.support.lab.namespaces import wait_until
 from tests.support.network_lab import OUTSIDE, OUTSIDE6, NetworkLab
 from tests.support.network_services import PID_NAMESPACE
 
 pytestmark = pytest.mark.host
+INSTALLER = Path(__file__).parents[2] / "packaging/install.sh"
 JOURNAL_FAILPOINTS = ("agent/host-network-journal:before", "agent/host-network-journal:after")
 
 
@@ -65,7 +69,7 @@ def test_bridge_takes_all_of_the_card_and_gives_it_back(host):
     def settings(profile):
         return node.services.run("nmcli", "-t", "-f", "ipv4,ipv6,connection.zone", "connection", "show", profile)
 
-    before, expected = host.devices(), settings("uplink")
+    before, expected = host.devices(), settings("uplink").replace("route-metric:-1", "route-metric:99")
     host.change("br0", bridge="eth0")
     assert host.devices()["br0"] == (("eth0",), *before["eth0"][1:])
     assert (settings("br0"), node.run("cat", "/sys/class/net/br0/address").strip()) == (expected, node.mac)
@@ -73,6 +77,101 @@ def test_bridge_takes_all_of_the_card_and_gives_it_back(host):
     host.change("br0", deletes=True)
     assert (host.devices(), settings("uplink")) == (before, expected)
     assert "type=bridge" not in host.saved_profiles()
+
+
+def test_bridge_keeps_the_default_route_when_a_second_card_has_one(lab, host):
+    node = host.node
+    node.nmcli("connection modify uplink ipv4.route-metric -1 ipv6.route-metric -1", "connection up uplink")
+    second = "ipv4.method manual ipv4.addresses 10.30.0.11/24 ipv4.gateway 10.30.0.1 ipv6.method disabled"
+    node.nmcli(f"connection add type ethernet con-name second ifname dead {second}", "connection up second")
+    try:
+        host.change("br0", bridge="eth0", confirm_s=5)
+        assert host.devices()["br0"][3] == OUTSIDE
+        # As after a boot, the card is there first, and gets the metric of the first card.
+        node.nmcli("connection down br0", "connection down second", "connection up second", "connection up br0")
+        wait_until(lambda: host.devices()["br0"][3] == OUTSIDE, 20, "the default route of the bridge")
+        host.change("br0", deletes=True)
+        assert host.devices()["eth0"][3] == OUTSIDE
+    finally:
+        node.nmcli("connection delete second")
+
+
+@contextmanager
+def lease_on_eth1(lab, host, directory):
+    """Give eth1 the address 10.30.0.77 and the best default route by DHCP."""
+    lab.outside.ip("address add 10.30.0.1/24 dev switch")
+    options = "--no-daemon --conf-file=/dev/null --port=0 --no-ping --interface=switch --bind-interfaces"
+    command = [
+        "dnsmasq",
+        *options.split(),
+        "--dhcp-range=10.30.0.77,10.30.0.77",
+        f"--dhcp-leasefile={directory}/leases",
+    ]
+    with lab.outside.call(subprocess.Popen, command) as server:
+        try:
+            settings = "ipv4.method auto ipv4.route-metric 50 ipv6.method disabled"
+            host.node.nmcli(
+                f"connection add type ethernet con-name lease ifname eth1 {settings}", "connection up lease"
+            )
+            yield
+        finally:
+            server.terminate()
+            host.node.nmcli("connection delete lease")
+            lab.outside.ip("address delete 10.30.0.1/24 dev switch")
+
+
+def test_card_gives_up_its_lease_and_its_default_route_and_gets_them_back_by_an_undo(lab, bridged, tmp_path):
+    with lease_on_eth1(lab, bridged, tmp_path):
+        before = bridged.devices()
+        assert before["eth1"] == ((), ("10.30.0.77/24",), 1500, "10.30.0.1")
+        assert "the address 10.30.0.77 is a lease" in installer(bridged, "address=10.30.0.77; check_lease")
+        assert installer(bridged, "check_lease") == ""
+        bridged.begin("br0", bridge="eth1")
+        bridged.node.call(bridged.driver.settle)
+        wait_until(lambda: bridged.devices() == before, 20, "the lease")
+        bridged.change("br0", bridge="eth1")
+        assert bridged.devices()["br0"] == (("eth1",), before["br0"][1], 1500, OUTSIDE)
+        assert bridged.devices()["eth1"][1] == ()
+        bridged.change("br0", bridge="eth0")
+
+
+def installer(host, commands):
+    """Run functions of the installer on a host that has no node yet."""
+    return host.node.services.run("bash", "-c", f". {INSTALLER}; own_address() {{ :; }}; {{ {commands}; }} 2>&1")
+
+
+def firewall_cmd(host, options):
+    """Return what firewalld has now, which must be what it has permanently."""
+    now, saved = (host.node.services.run("firewall-cmd", *scope, *options.split()) for scope in ((), ("--permanent",)))
+    assert now == saved
+    return now.strip()
+
+
+def test_installer_opens_the_ports_in_the_zone_of_the_nodes_address(host):
+    host.node.nmcli("connection modify uplink connection.zone internal", "device reapply eth0")
+    try:
+        assert f"in the zone internal, which has the address {host.node.address}" in installer(host, "open_firewall")
+        assert "girginosvm" in firewall_cmd(host, "--zone=internal --list-services")
+        host.node.services.run("firewall-cmd", "--zone=home", "--add-source=198.51.100.0/24")
+        assert installer(host, f"zone_of {host.node.address}") == "home\n"
+        host.node.services.run("firewall-cmd", "--zone=home", "--remove-source=198.51.100.0/24")
+    finally:
+        host.node.nmcli("connection modify uplink connection.zone public", "device reapply eth0")
+
+
+def test_only_the_replication_subnet_is_let_into_the_zone_of_its_card(host):
+    unused = "connection.zone dmz ipv4.method disabled ipv6.method disabled"
+    host.node.nmcli(f"connection add type ethernet con-name disks ifname eth1 {unused}", "connection up disks")
+    try:
+        host.change("eth1", address="10.21.0.11/24")
+        rule = 'rule family="ipv4" source address="10.21.0.0/24" service name="girginosvm" accept'
+        assert firewall_cmd(host, "--zone=dmz --list-rich-rules") == rule
+        assert host.node.call(partial(firewalld.allow_tunnels, (), (7790,), allowed=True))
+        assert firewall_cmd(host, "--zone=dmz --list-ports") == "7790/udp"
+        host.change("eth1", address="")
+        assert firewall_cmd(host, "--zone=dmz --list-rich-rules") == ""
+    finally:
+        host.node.nmcli("connection delete disks")
 
 
 def test_change_that_cuts_the_node_off_is_undone(bridged):

@@ -65,6 +65,11 @@ def test_refusal_of_one_host_is_foreseen_and_changes_none(nodes):
     assert "none of these hosts has a device bond0" in run(nodes, "node interface delete bond0 --all", succeeds=False)
 
 
+def test_dry_run_says_for_each_host_which_address_moves(nodes):
+    output = run(nodes, "node interface set bond0 --bond eth0,eth1 --all --dry-run -f table")
+    assert [name for name in nodes if f"on {name}, 198.51.100.10/24 moves from eth0 to bond0" in output] == list(nodes)
+
+
 def test_run_stops_at_the_host_that_undoes_its_change_and_continues_after_the_repair(nodes):
     first = nodes["n1"]
     for node in nodes.values():

@@ -194,6 +194,8 @@ export default {
   "VM {1} has the same MAC address {2} as VM {3} of the cluster": "{1} sanal makinesi ile kümedeki {3} sanal makinesinin MAC adresi aynı: {2}",
   "VM {1} has the address {2} in network {3}, and so has VM {4} of the cluster": "{1} sanal makinesi ile kümedeki {4} sanal makinesi {3} ağında aynı adresi kullanıyor: {2}",
   "bridge {1} has the port {2}, whose network would be joined with VLAN {3}": "{1} köprüsünde {2} portu var; bu portun ağı VLAN {3} ile birleşirdi",
+  "the host itself uses VLAN {1}, as {2}; create the network with --bridge {3}": "VLAN {1}, {2} olarak sunucunun kendisi tarafından kullanılıyor; ağı --bridge {3} ile oluşturun",
+  "the host itself uses VLAN {1}, as {2}; to share it with VMs, put it into their bridge: {3}": "VLAN {1}, {2} olarak sunucunun kendisi tarafından kullanılıyor; sanal makinelerle paylaşmak için onu köprülerine ekleyin: {3}",
   "its uplink {1} does not exist": "uplink arayüzü ({1}) yok",
   "it has no default route to find its uplink by": "uplink arayüzünün bulunabileceği bir varsayılan rota yok",
   "if the disk was replaced, run: {1}": "disk değiştirildiyse şunu çalıştırın: {1}",

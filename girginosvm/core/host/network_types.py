@@ -124,6 +124,7 @@ class RoutingSpec(msgspec.Struct, frozen=True):
     device of the default route. ``forwarded``: all bridges whose packets the host routes.
 
     ``closed_addresses`` are all those of nodes and witnesses. Restricted VPCs reach only the TCP ``open_ports`` there.
+    ``nests_vlans``: VLANs are made on the device of the default route even if that is in a VLAN, as up to 0.4.0.
     """
 
     networks: tuple[NetworkSpec, ...] = ()
@@ -134,6 +135,7 @@ class RoutingSpec(msgspec.Struct, frozen=True):
     closed_addresses: tuple[str, ...] = ()
     open_ports: tuple[int, ...] = ()
     forwarding: ForwardingSpec = ForwardingSpec()
+    nests_vlans: bool = False
 
 
 class TapSpec(msgspec.Struct, frozen=True):
@@ -237,7 +239,7 @@ class NetworkDevice(msgspec.Struct, frozen=True, kw_only=True):
     """A network device of a host. ``ports`` are those of a bridge or a bond, without taps. ``parent`` is the device
     that a VLAN is on. ``managed``: girginosvm has created it. ``speed_mbit_s`` is 0 if unknown. ``mac`` is a card's
     own, also in a bond. Only the device with the default route has a ``gateway``, which is that of IPv6 only on a host
-    without one for IPv4."""
+    without one for IPv4. ``leases`` are those of the ``addresses`` that come from DHCP or from a router."""
 
     name: str
     kind: DeviceKind
@@ -253,6 +255,7 @@ class NetworkDevice(msgspec.Struct, frozen=True, kw_only=True):
     vlan: int = 0
     gateway: str = ""
     gateway6: str = ""
+    leases: tuple[str, ...] = ()
 
 
 class HostNetwork(msgspec.Struct, frozen=True):

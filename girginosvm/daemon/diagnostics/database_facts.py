@@ -37,7 +37,12 @@ from girginosvm.features.ha.failover.queries import all_protections
 from girginosvm.features.monitoring.alert_channel.records import ChannelHealth, channel_health
 from girginosvm.features.monitoring.diagnostics import facts
 from girginosvm.features.network.firewall.size_limit import oversized_firewalls
-from girginosvm.features.network.host_network.service import own_devices, wanted_replication_address
+from girginosvm.features.network.host_network.service import (
+    leased_cluster_address,
+    nested_vlans,
+    own_devices,
+    wanted_replication_address,
+)
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.records import all_networks
 from girginosvm.features.replication.protection.failover_policy import load_policy
@@ -219,12 +224,18 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
     )
 
 
-async def networks_without_card(context: NodeContext) -> tuple[tuple[str, str], ...]:
-    """Return each network whose bridge has no card on this host, with that bridge."""
+async def with_host_network(found: facts.Facts, context: NodeContext) -> facts.Facts:
+    """Add what the network devices of this host show."""
     try:
-        return tuple((each.network, each.bridge) for each in (await own_devices(context)).without_card)
+        without_card = (await own_devices(context)).without_card
+        return msgspec.structs.replace(
+            found,
+            networks_without_card=tuple((each.network, each.bridge) for each in without_card),
+            nested_vlans=await nested_vlans(context),
+            leased_address=await leased_cluster_address(context),
+        )
     except Problem:  # the check of the database or of the reconcilers reports the reason
-        return ()
+        return found
 
 
 def comparison_facts(reader: Reader, node: str, now_ms: int) -> facts.Comparison | None:

@@ -24,10 +24,10 @@ from girginosvm.daemon.cluster.snapshot import ClusterSnapshot
 from girginosvm.daemon.diagnostics.center_backup_facts import center_backup_facts
 from girginosvm.daemon.diagnostics.database_facts import (
     DatabaseFacts,
-    networks_without_card,
     read_tables,
     separated_on_host,
     stored_facts,
+    with_host_network,
 )
 from girginosvm.daemon.diagnostics.file_check_facts import file_check_facts
 from girginosvm.daemon.diagnostics.guest_storage_facts import guest_storage_facts
@@ -221,13 +221,12 @@ class Doctor:
     async def _with_slow_facts(self, found: Facts, tables: DatabaseFacts) -> Facts:
         """Add what a routine check leaves out."""
         return msgspec.structs.replace(
-            found,
+            await with_host_network(found, self._context),
             shutdown_units=await shutdown_facts(self._config),
             center_backup=await center_backup_facts(self._context),
             guest_storage=await guest_storage_facts(self._context, tables.pool_directories),
             encryption=await status_for_doctor(self._context),
             fast_failover=await fast_failover_facts(self._context),
-            networks_without_card=await networks_without_card(self._context),
             releases=await self._collect_releases(),
         )
 

@@ -25,6 +25,7 @@ from girginosvm.core.host.network_types import (
     TapSpec,
 )
 from girginosvm.hypervisor.fake.state import FakeHostState
+from girginosvm.hypervisor.host_network.trunk import default_route_device, find_trunk
 
 _GATEWAY = "198.51.100.1"
 _CARDS = (
@@ -113,8 +114,7 @@ class FakeConnections:
 
 
 class FakeRouting:
-    """The section ``routing`` has the networks. The only uplink is eth0. Tests can write faults by tap into the
-    section ``taps``."""
+    """The section ``routing`` has the networks. Tests can write faults by tap into the section ``taps``."""
 
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
@@ -124,7 +124,8 @@ class FakeRouting:
 
     async def apply(self, spec: RoutingSpec) -> dict[str, str]:
         await self._state.apply_faults("routing.apply")
-        if msgspec.convert(self._state.section("routing"), RoutingSpec).networks != spec.networks:
+        applied = msgspec.convert(self._state.section("routing"), RoutingSpec)
+        if applied.networks != spec.networks or (spec.networks and applied.nests_vlans != spec.nests_vlans):
             with self._state.edit("routing") as section:
                 section.update(msgspec.to_builtins(spec))
         return self._problems(spec)
@@ -132,6 +133,9 @@ class FakeRouting:
     async def devices(self) -> tuple[NetworkDevice, ...]:
         """Return three cards, the bridges, and the section ``network_devices``, where tests can write others."""
         await self._state.apply_faults("routing.devices")
+        return self._devices()
+
+    def _devices(self) -> tuple[NetworkDevice, ...]:
         devices = {card.name: card for card in _CARDS}
         for bridge in msgspec.convert(list(self._state.section("bridges").values()), list[ObservedBridge]):
             ports = tuple(port for port in bridge.ports if not port.startswith(("gvm", "vnet")))
@@ -175,7 +179,11 @@ class FakeRouting:
     def _problems(self, spec: RoutingSpec) -> dict[str, str]:
         bridges = [network.bridge for network in spec.networks if network.vlan or network.kind == "routed"]
         missing = f"its uplink {spec.uplink} does not exist; name the network card in the setting uplink"
-        return {} if spec.uplink in ("", "eth0") else dict.fromkeys(bridges, missing)
+        devices = self._devices() if bridges else ()
+        if spec.uplink and all(device.name != spec.uplink for device in devices):
+            return dict.fromkeys(bridges, missing)
+        trunk = find_trunk(devices, default_route_device(devices), spec)
+        return {each.bridge: why for each in spec.networks if (why := trunk.conflict_with(each))}
 
 
 class FakeNeighbours:

@@ -25,6 +25,8 @@ from girginosvm.hypervisor.host_network.profiles import (
     uuid_of,
     without_autoconnect,
 )
+from girginosvm.hypervisor.host_network.route_metrics import metrics_to_keep
+from girginosvm.hypervisor.net import firewalld
 from girginosvm.hypervisor.net.host_devices import list_devices
 from girginosvm.hypervisor.net.iproute import show
 from girginosvm.hypervisor.process import run
@@ -47,7 +49,7 @@ class NetworkManagerHost:
         await self.settle()
         before, paths = await _observe(change)
         present = {name: former.profile for name, former in before.items() if former.profile}
-        after = profiles_for(change, present, lambda: str(uuid.uuid4()))
+        after = profiles_for(change, present, await metrics_to_keep(change), lambda: str(uuid.uuid4()))
         checkpoint = await manager.create_checkpoint(paths, rollback_s)
         unfinished = Unfinished(change=change, before=before, after=after, checkpoint=checkpoint)
         with _file_errors():
@@ -102,7 +104,11 @@ class NetworkManagerHost:
         await write_journal(self._journal, replace(read_journal(self._journal), unfinished=unfinished))
 
     async def _record_saved(self, change: HostChange) -> None:
-        address = self.replication_address() if change.replication_address is None else change.replication_address
+        former = self.replication_address()
+        address = former if change.replication_address is None else change.replication_address
+        if change.replication_address is not None or any(spec.added_address for spec in change.devices):
+            holder = next((each.name for each in await list_devices() if address in each.addresses), "")
+            await firewalld.allow_replication(holder, address, former=former)
         await write_journal(self._journal, Journal(replication_address=address))
 
 

@@ -14,12 +14,13 @@ import msgspec
 from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.network_types import NetworkDevice
+from girginosvm.core.host.network_types import NetworkDevice, RoutingSpec
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.fake.facts import FakeFacts
 from girginosvm.hypervisor.fake.network import FakeRouting
 from girginosvm.hypervisor.fake.state import FakeHostState
 from girginosvm.hypervisor.host_network.interface import DeviceSpec, FrameExchange, HostChange, PingResult, Recovery
+from girginosvm.hypervisor.host_network.trunk import default_route_device, find_trunk
 
 Devices = Mapping[str, NetworkDevice]
 
@@ -46,7 +47,8 @@ class FakeHostNetworking:
         with self._state.edit("host_network") as journal:
             end_s = self._state.now_s() + rollback_s
             journal["unfinished"] = {"before": before, "end_s": end_s, "address": change.replication_address}
-        after = before | {spec.name: msgspec.to_builtins(_changed(spec, change, devices)) for spec in change.devices}
+        changed = {spec.name: _changed(spec, change, devices) for spec in change.devices}
+        after = before | msgspec.to_builtins(_following_vlans(change, devices) | changed)
         self._set_devices({name: device for name, device in after.items() if name not in change.deleted})
 
     async def save(self) -> None:
@@ -92,11 +94,12 @@ class FakeHostNetworking:
         return PingResult(routes[0].mtu, self._carried(routes[0].name, devices)) if routes else PingResult()
 
     async def exchange_frames(self, exchange: FrameExchange) -> dict[int, int]:
-        """The frames of a VLAN pass the device with the default route."""
+        """The frames of a VLAN pass the trunk."""
         await self._state.apply_faults("networking.exchange_frames")
         devices, name = await self._devices(), exchange.bridge
-        if any(each["bridge"] == name and each["vlan"] for each in self._state.section("routing").get("networks", ())):
-            name = next((device.name for device in devices.values() if device.gateway), "")
+        routing = msgspec.convert(self._state.section("routing"), RoutingSpec)
+        if any(each.bridge == name and each.vlan for each in routing.networks):
+            name = find_trunk(devices.values(), default_route_device(devices.values()), routing).name
         size = min(exchange.mtu, self._carried(name, devices))
         return {number: size for number in range(exchange.count) if number != exchange.number}
 
@@ -117,6 +120,16 @@ class FakeHostNetworking:
             section.update(devices)
 
 
+def _following_vlans(change: HostChange, devices: Devices) -> dict[str, NetworkDevice]:
+    """NetworkManager gives a VLAN whose profile has no MTU that of its parent. Any with its parent's may be such."""
+    mtus = {spec.name: spec.mtu for spec in change.devices}
+    return {
+        name: replace(vlan, mtu=mtus[vlan.parent])
+        for name, vlan in devices.items()
+        if vlan.parent in mtus and not vlan.managed and vlan.mtu == devices[vlan.parent].mtu
+    }
+
+
 def _changed(spec: DeviceSpec, change: HostChange, devices: Devices) -> NetworkDevice:
     empty = NetworkDevice(name=spec.name, kind=spec.kind, has_link=True)
     device, source = devices.get(spec.name, empty), devices.get(spec.addresses_from, empty)
@@ -127,6 +140,7 @@ def _changed(spec: DeviceSpec, change: HostChange, devices: Devices) -> NetworkD
         has_link=any(devices.get(port, empty).has_link for port in ports) if ports else device.has_link,
         ports=ports,
         addresses=tuple(filter(None, (*kept, spec.added_address))),
+        leases=source.leases,
         gateway=source.gateway,
         mtu=spec.mtu,
         mac=spec.mac or device.mac,

@@ -14,9 +14,9 @@ Recovery = Literal["", "undone", "saved"]
 class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
     """A device of the host after a change.
 
-    ``controller`` is the bond or bridge whose port it is. It gets the addresses, routes, name servers and firewall zone
-    that ``addresses_from`` has now, which may be the device itself; if that is empty, it gets no new ones. An
-    empty ``bond_mode`` keeps the options of a bond. ``mac`` is set only for a new device.
+    ``controller`` is the bond or bridge whose port it is. It gets the addresses, routes with their metric, name servers
+    and firewall zone that ``addresses_from`` has now, which may be the device itself; if that is empty, it gets no new
+    ones. An empty ``bond_mode`` keeps the options of a bond. ``mac`` is set only for a new device.
     """
 
     name: str
@@ -31,11 +31,13 @@ class DeviceSpec(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HostChange(msgspec.Struct, frozen=True, kw_only=True):
-    """``devices`` has each bond and bridge before its ports. ``replication_address`` is None if it stays."""
+    """``devices`` has each bond and bridge before its ports. ``replication_address`` is None if it stays.
+    ``dropped_leases`` are addresses from DHCP or from a router that no device has afterwards."""
 
     devices: tuple[DeviceSpec, ...] = ()
     deleted: tuple[str, ...] = ()
     replication_address: str | None = None
+    dropped_leases: tuple[str, ...] = ()
 
 
 class FrameExchange(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,7 +72,10 @@ class HostNetworking(Protocol):
         ...
 
     async def save(self) -> None:
-        """Write the change to the disk. Raises HostError ``interface-failed`` if it has been undone meanwhile."""
+        """Write the change to the disk, and let the subnet of a new replication address through firewalld.
+
+        Raises HostError ``interface-failed`` if the change has been undone meanwhile.
+        """
         ...
 
     async def settle(self) -> Recovery:

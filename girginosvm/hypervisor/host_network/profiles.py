@@ -13,6 +13,7 @@ from girginosvm.hypervisor.host_network.bus import variant
 from girginosvm.hypervisor.host_network.interface import DeviceSpec, HostChange
 
 Profile = dict[str, dict[str, Any]]  # variants by setting and property
+RouteMetrics = Mapping[tuple[str, str], int]  # by device and by the setting ipv4 or ipv6
 
 _WIRED: Final = "802-3-ethernet"
 _FAMILIES: Final = ("ipv4", "ipv6")
@@ -52,7 +53,9 @@ def without_autoconnect(profile: Profile) -> Profile:
     return profile | {"connection": profile["connection"] | {"autoconnect": variant("b", value=False)}}
 
 
-def profiles_for(change: HostChange, present: Mapping[str, Profile], new_id: Callable[[], str]) -> dict[str, Profile]:
+def profiles_for(
+    change: HostChange, present: Mapping[str, Profile], metrics: RouteMetrics, new_id: Callable[[], str]
+) -> dict[str, Profile]:
     """Return the profile of each device of the change, in its order. ``present`` has the active ones by device."""
     profiles: dict[str, Profile] = {}
     for spec in change.devices:
@@ -69,6 +72,7 @@ def profiles_for(change: HostChange, present: Mapping[str, Profile], new_id: Cal
             # A device that has no address now may be waiting for DHCP.
             source = spec.addresses_from or ("" if spec.added_address else spec.name)
             _set_addresses(profile, spec, present.get(source, {}))
+            _keep_metrics(profile, source, metrics)
         profiles[spec.name] = profile
     return profiles
 
@@ -112,6 +116,13 @@ def _set_addresses(profile: Profile, spec: DeviceSpec, source: Profile) -> None:
         if text:
             family = "ipv6" if ":" in text else "ipv4"
             profile[family] = _with_address(profile[family], text, is_added=is_added)
+
+
+def _keep_metrics(profile: Profile, source: str, metrics: RouteMetrics) -> None:
+    for family in _FAMILIES:
+        is_automatic = profile[family].get("route-metric", {}).get("data", -1) < 0
+        if is_automatic and (source, family) in metrics:
+            profile[family]["route-metric"] = variant("x", metrics[source, family])
 
 
 def _with_address(setting: dict[str, Any], text: str, *, is_added: bool) -> dict[str, Any]:

@@ -6,6 +6,7 @@ It is asked over D-Bus (firewalld.dbus(5)), which is fast enough for each round,
 from __future__ import annotations
 
 import contextlib
+import ipaddress
 from collections.abc import Collection
 from pathlib import Path
 from typing import Any, Final
@@ -17,6 +18,7 @@ from girginosvm.hypervisor.process import run
 ZONE: Final = "girginosvm"
 RELAY_POLICY: Final = "girginosvm-relay"
 _OWN_SERVICE: Final = "girginosvm"
+_ACCEPT_OWN_SERVICE: Final = f'service name="{_OWN_SERVICE}" accept'
 _TRUSTED_ZONE: Final = "trusted"
 _DEFAULT_ZONE: Final = ""
 _RUNTIME_DIRECTORY: Final = Path("/run/firewalld")
@@ -57,21 +59,52 @@ async def allow_tunnels(devices: Collection[str], udp_ports: Collection[int], *,
         for device in devices:
             await _set_in_zone(_TRUSTED_ZONE, "Interface", device, is_wanted=allowed)
         for zone in await _call(_RUNTIME, "zone.getZones"):
-            for port in udp_ports if await _call(_RUNTIME, "zone.queryService", "ss", zone, _OWN_SERVICE) else ():
+            for port in udp_ports if await _has_own_service(zone) else ():
                 await _set_in_zone(zone, "Port", str(port), "udp", is_wanted=allowed)
     except _CallError:
         return False
     return True
 
 
+async def allow_replication(device: str, address: str, *, former: str) -> None:
+    """Let the subnet of a replication address reach our service in the zone of its device, in place of the former one.
+
+    Both addresses have a prefix length, or are empty. The zone is not opened to others, since it may also have a card
+    to the internet. Does nothing where firewalld does not answer.
+    """
+    if not _RUNTIME_DIRECTORY.exists():
+        return
+    with contextlib.suppress(_CallError):
+        zone = await _call(_RUNTIME, "zone.getZoneOfInterface", "s", device) if device else ""
+        zone = zone or await _call(_RUNTIME, "getDefaultZone")
+        wanted = (zone, _subnet_rule(address)) if address else None
+        if wanted:
+            await _set_in_zone(zone, "RichRule", wanted[1], is_wanted=True)
+        for other in await _call(_RUNTIME, "zone.getZones") if former else ():
+            if (other, _subnet_rule(former)) != wanted:
+                await _set_in_zone(other, "RichRule", _subnet_rule(former), is_wanted=False)
+
+
+def _subnet_rule(address: str) -> str:
+    subnet = ipaddress.ip_interface(address).network
+    return f'rule family="ipv{subnet.version}" source address="{subnet}" {_ACCEPT_OWN_SERVICE}'
+
+
+async def _has_own_service(zone: str) -> bool:
+    """Return whether a zone lets anybody reach our service, if only from some addresses."""
+    if await _call(_RUNTIME, "zone.queryService", "ss", zone, _OWN_SERVICE):
+        return True
+    return any(rule.endswith(_ACCEPT_OWN_SERVICE) for rule in await _call(_RUNTIME, "zone.getRichRules", "s", zone))
+
+
 async def _set_in_zone(zone: str, kind: str, *values: str, is_wanted: bool) -> None:
-    """Add an interface or a port to a zone, or remove it, both now and permanently."""
+    """Add an interface, a port or a rich rule to a zone, or remove it, both now and permanently."""
     verb, types = "add" if is_wanted else "remove", "s" * len(values)
     path = await _call(_PERMANENT, "config.getZoneByName", "s", zone)
     if await _call(path, f"config.zone.query{kind}", types, *values) != is_wanted:
         await _call(path, f"config.zone.{verb}{kind}", types, *values)
     if await _call(_RUNTIME, f"zone.query{kind}", f"s{types}", zone, *values) != is_wanted:
-        timeout = ("0",) if is_wanted and kind == "Port" else ()
+        timeout = ("0",) if is_wanted and kind != "Interface" else ()
         await _call(_RUNTIME, f"zone.{verb}{kind}", f"s{types}{'i' * len(timeout)}", zone, *values, *timeout)
 
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from girginosvm.core.host.network_types import DeviceKind, NetworkDevice, RoutingSpec
+from girginosvm.hypervisor.host_network.trunk import tag_carrier
 from girginosvm.hypervisor.net import marks
 from girginosvm.hypervisor.net.iproute import ChangeReports, Listing, find_uplink, show
 
@@ -32,6 +33,19 @@ async def list_devices() -> tuple[NetworkDevice, ...]:
         )
         for each in devices
     )
+
+
+async def find_routed_uplink(setting: str) -> str:
+    """Return the device on which the host answers for routed addresses.
+
+    That is the uplink, unless the setting names a trunk without an address, and the default route is in a VLAN on it.
+    """
+    default = await find_uplink("")
+    if not setting or default in ("", setting):
+        return setting or default
+    devices = {device.name: device for device in describe_devices(await show("-details", "address"))}
+    is_bare_trunk = setting in devices and not devices[setting].addresses and tag_carrier(devices, default) == setting
+    return default if is_bare_trunk else setting
 
 
 async def _default_gateway(family: str) -> dict[str, str]:
@@ -62,11 +76,8 @@ def describe_devices(links: Iterable[Mapping[str, Any]]) -> tuple[NetworkDevice,
             has_link="LOWER_UP" in link.get("flags", ()),
             ports=tuple(ports.get(link["ifname"], ())),
             parent=(link.get("link") or "") if _kind(link) == "vlan" else "",
-            addresses=tuple(
-                f"{each['local']}/{each['prefixlen']}"
-                for each in link.get("addr_info", ())
-                if each.get("scope") == "global"
-            ),
+            addresses=_global_addresses(link.get("addr_info", ())),
+            leases=_global_addresses(each for each in link.get("addr_info", ()) if each.get("dynamic")),
             mtu=link["mtu"],
             managed=link.get("ifalias") == "girginosvm" or link["ifname"].startswith(marks.VLAN_PREFIX),
             mac=link.get("linkinfo", {}).get("info_slave_data", {}).get("perm_hwaddr") or link.get("address", ""),
@@ -75,6 +86,10 @@ def describe_devices(links: Iterable[Mapping[str, Any]]) -> tuple[NetworkDevice,
         )
         for link in shown
     )
+
+
+def _global_addresses(entries: Iterable[Mapping[str, Any]]) -> tuple[str, ...]:
+    return tuple(f"{each['local']}/{each['prefixlen']}" for each in entries if each.get("scope") == "global")
 
 
 class Uplinks:
@@ -101,7 +116,7 @@ class Uplinks:
     async def _list_lost(self, kinds: Mapping[str, str], routing: RoutingSpec) -> tuple[str, ...]:
         """Ask ip(8), which is far faster than pyroute2 on a host with many taps."""
         if not {"nat", "routed"}.isdisjoint(kinds.values()):
-            self._uplink = await find_uplink(routing.uplink) or self._uplink
+            self._uplink = await find_routed_uplink(routing.uplink) or self._uplink
         if "vpc" in kinds.values() and routing.address:
             cards = await show("address", "show", "to", routing.address)
             self._cluster_card = next((card["ifname"] for card in cards if "ifname" in card), self._cluster_card)

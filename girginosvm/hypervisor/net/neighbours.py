@@ -15,7 +15,8 @@ from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import Announcement, DhcpEvent, DhcpSettings, RouterAdvertisement
 from girginosvm.hypervisor.dhcp.server import serve
 from girginosvm.hypervisor.net import frames
-from girginosvm.hypervisor.net.iproute import find_uplink, run_batch, show
+from girginosvm.hypervisor.net.host_devices import find_routed_uplink
+from girginosvm.hypervisor.net.iproute import run_batch, show
 
 _ATTEMPTS: Final = 2
 _ANSWER_WAIT_S: Final = 0.4
@@ -36,7 +37,7 @@ class HostNeighbours:
         running = [spec for spec in specs if spec.tap in present and spec.bridge in present]
         # The bridge itself does not learn from frames that the host sends.
         await run_batch([f"fdb replace {spec.mac} dev {spec.tap} master dynamic" for spec in running], "bridge")
-        uplink = await find_uplink(uplink) if any(spec.is_routed for spec in running) else ""
+        uplink = await find_routed_uplink(uplink) if any(spec.is_routed for spec in running) else ""
         await asyncio.to_thread(_announce, running, uplink)
 
     async def forget(self, addresses: tuple[str, ...]) -> None:

@@ -13,11 +13,11 @@ from girginosvm.core.host.network_types import PORT_FORWARDS, NetworkDevice, Net
 from girginosvm.hypervisor.net import firewalld, marks, relay, taps
 from girginosvm.hypervisor.net import routing_entries as entries
 from girginosvm.hypervisor.net.borrowed_parameters import BorrowedParameters
-from girginosvm.hypervisor.net.host_devices import list_devices
-from girginosvm.hypervisor.net.iproute import find_uplink, link_changes, run_batch, set_parameter, show
+from girginosvm.hypervisor.net.host_devices import find_routed_uplink, list_devices
+from girginosvm.hypervisor.net.iproute import link_changes, run_batch, set_parameter, show
 from girginosvm.hypervisor.net.nftables import Tables
 from girginosvm.hypervisor.net.routing_entries import Entry
-from girginosvm.hypervisor.net.routing_links import Links, device_name, link_commands
+from girginosvm.hypervisor.net.routing_links import Links, device_name, link_commands, trunk_of
 from girginosvm.hypervisor.port_forwarding.forwarder import PortForwarder
 from girginosvm.hypervisor.port_forwarding.tunnel import DEVICE, Tunnel
 
@@ -37,10 +37,11 @@ class KernelRouting:
 
     async def problem(self, spec: RoutingSpec) -> str:
         """See ``Routing``."""
-        links, uplink = await _links(), await find_uplink(spec.uplink)
+        links, uplink = await _links(), await find_routed_uplink(spec.uplink)
+        trunk = trunk_of(links, uplink, spec)
         try:
             for network in spec.networks:
-                link_commands(network, {network.bridge: {"address": ""}, **links}, uplink, spec.address)
+                link_commands(network, {network.bridge: {"address": ""}, **links}, uplink, spec.address, trunk)
         except HostError as error:
             return error.detail
         return ""
@@ -49,7 +50,7 @@ class KernelRouting:
         """See ``Routing``. The filter comes first, because a VXLAN device opens a port."""
         routed = [network for network in spec.networks if network.kind == "routed"]
         relayed = [cidr for network in routed for cidr in network.cidrs] if spec.nodes else []
-        uplink = await find_uplink(spec.uplink) if spec.networks else ""
+        uplink = await find_routed_uplink(spec.uplink) if spec.networks else ""
         await firewalld.allow_forwarding(spec.forwarded, relayed, uplink)
         is_unused = not (spec.networks or spec.forwarding.ports)
         if self._is_unused and is_unused:
@@ -155,14 +156,16 @@ async def _links() -> Links:
 
 
 async def _ensure_links(spec: RoutingSpec, links: Links, uplink: str, tunnel: Tunnel) -> dict[str, str]:
-    unused = links.keys() - {device_name(network) for network in spec.networks} - ({DEVICE} if tunnel.peers else set())
+    trunk = trunk_of(links, uplink, spec)
+    used = {device_name(network) for network in spec.networks if not trunk.conflict_with(network)}
+    unused = links.keys() - used - ({DEVICE} if tunnel.peers else set())
     commands = {
         f"link delete dev {name}": "" for name in unused if name.startswith((marks.VLAN_PREFIX, marks.VXLAN_PREFIX))
     }
     problems = {}
     for network in spec.networks:
         try:
-            commands |= dict.fromkeys(link_commands(network, links, uplink, spec.address), network.bridge)
+            commands |= dict.fromkeys(link_commands(network, links, uplink, spec.address, trunk), network.bridge)
             _set_parameters(network, links, uplink)
         except HostError as error:
             problems[network.bridge] = error.detail

@@ -6,8 +6,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.network_types import GATEWAY_MAC, VXLAN_PORT, NetworkSpec
+from girginosvm.core.host.network_types import GATEWAY_MAC, VXLAN_PORT, NetworkSpec, RoutingSpec
+from girginosvm.hypervisor.host_network.trunk import Trunk, find_trunk
 from girginosvm.hypervisor.net import marks
+from girginosvm.hypervisor.net.host_devices import describe_devices
 
 Links = Mapping[str, dict[str, Any]]  # as `ip -json -details address` lists them, by name
 
@@ -19,8 +21,18 @@ def device_name(network: NetworkSpec) -> str:
     return f"{marks.VLAN_PREFIX}{network.vlan}" if network.vlan else ""
 
 
-def link_commands(network: NetworkSpec, links: Links, uplink: str, node_address: str) -> list[str]:
-    """The commands of ip(8) that the network needs. Raises HostError when this host cannot have it."""
+def trunk_of(links: Links, uplink: str, routing: RoutingSpec) -> Trunk:
+    """Return the trunk of a host with these links."""
+    return find_trunk(describe_devices(links.values()), uplink, routing)
+
+
+def link_commands(
+    network: NetworkSpec, links: Links, uplink: str, node_address: str, trunk: Trunk | None = None
+) -> list[str]:
+    """The commands of ip(8) that the network needs. Raises HostError when this host cannot have it.
+
+    Without ``trunk``, a VLAN is made on the device that carries the tags of the uplink.
+    """
     if network.bridge not in links:
         raise HostError("bridge-failed", f"bridge {network.bridge} does not exist")
     if (network.vlan or network.kind == "routed") and uplink not in links:
@@ -30,23 +42,25 @@ def link_commands(network: NetworkSpec, links: Links, uplink: str, node_address:
     if network.kind in ("routed", "vpc") and links[network.bridge]["address"] != GATEWAY_MAC:
         commands.append(f"link set dev {network.bridge} address {GATEWAY_MAC}")
     if network.vlan:
-        return _vlan_commands(network, links, uplink)
+        return _vlan_commands(network, links, trunk or trunk_of(links, uplink, RoutingSpec()))
     return commands + (_vxlan_commands(network, links, node_address) if network.kind == "vpc" and node_address else [])
 
 
-def _vlan_commands(network: NetworkSpec, links: Links, uplink: str) -> list[str]:
+def _vlan_commands(network: NetworkSpec, links: Links, trunk: Trunk) -> list[str]:
     name = device_name(network)
     for other, link in links.items():
         kind, data = link.get("linkinfo", {}).get("info_kind"), link.get("linkinfo", {}).get("info_data", {})
         if link.get("master") != network.bridge or kind == "tun" or other.startswith(("gvm", marks.VLAN_PREFIX)):
             continue
-        if kind == "vlan" and data["id"] == network.vlan:
-            return []  # the administrator has connected it
+        if kind == "vlan" and data["id"] == network.vlan:  # the administrator has connected it
+            return [f"link delete dev {name}"] if links.get(name, {}).get("master") == network.bridge else []
         detail = f"bridge {network.bridge} has the port {other}, whose network would be joined with VLAN {network.vlan}"
         raise HostError("bridge-failed", f"{detail}; choose a new bridge")
-    _require_mtu(network, links[uplink], 0)
-    is_right = links.get(name, {}).get("link") == uplink
-    return _port_commands(network, links, f"link {uplink} type vlan id {network.vlan}", is_right=is_right)
+    if conflict := trunk.conflict_with(network):
+        raise HostError("bridge-failed", conflict)
+    _require_mtu(network, links[trunk.name], 0)
+    is_right = links.get(name, {}).get("link") == trunk.name
+    return _port_commands(network, links, f"link {trunk.name} type vlan id {network.vlan}", is_right=is_right)
 
 
 def _vxlan_commands(network: NetworkSpec, links: Links, address: str) -> list[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import subprocess
 import sys
 from pathlib import Path
 
@@ -19,6 +20,19 @@ from girginosvm.hypervisor.net.routing_links import link_commands
 DRIVER = NetworkManagerHost(Path("/var/lib/host-network.json"))
 ROUTER, VLAN_ROUTER = "198.51.100.1", "192.0.2.1"
 CARDS = ("p1", "p2")
+# As AlmaLinux's installation sets it up. The VLAN has no MTU of its own.
+TAGGED_LAYOUT = """
+nmcli connection delete uplink
+nmcli connection add type bond con-name bond0 ifname bond0 bond.options mode=active-backup,miimon=100 \
+    ipv4.method disabled ipv6.method disabled
+for card in p1 p2; do nmcli connection add type ethernet con-name $card ifname $card master bond0; done
+nmcli connection add type vlan con-name bond0.10 ifname bond0.10 dev bond0 id 10 \
+    ipv4.method manual ipv4.addresses 198.51.100.11/24 ipv4.gateway 198.51.100.1 ipv6.method disabled
+ip -netns outside address flush dev switch
+ip -netns outside link add link switch name management up type vlan id 10
+ip -netns outside address add 198.51.100.1/24 dev management
+nmcli connection up bond0.10
+"""
 
 
 async def ip(*commands, program="ip"):
@@ -147,6 +161,38 @@ async def fourth_boot():
     await ip("link show p2")
     await begin("bond1", bond=CARDS)
     await expect("br0", mtu=9000, bond1=CARDS, br0=("bond1",))
+
+
+async def expect_tagged(uplink, **mtus):
+    """Wait until the router answers through ``uplink``, and the devices have these MTUs. ``vlan`` is bond0.10."""
+    for _ in range(30):
+        devices = {each.name.replace("bond0.10", "vlan"): each for each in await list_devices()}
+        found = (await find_uplink(""), {name: devices[name].mtu for name in mtus})
+        if found == (uplink, mtus) and (await DRIVER.ping(ROUTER)).largest_bytes == 1500:
+            return
+        await asyncio.sleep(0.5)
+    raise AssertionError(found)
+
+
+async def tagged_boot():
+    """The host's address is in VLAN 10. The VLAN of VMs moves out of it, and outlasts a larger MTU and a bridge."""
+    await asyncio.to_thread(subprocess.run, ["sh", "-ec", TAGGED_LAYOUT], check=True)
+    await expect_tagged("bond0.10", bond0=1500, vlan=1500)
+    await ip("link add name gv-vlan100 link bond0.10 up type vlan id 100")  # as 0.4.0 has made it
+    await create_vlan()
+    await begin("bond0", mtu=9000)
+    await expect_tagged("bond0.10", bond0=9000, vlan=1500)
+    await DRIVER.settle()
+    await expect_tagged("bond0.10", bond0=1500, vlan=1500)
+    await begin("br0", bridge="bond0")
+    await expect_tagged("bond0.10", br0=1500)
+    await DRIVER.settle()
+    await expect_tagged("bond0.10", bond0=1500)
+    await begin("br0", bridge="bond0.10")
+    await DRIVER.save()
+    await begin("bond0", mtu=9000)
+    await expect_tagged("br0", bond0=9000, vlan=1500, br0=1500)
+    await connect_vlan()
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 import msgspec
@@ -35,12 +35,15 @@ def refusal(detail: Message, hint: Message | str = "girginosvm node interfaces")
     return Conflict("interface-refused", detail, hint=hint)
 
 
-def plan_change(options: ChangeOptions, node: str, devices: Iterable[NetworkDevice], replication: str) -> HostChange:
+def plan_change(
+    options: ChangeOptions, node: str, devices: Iterable[NetworkDevice], replication: str, needed: Collection[str] = ()
+) -> HostChange:
     """Return the change of a host whose replication address is ``replication``; an empty one if it needs none.
 
-    Raises Conflict ``interface-refused``.
+    ``needed`` are the IP addresses that the node uses. They stay even if they are leases. Raises Conflict
+    ``interface-refused``.
     """
-    layout, name, address = _Layout(devices), options.device, options.addresses.get(node)
+    layout, name, address = _Layout(devices, needed), options.device, options.addresses.get(node)
     if options.deletes:
         layout.delete(name)
     if options.bond:
@@ -58,10 +61,16 @@ def plan_change(options: ChangeOptions, node: str, devices: Iterable[NetworkDevi
     return replace(layout.change(), replication_address=None if address == replication else address)
 
 
+def _overlap(first: str, second: str) -> bool:
+    return ipaddress.ip_interface(first).network.overlaps(ipaddress.ip_interface(second).network)
+
+
 class _Layout:
     """The devices of a host while a change is planned."""
 
-    def __init__(self, devices: Iterable[NetworkDevice]) -> None:
+    def __init__(self, devices: Iterable[NetworkDevice], needed: Collection[str]) -> None:
+        self._needed = needed
+        self._dropped_leases: list[str] = []
         self._present = {device.name: device for device in devices}
         controllers = {port: device.name for device in self._present.values() for port in device.ports}
         self._before = {
@@ -80,11 +89,22 @@ class _Layout:
         """Return the devices that differ now, together with all that they are or were joined with."""
         changed = {name for name, spec in self._specs.items() if spec != self._before.get(name)}
         left = {self._before[name].controller for name in changed if name in self._before} & self._specs.keys()
+        vlans = {self._top(name) for name in self._vlans_that_would_grow()}  # first, so that they never grow
         tops = sorted(
-            {self._top(name) for name in changed | left}, key=lambda top: (not self._specs[top].addresses_from, top)
+            vlans | {self._top(name) for name in changed | left},
+            key=lambda top: (top not in vlans, not self._specs[top].addresses_from, top),
         )
         devices = tuple(self._specs[name] for top in tops for name in self._with_ports(top))
-        return HostChange(devices=devices, deleted=tuple(sorted(self._before.keys() - self._specs.keys())))
+        deleted = tuple(sorted(self._before.keys() - self._specs.keys()))
+        return HostChange(devices=devices, deleted=deleted, dropped_leases=tuple(self._dropped_leases))
+
+    def _vlans_that_would_grow(self) -> list[str]:
+        """Return the VLANs that need an MTU in their profile. Without one they get the new MTU of their parent."""
+        return [
+            vlan.name
+            for vlan in self._vlans()
+            if vlan.mtu == self._present[vlan.parent].mtu < self._specs[vlan.parent].mtu
+        ]
 
     def set_ports(self, name: str, kind: DeviceKind, ports: tuple[str, ...]) -> None:
         """Let a bond or bridge have exactly these ports. It takes over the part that one of them has played."""
@@ -94,11 +114,7 @@ class _Layout:
         for port in added:
             self._require_free(port, kind)
         used = [each for each in (self._specs.get(name), *added) if each and (each.addresses_from or each.controller)]
-        if len(used) > 1:
-            detail = phrase(
-                "both {first} and {second} have addresses or a bridge", first=used[0].name, second=used[1].name
-            )
-            raise refusal(detail)
+        used = self._only_one(used)
         if added and (name not in self._specs or self._present[name].managed):
             self._create(name, kind, (used or added)[0])
         for each in used:
@@ -109,6 +125,32 @@ class _Layout:
             self._set(port_name, controller=name, addresses_from="")
         if added:
             self.set_mtu(name, self._specs[name].mtu)
+
+    def _only_one(self, used: list[DeviceSpec]) -> list[DeviceSpec]:
+        """Return the one device whose part a bond or bridge takes over, if any. The others give up their leases."""
+        used = sorted(used, key=lambda spec: (self._has_only_spare_leases(spec), not self._present[spec.name].gateway))
+        for other in used[1:]:
+            if not self._has_only_spare_leases(other):
+                first, second = sorted((used[0].name, other.name))
+                raise refusal(
+                    phrase("both {first} and {second} have addresses or a bridge", first=first, second=second)
+                )
+            self._drop_leases(other.name)
+        return used[:1]
+
+    def _has_only_spare_leases(self, spec: DeviceSpec) -> bool:
+        """After an installation over the network, each card with a link asks for a lease that nothing uses."""
+        if spec.controller or not spec.addresses_from:
+            return False
+        device = self._present[spec.addresses_from]
+        return all(text in device.leases and text.partition("/")[0] not in self._needed for text in device.addresses)
+
+    def _leases(self, name: str) -> tuple[str, ...]:
+        return self._present[self._specs[name].addresses_from].leases
+
+    def _drop_leases(self, name: str) -> None:
+        self._dropped_leases += self._leases(name)
+        self._set(name, addresses_from="")
 
     def _create(self, name: str, kind: DeviceKind, model: DeviceSpec) -> None:
         mode, mac = "active-backup" if kind == "bond" else "", self._present[model.name].mac
@@ -132,7 +174,7 @@ class _Layout:
             self._set(name, bond_mode=mode)
 
     def set_mtu(self, name: str, mtu: int) -> None:
-        """Give the MTU to a device and all that it is joined with. A VLAN has one of its own."""
+        """Give the MTU to a device and all that it is joined with. A VLAN on these keeps the one that it has."""
         for each in self._with_ports(self._top(self._get(name).name)):
             self._set(each, mtu=mtu)
         for vlan in self._vlans():
@@ -156,6 +198,9 @@ class _Layout:
         """Take the ``old`` replication address from its device, and give the ``new`` one to this device."""
         if (controller := self._get(name).controller) and new:
             raise refusal(phrase("{name} is a port of {controller}", name=name, controller=controller))
+        is_spare = self._has_only_spare_leases(self._specs[name])
+        if new and is_spare and any(_overlap(text, new) for text in self._leases(name)):
+            self._drop_leases(name)
         holders = {
             text: spec.name
             for spec in self._specs.values()
@@ -167,7 +212,7 @@ class _Layout:
         if not new or holders.get(new) == name:
             return
         for text, holder in holders.items():
-            if ipaddress.ip_interface(text).network.overlaps(ipaddress.ip_interface(new).network):
+            if _overlap(text, new):
                 raise refusal(phrase("{address} overlaps {other} on {name}", address=new, other=text, name=holder))
         self._set(name, added_address=new)
 

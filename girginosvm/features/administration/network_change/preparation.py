@@ -12,6 +12,7 @@ from girginosvm.features.network.network.load_desired import empty_routing
 from girginosvm.features.network.network.records import Network, all_networks
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.hypervisor.host_network.interface import HostChange
+from girginosvm.hypervisor.host_network.trunk import default_route_device, find_trunk
 
 
 async def prepare_change(context: NodeContext, options: ChangeOptions) -> HostChange | None:
@@ -19,11 +20,13 @@ async def prepare_change(context: NodeContext, options: ChangeOptions) -> HostCh
     devices = await context.host.routing.devices()
     networks = [each for each in await context.read(all_networks) if each.node in ("", context.node)]
     _require_not_ours(options, networks, devices)
-    change = plan_change(options, context.node, devices, context.host.networking.replication_address())
+    routing, settings = await context.read(lambda reader: empty_routing(reader, context)), context.settings
+    needed = (routing.address, settings.address, settings.bind, settings.portal_bind, settings.replication_address)
+    change = plan_change(options, context.node, devices, context.host.networking.replication_address(), needed)
     _require_settings_hold(context, options, change)
     if change == HostChange():
         return None
-    routing = await context.read(lambda reader: empty_routing(reader, context))
+    trunk = find_trunk(devices, default_route_device(devices), routing)
     if (change.replication_address or "").startswith(f"{routing.address}/"):  # `none` would take it from the host
         raise refusal(phrase("{address} is the cluster address of this node", address=routing.address))
     for network in networks:
@@ -33,8 +36,9 @@ async def prepare_change(context: NodeContext, options: ChangeOptions) -> HostCh
             ]
             _require_mtu(change, carriers, network, tunnel_bytes(network, routing.address))
         elif network.kind == "bridge":
-            name = routing.uplink if network.vlan else network.bridge
-            carriers = [each for each in devices if (each.name == name if name else each.gateway)]
+            host_vlan = trunk.host_vlans.get(network.vlan)
+            is_on_trunk = network.vlan and not (host_vlan and host_vlan.bridge == network.bridge)
+            carriers = [each for each in devices if each.name == (trunk.name if is_on_trunk else network.bridge)]
             _require_mtu(change, carriers, network, network.mtu)
     if change.deleted or any(each.name == options.device and each.managed for each in devices):
         await _require_no_foreign_tap(context, options.device)
@@ -43,10 +47,12 @@ async def prepare_change(context: NodeContext, options: ChangeOptions) -> HostCh
 
 
 def _require_not_ours(options: ChangeOptions, networks: Sequence[Network], devices: Sequence[NetworkDevice]) -> None:
-    """Of the devices that girginosvm has created, only the bridge of an untagged network can be given a card."""
+    """Of the devices that girginosvm has created, only the bridge of a network of the kind `bridge` can be given a
+    port: a card if the network is untagged, or else the host's own device of its VLAN."""
+    port_vlan = next((each.vlan for each in devices if each.name == options.bridge), 0)
     is_ours = any(each.name == options.device and each.managed for each in devices)
     for network in (each for each in networks if each.bridge == options.device):
-        takes_card = options.bridge and network.kind == "bridge" and not network.vlan
+        takes_card = options.bridge and network.kind == "bridge" and network.vlan in (0, port_vlan)
         if options.deletes or (is_ours and not takes_card):
             detail = phrase("{name} is the bridge of network {network}", name=options.device, network=network.name)
             raise refusal(detail, f"girginosvm net show {network.name}")

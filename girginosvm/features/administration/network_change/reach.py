@@ -75,15 +75,27 @@ def faults(change: HostChange, before: Reach, after: Reach) -> Iterator[Message]
     yield from _device_faults(change, before, after)
     for name in sorted(before.members - after.members):
         yield phrase("node {name} is unreachable", name=name)
-    left = {
-        str(ipaddress.ip_interface(spec.removed_address).network) for spec in change.devices if spec.removed_address
-    }
+    left = {str(ipaddress.ip_interface(text).network) for text in _given_up(change)}
+    replaced = _replaced_gateways(change, before, after)
     for key, old in before.checks.items():
-        if key not in after.checks and old.network not in left and (old.result != "silent" or old.kind == "gateway"):
+        is_expected = old.network not in left and old.target not in replaced
+        if key not in after.checks and is_expected and (old.result != "silent" or old.kind == "gateway"):
             yield _silence(old)
     for key, new in after.checks.items():
         if new.result != "ok" and not _is_old_fault(before.checks.get(key), new):
             yield _silence(new) if new.result == "silent" else _small_packets(new)
+
+
+def _given_up(change: HostChange) -> set[str]:
+    return {spec.removed_address for spec in change.devices if spec.removed_address}.union(change.dropped_leases)
+
+
+def _replaced_gateways(change: HostChange, before: Reach, after: Reach) -> set[str]:
+    """Return the gateways that came with dropped leases. The host must still have a default route without them."""
+    if not any(device.gateway for device in after.devices):
+        return set()
+    dropped = (device for device in before.devices if not set(device.leases).isdisjoint(change.dropped_leases))
+    return {gateway for device in dropped for gateway in (device.gateway, device.gateway6)}
 
 
 def _is_old_fault(old: NetworkCheck | None, new: NetworkCheck) -> bool:
@@ -111,7 +123,7 @@ def _device_faults(change: HostChange, before: Reach, after: Reach) -> Iterator[
         for text in device.addresses
         if ":" not in text or ipaddress.ip_interface(text).network not in subnets
     }
-    wanted -= {spec.removed_address for spec in change.devices}
+    wanted -= _given_up(change)
     wanted |= {spec.added_address for spec in change.devices if spec.added_address}
     for text in sorted(wanted.difference(*(device.addresses for device in after.devices))):
         yield phrase("the host lacks its address {address}", address=text)

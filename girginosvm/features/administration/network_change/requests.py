@@ -6,6 +6,7 @@ import msgspec
 
 from girginosvm.core.action import AgentRequest, action
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.administration.host_run.requests import DryRun
 from girginosvm.features.administration.host_run.responses import HostRunPlan
 
@@ -42,8 +43,8 @@ KeepVms = Annotated[
 )
 class SetHostInterface(AgentRequest, frozen=True, kw_only=True):
     """The hosts change one after the other, each while its VMs are elsewhere. A host that then reaches less than before
-    undoes the change, and the run stops. The addresses of a card move to its bond or bridge. `node upgrade status`,
-    `resume` and `cancel` control the run."""
+    undoes the change, and the run stops. The addresses of a card move to its bond or bridge, and further cards give
+    up their DHCP leases. `node upgrade status`, `resume` and `cancel` control the run."""
 
     idempotent: ClassVar[bool] = True
 
@@ -97,9 +98,10 @@ class DeleteHostInterface(AgentRequest, frozen=True, kw_only=True):
 
 
 class ChangePreview(msgspec.Struct, frozen=True):
-    """Whether the host differs from what was asked for."""
+    """Whether the host differs from what was asked for. ``notes`` say what becomes of its addresses and VLANs."""
 
     is_needed: bool
+    notes: list[Message] = []
 
 
 @action(

@@ -11,6 +11,7 @@ SafeguardName = Literal[
     "join-level",
     "last-write",
     "nfs-qemu",
+    "vlan-trunk",
 ]
 
 
@@ -46,5 +47,10 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="a VM on NFS fails over only from a node with QEMU 10 or later",
         risk="a failover on NFS from a node with a QEMU before version 10 can damage a disk",
+    ),
+    "vlan-trunk": Safeguard(
+        level=5,
+        rule="the VLANs of VMs are made on the trunk, even if the host's own address is on a VLAN",
+        risk="on a host whose own address is on a VLAN, the frames of VMs get two tags and miss their gateway",
     ),
 }

@@ -331,6 +331,8 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     vms_with_postponed_restore_tests: tuple[str, ...] = ()
     failed_networks: tuple[Network, ...] | None = None
     networks_without_card: tuple[tuple[str, str], ...] = ()  # each with its bridge
+    nested_vlans: tuple[tuple[str, str], ...] = ()  # networks, each with the device in the host's own VLAN
+    leased_address: str = ""  # the cluster address, if it is a lease
     networks_without_dns: tuple[str, ...] = ()  # with IPv6 only, and without a name server that has it
     oversized_firewalls: tuple[tuple[str, int], ...] = ()  # name of the VM, and number of entries
     kernel_tables: tuple[KernelTable, ...] = ()

@@ -208,6 +208,9 @@ MESSAGES: Final = {
     "network.no-dns": "network {name} has only IPv6, and this node knows no name server with IPv6 for its guests",
     "network.no-card": "bridge {bridge} has no network card on this node, so the VMs of network {name} reach nothing "
     "outside it",
+    "network.two-tags": "the VLAN of network {name} is inside of the host's own VLAN on {device}, so its frames have "
+    "two tags",
+    "network.lease": "the address {address} of this node is a lease, but it must never change",
     "network.problem": "network {name} is not set up on this node: {why}",
     "network.large-firewall": "the firewalls of these VMs are over the limit, and cannot grow: {names}; "
     "the largest has {size} addresses and ports",
@@ -335,6 +338,9 @@ ADVICE: Final = {
     "pool.no-rule": "install the package again; on Debian, copy packaging/rpm/12-girginosvm.rules to /etc/udev/rules.d",
     "pool.held": "lsblk /dev/{name} shows what uses it; unmount that, then stop it with mdadm --stop or dmsetup remove",
     "network.no-dns": "add one to /etc/resolv.conf of this node, or create the network again with --dns",
+    "network.two-tags": "let the switch carry the VLAN, and run girginosvm safeguard set vlan-trunk --enabled; to keep "
+    "two tags, name {device} in the setting uplink",
+    "network.lease": "make it a static address of the host, or reserve it in the DHCP server",
     "network.no-card": "add a card to the bridge, or use another one; girginosvm node network lists both",
     "network": "girginosvm net show {name}",
     "network.large-firewall": "girginosvm fw show {name}; combine addresses into networks, or remove rules",

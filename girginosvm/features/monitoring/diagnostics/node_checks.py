@@ -283,6 +283,12 @@ def check_networks(facts: Facts) -> list[Check]:
         check_result("network", "warn", "network.no-card", "network.no-card", name=name, bridge=bridge)
         for name, bridge in facts.networks_without_card
     ]
+    results += [
+        check_result("network", "warn", "network.two-tags", "network.two-tags", name=name, device=device)
+        for name, device in facts.nested_vlans
+    ]
+    if facts.leased_address:
+        results.append(check_result("network", "warn", "network.lease", "network.lease", address=facts.leased_address))
     if facts.oversized_firewalls:
         largest, size = max(facts.oversized_firewalls, key=lambda firewall: firewall[1])
         names = ", ".join(name for name, _ in facts.oversized_firewalls)

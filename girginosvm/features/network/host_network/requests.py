@@ -12,7 +12,8 @@ from girginosvm.core.host.network_types import NetworkDevice
 class NodeNetworkDevice(NetworkDevice, frozen=True, kw_only=True):
     """A network device of a node's host. ``ports``: those of a bridge or a bond, without the interfaces of VMs.
     ``parent``: the device that a VLAN is on. ``managed``: girginosvm has created it. ``speed_mbit_s``: 0 if unknown.
-    ``gateway``: that of the default route, if it leads through this device."""
+    ``gateway``: that of the default route, if it leads through this device. ``leases``: those of the ``addresses`` that
+    come from DHCP or from a router."""
 
     node: str
 

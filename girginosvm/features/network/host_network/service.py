@@ -5,8 +5,10 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.features.network.host_network.requests import NetworkDevices, NetworkWithoutCard, NodeNetworkDevice
+from girginosvm.features.network.network.load_desired import empty_routing
 from girginosvm.features.network.network.records import all_networks
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.hypervisor.host_network.trunk import default_route_device, tag_carrier
 
 
 async def own_devices(context: NodeContext) -> NetworkDevices:
@@ -33,6 +35,30 @@ async def own_devices(context: NodeContext) -> NetworkDevices:
             if each.kind == "bridge" and not each.vlan and each.bridge not in connected
         ],
     )
+
+
+async def nested_vlans(context: NodeContext) -> tuple[tuple[str, str], ...]:
+    """Return each network whose VLAN is inside the host's own VLAN unasked, with the device of that VLAN."""
+    routing = await context.read(lambda reader: empty_routing(reader, context))
+    if context.settings.witness or routing.uplink or not routing.nests_vlans:
+        return ()
+    devices = {device.name: device for device in await context.host.routing.devices()}
+    uplink = default_route_device(devices.values())
+    if tag_carrier(devices, uplink) == uplink:
+        return ()
+    connected = {each.name for each in devices.values() if any(not devices[port].managed for port in each.ports)}
+    return tuple(
+        (each.name, uplink)
+        for each in await context.read(all_networks)
+        if each.vlan and each.node in ("", context.node) and each.bridge not in connected
+    )
+
+
+async def leased_cluster_address(context: NodeContext) -> str:
+    """Return the address at which other nodes reach this one if it is a lease, or else an empty text."""
+    address = (await context.read(lambda reader: empty_routing(reader, context))).address
+    leases = (text for device in await context.host.routing.devices() for text in device.leases)
+    return address if any(text.partition("/")[0] == address for text in leases) else ""
 
 
 def wanted_replication_address(context: NodeContext) -> str:

@@ -18,6 +18,7 @@ from girginosvm.core.host.network_types import (
 from girginosvm.core.host.networks import parse_network
 from girginosvm.core.parsing.host_port import is_host_port, parse_host_port
 from girginosvm.features.access.customer.service import customer_of_project
+from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.features.network.network.definition import bridge_spec, network_spec
 from girginosvm.features.network.network.ipv6 import guest_address
 from girginosvm.features.network.network.leases.withdrawal import withdrawn_leases
@@ -116,7 +117,8 @@ def empty_routing(reader: Reader, context: NodeContext) -> RoutingSpec:
     """Return the routing of this node without a network."""
     addresses = _node_addresses(reader)
     own = addresses.pop(context.node, "")
-    return RoutingSpec((), context.settings.uplink, own, tuple(addresses.values()))
+    nests_vlans = not is_safeguard_on(reader, "vlan-trunk")
+    return RoutingSpec((), context.settings.uplink, own, tuple(addresses.values()), nests_vlans=nests_vlans)
 
 
 def _forwarding(reader: Reader, context: NodeContext, networks: list[Network], nodes: dict[str, str]) -> ForwardingSpec:

@@ -64,6 +64,7 @@ class NetworkReconciler:
         "port_forward",
         "port_forward_range",
         "project",
+        "safeguard",
         own_vm_columns("node", "adopted"),
         *own_vms("vm_nic", "lease", "lease6", "vm_migration", "replica", "vm_task"),
     )

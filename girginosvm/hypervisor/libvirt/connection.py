@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import threading
 import time
+from collections import deque
 from collections.abc import AsyncIterator, Callable, Coroutine
 from concurrent import futures
 from concurrent.futures import ThreadPoolExecutor
@@ -51,12 +52,35 @@ def _no_callback() -> None:
     """The default for ``on_finished``."""
 
 
+def _keep_errors_through_destructors() -> None:
+    """Let no object of libvirt be freed in a thread whose last error may not have been read yet.
+
+    libvirt-python reads the error after the failed call has returned, and freeing an object clears it. The garbage
+    collector can run in between. An expected error, such as that of a missing domain, would then lose its code.
+    """
+    delayed: deque[Callable[[], None]] = deque()
+
+    def delaying(free: Callable[[Any], None]) -> Callable[[Any], None]:
+        def destructor(item: Any) -> None:
+            delayed.append(partial(free, item))
+            with contextlib.suppress(IndexError):
+                while libvirt.virGetLastError() is None:
+                    delayed.popleft()()
+
+        return destructor
+
+    for kind in vars(libvirt).values():
+        if isinstance(kind, type) and (free := vars(kind).get("__del__")):
+            kind.__del__ = delaying(free)  # type: ignore[attr-defined]
+
+
 def _ensure_event_loop() -> None:
     """Start libvirt's event loop. A process has one, registered before the first connection."""
     global _event_thread  # noqa: PLW0603 - the process has one
     with _event_lock:
         if _event_thread is None:
             libvirt.registerErrorHandler(lambda _context, _error: None, None)  # else it prints to stderr
+            _keep_errors_through_destructors()
             libvirt.virEventRegisterDefaultImpl()
             # Without any handle or timer libvirt's loop could sleep for ever.
             libvirt.virEventAddTimeout(60_000, lambda _timer, _opaque: None, None)

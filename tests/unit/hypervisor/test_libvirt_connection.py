@@ -8,6 +8,7 @@ import threading
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import libvirt
 import pytest
@@ -17,6 +18,7 @@ from girginosvm.core.host.host_types import PowerState
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection, first_answer
 from girginosvm.hypervisor.libvirt.domain_list import list_domains
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains
+from girginosvm.hypervisor.libvirt.managed_domains import look_up_domain, warm_standby_mark
 
 
 @pytest.fixture
@@ -101,3 +103,33 @@ def test_unreadable_domain_does_not_hide_others() -> None:
     connection = SimpleNamespace(listAllDomains=lambda _: domains, isAlive=lambda: 1)
     powers = [one.power for one in list_domains(connection)]
     assert powers == [PowerState.RUNNING, PowerState.UNKNOWN, PowerState.UNKNOWN, PowerState.UNKNOWN]
+
+
+@pytest.mark.parametrize("call", ["metadata", "look-up"])
+async def test_error_keeps_its_code_when_the_garbage_collector_frees_a_domain_before_it_is_read(
+    call: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read_error, garbage = libvirt.libvirtError.__init__, []
+
+    def collect_and_read_error(error: libvirt.libvirtError, default: str) -> None:
+        garbage.clear()
+        read_error(error, default)
+
+    def work(connection: Any) -> object:
+        garbage.append(connection.lookupByName("test"))
+        if call == "look-up":
+            return look_up_domain(connection, "00000000-0000-7000-8000-000000000001")
+        return warm_standby_mark(connection.lookupByName("test"))
+
+    def count_frees(connection: Any) -> int:
+        with patch.object(libvirt.libvirtmod, "virDomainFree", wraps=libvirt.libvirtmod.virDomainFree) as free:
+            connection.lookupByName("test")
+        return free.call_count
+
+    monkeypatch.setattr(libvirt.libvirtError, "__init__", collect_and_read_error)
+    connection = LibvirtConnection("test:///default")
+    try:
+        assert await connection.call("reading", work) is None
+        assert await connection.call("freeing", count_frees) > 1
+    finally:
+        await connection.close()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable
 
 import msgspec
@@ -13,6 +14,7 @@ from girginosvm.features.cluster.membership import removal_preview, requests, re
 from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.placement import is_state_current
+from girginosvm.features.ha.failover.facts import names_of_vms_with_standby
 from girginosvm.features.ha.failover.handlers import check_node_down, require_current_copies
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.context import NodeContext, ReadFn
@@ -43,7 +45,7 @@ class RemovalPreviewer:
 
         await self._query_database(lambda reader: removal_preview.removed_name(reader, request.member))
         preview = await self._preview(request.member, check)
-        vms = await self._query_database(lambda reader: removal_preview.recoverable_vms(reader, request.member))
+        vms = await self._query_database(lambda reader: _vms_that_move(reader, request.member))
         moving = vms if request.lost else []
         warning = await self._query_database(
             lambda reader: removal_preview.describe_recovery(reader, preview.name, moving)
@@ -90,6 +92,12 @@ class RemovalPreviewer:
 
         preview: responses.RemovalPreview = await self._query_database(fetch)
         return preview
+
+
+def _vms_that_move(reader: Reader, member: str) -> list[str]:
+    """`--lost` does not move a VM that its standby node can run: it is refused until a user has promoted that node."""
+    shared = Counter(removal_preview.recoverable_vms(reader, member))  # VMs of two projects can have one name
+    return list((shared - Counter(names_of_vms_with_standby(reader, member))).elements())
 
 
 def _removed_note(preview: responses.RemovalPreview) -> str:

@@ -14,14 +14,15 @@ from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.cluster.membership.requests import PreviewRemoval
 from girginosvm.features.cluster.node.commands import ReportNode, ReportReachability
 from girginosvm.features.cluster.node.service import node_name
+from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.ha.failover.handlers import require_node_down
 from girginosvm.features.vm.hardware.disks import AddDisk
 from girginosvm.features.vm.vm.reports import ReportVm
 from tests.support.cluster_status import FOLLOWER, ROWS, snapshot
-from tests.support.feature_engine import ADMIN, Engine
+from tests.support.feature_engine import ADMIN, NODE, Engine
 from tests.support.node_records import FACTS, create_cluster, create_vm
 from tests.support.replica_records import run_vm
-from tests.support.shared_pools import add_shared_pool
+from tests.support.shared_pools import add_shared_pool, report_shared_pool
 
 OTHER = "01890000-0000-7000-8000-000000000002"
 THIRD = "01890000-0000-7000-8000-000000000003"
@@ -120,10 +121,14 @@ async def test_preview_names_the_vms_that_shared_pools_would_save(cluster_of_two
     request, pool = PreviewRemoval(member=OTHER, lost=True), add_shared_pool(cluster_of_two)
     cluster_of_two.run(AddDisk(vm=run_vm(cluster_of_two, "mixed", node=OTHER), pool=pool, size_gb=1))
     assert (await previewer.preview_removal(request)).warning == ""
-    run_vm(cluster_of_two, "shop", node=OTHER, pool=pool)
+    shop = run_vm(cluster_of_two, "shop", node=OTHER, pool=pool)
     preview = await previewer.preview_removal(request)
     assert preview.recoverable == ["shop"]
     assert (
         "other nodes: shop. They stay off; to have them started, first run: girginosvm node recover n2."
         in preview.warning
     )
+    report_shared_pool(cluster_of_two, pool, NODE)
+    cluster_of_two.run(CreateReplicas(vm=shop, target=NODE, secret="secret"))
+    preview = await previewer.preview_removal(request)
+    assert (preview.recoverable, preview.warning, "(vm-has-copy)" in preview.refused) == ([], "", True)

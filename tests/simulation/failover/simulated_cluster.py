@@ -269,13 +269,23 @@ class SimulatedCluster:
         if found < (last := self.acknowledged[vm]):
             self.violation = self.violation or f"lost writes at {self.now_s:.2f}: {found} instead of {last}"
 
+    def excuse_cached_writes(self, node):
+        """Give up each write that only the cache of a node has, because the disk of the other copy has failed.
+
+        Call this when the node loses its power. The table in docs/reference/limits.md has this exception.
+        """
+        for vm in self.acknowledged.keys() & self.links.keys():
+            others = dict(self.links[vm].read().copies)
+            own = others.pop(node.id, None)
+            is_cached = own is not None and own.flushed is not None and own.content == str(self.acknowledged[vm])
+            if is_cached and all(each.disk != "up-to-date" and each.content != own.content for each in others.values()):
+                self.acknowledged[vm] -= 1
+
     def _check_copies(self, vm):
         """Check that some copy has the last write, even if it is detached or its host is off."""
         copies, last = self.links[vm].read().copies.values() if vm in self.links else (), self.acknowledged[vm]
         newest = max((int(copy.content or 0) for copy in copies), default=last)
-        if newest == last - 1 and any(copy.has_lost_cache and not copy.up for copy in copies):
-            self.acknowledged[vm] = newest  # the write was only in that cache, so nothing could have saved it
-        elif newest < last and self.value("SELECT 1 FROM vm_disk WHERE vm = ? AND path GLOB '/dev/drbd*'", vm):
+        if newest < last and self.value("SELECT 1 FROM vm_disk WHERE vm = ? AND path GLOB '/dev/drbd*'", vm):
             self.violation = self.violation or f"the only current copy is gone at {self.now_s:.2f}"
 
 

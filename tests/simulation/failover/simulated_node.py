@@ -194,6 +194,7 @@ class SimulatedNode:
         self.shared_pools.lose_power()
         for vm in list(self.state.section("domains")):
             self.domains.kill(vm, reason="unknown")
+        self.cluster.excuse_cached_writes(self)
         for link in self.cluster.links.values():
             with link.edit() as resource:
                 if self.id in resource.copies:

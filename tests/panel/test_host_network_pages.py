@@ -147,6 +147,21 @@ def test_bond_is_created_changed_bridged_and_deleted(open_panel: OpenPanel, node
     assert faults == []
 
 
+def test_plan_says_which_address_moves(open_panel: OpenPanel) -> None:
+    faults = []
+    for look, button, note in (
+        (LOOKS[0], "Create bridge…", "n2, 198.51.100.10/24 moves from eth0 to br0"),
+        (LOOKS[1], "Köprü oluştur…", "n2 düğümünde 198.51.100.10/24 adresi eth0 aygıtından br0 aygıtına taşınır"),
+    ):
+        page = open_panel(PAGE, look=look)
+        press(page, button)
+        page.select_option("#f-bridge", "eth0")
+        expect(page.locator(".dry-run")).to_contain_text(note)
+        page.locator(".dry-run > div > :last-child").last.scroll_into_view_if_needed()
+        faults += check(page, f"hosts-moves-{LOOKS.index(look)}")
+    assert faults == []
+
+
 def test_change_that_a_host_undoes_is_explained(open_panel: OpenPanel, nodes: Nodes) -> None:
     page = open_panel(PAGE)
     with fault(nodes["n3"], "switch", "largest_bytes", 1500):

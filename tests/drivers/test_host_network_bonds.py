@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import network_scenarios
 from tests.support.lab import bond_host
 from tests.support.lab.kernel_host import KernelHosts
 
@@ -33,5 +34,8 @@ def test_host_has_its_old_or_its_new_network_after_each_rollback_and_power_failu
 
 def test_host_whose_address_is_on_a_vlan_makes_those_of_vms_beside_it():
     """Fails if the router of a VLAN does not answer, or if the host's VLAN gets the larger MTU of the bond."""
-    with KernelHosts(1) as lab:
-        run_boot(lab.hosts[0], bond_host.tagged_boot)
+    scenario = network_scenarios.running_guest_reaches_its_gateway_once_its_vlan_leaves_that_of_the_host
+    with KernelHosts(1, memory_mib=1536) as lab:
+        (host,) = lab.hosts
+        host.run_module(network_scenarios.__name__, "--without-services", scenario.__name__, timeout=400)
+        run_boot(host, bond_host.tagged_boot)

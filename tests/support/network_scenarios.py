@@ -9,6 +9,7 @@ import socket
 import sys
 from contextlib import ExitStack
 
+from girginosvm.features.cluster.safeguard.commands import SetSafeguard
 from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
 from girginosvm.features.network.firewall.groups import SetGroup
 from girginosvm.features.network.firewall.handlers import show_firewall
@@ -71,6 +72,25 @@ def vlan_is_tagged_on_the_uplink_and_locked(lab):
     assert lab.outside.seen_as(guest, guest.address) == "49.12.158.177"
     assert lab.outside.is_blocked(guest, guest.address, 22)
     return guest
+
+
+def running_guest_reaches_its_gateway_once_its_vlan_leaves_that_of_the_host(lab):
+    node, gateway = lab.nodes[0], "49.12.158.177"
+    lab.outside.ip("link add link switch name vlan up type vlan id 4001", f"address add {gateway}/29 dev vlan")
+    node.ip(
+        "address flush dev eth0 scope global",
+        "link add link eth0 name eth0.10 up type vlan id 10",
+        f"address add {node.address}/24 dev eth0.10",
+        f"route add default via {OUTSIDE}",
+    )
+    lab.run(SetSafeguard(safeguard="vlan-trunk", enabled=False))
+    network = lab.run(AddNetwork(name="pub", bridge="br-vsw", cidr="49.12.158.176/29", gateway=gateway, vlan=4001))
+    guest = lab.create_guest(network)
+    assert "gv-vlan4001@eth0.10:" in node.ip("link")
+    assert guest.is_blocked(lab.outside, gateway)
+    lab.run(SetSafeguard(safeguard="vlan-trunk", enabled=True))
+    guest.ip("neighbour flush all")
+    assert guest.seen_as(lab.outside, gateway) == guest.address
 
 
 def network_manager_leaves_the_vlan_on_its_card_alone(lab):

@@ -5,7 +5,9 @@ import pytest
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.network_types import NetworkSpec, RoutingSpec
 from girginosvm.hypervisor.net import host_devices, iproute
+from girginosvm.hypervisor.net import routing as routing_driver
 from girginosvm.hypervisor.net.routing_links import link_commands, trunk_of
+from girginosvm.hypervisor.port_forwarding.tunnel import Tunnel
 
 ADDRESS = [{"local": "192.0.2.11", "prefixlen": 24, "scope": "global"}]
 
@@ -84,6 +86,23 @@ def test_vlan_of_the_host_in_the_bridge_of_a_network_replaces_ours():
     assert commands(BRIDGED, "br0", vlan=10, bridge="br0") == []
     former = vlan("gv-vlan10", "bond0.10", 10, master="br0")
     assert commands((*BRIDGED, former), "br0", vlan=10, bridge="br0") == ["link delete dev gv-vlan10"]
+
+
+async def test_our_device_inside_the_same_vlan_of_the_host_makes_room_in_its_bridge(
+    monkeypatch,
+):
+    batches = []
+
+    async def run_batch(lines, program):
+        batches.append(lines)
+        return {}
+
+    monkeypatch.setattr(routing_driver, "run_batch", run_batch)
+    host = (*TAGGED, link("br-vms", "bridge"), vlan("gv-vlan10", "bond0.10", 10, master="br-vms"))
+    spec = RoutingSpec((NetworkSpec(bridge="br-vms", kind="bridge", number=1, vlan=10),))
+    links = {each["ifname"]: each for each in host}
+    problems = await routing_driver._ensure_links(spec, links, "bond0.10", Tunnel(spec))
+    assert (list(problems), batches) == (["br-vms"], [["link delete dev gv-vlan10"]])
 
 
 @pytest.fixture

@@ -46,7 +46,8 @@ async def nested_vlans(context: NodeContext) -> tuple[tuple[str, str], ...]:
     uplink = default_route_device(devices.values())
     if tag_carrier(devices, uplink) == uplink:
         return ()
-    connected = {each.name for each in devices.values() if any(not devices[port].managed for port in each.ports)}
+    ours = {each.name for each in devices.values() if each.managed}
+    connected = {each.name for each in devices.values() if not ours.issuperset(each.ports)}
     return tuple(
         (each.name, uplink)
         for each in await context.read(all_networks)

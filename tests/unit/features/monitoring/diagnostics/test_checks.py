@@ -262,6 +262,8 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ),
     ({"oversized_user_data": ("db", "web")}, "database", "warn", "it stays in use: db, web"),
     ({"networks_without_dns": ("six",)}, "network", "warn", "network six has only IPv6"),
+    ({"nested_vlans": (("public", "bond0.10"),)}, "network", "warn", "inside of the host's own VLAN on bond0.10"),
+    ({"leased_address": "192.0.2.11"}, "network", "warn", "the address 192.0.2.11 of this node is a lease"),
     ({"oversized_firewalls": (("db", 21_000), ("web", 36_009))}, "network", "warn", "db, web; the largest has 36,009"),
     (replication(problem="the DRBD module is missing"), "replication", "fail", "the DRBD module is missing"),
     (replication(next_boot_problem="no module"), "replication", "warn", "after the next reboot"),

@@ -34,6 +34,16 @@ def cannot_open_in_full_pool(path: str) -> HostError:
     return HostError("disk-full", detail)
 
 
+def key_not_stored(reason: str) -> HostError:
+    """Return the problem of a host whose libvirt does not take the key of a pool on Ceph."""
+    detail = phrase(
+        "no VM of this pool can start on this node: {reason}; install libvirt-daemon-driver-secret, and run: "
+        "systemctl restart virtsecretd.socket virtsecretd",
+        reason=reason,
+    )
+    return HostError("pool-unsuitable", detail)
+
+
 class CephSettings(msgspec.Struct, frozen=True, kw_only=True, tag="ceph"):
     """Where a pool of Ceph is. With ``fsid``, monitors of another Ceph cluster are refused."""
 
@@ -71,6 +81,7 @@ class SharedPoolState(msgspec.Struct, frozen=True, kw_only=True):
     is_full: bool = False  # writes of guests wait or fail
     is_delaying: bool = False  # the probe was answered, but requests for other data of this pool may wait
     lease_s: int = 0  # NFS: how long the server keeps the locks of a failed host; 0 if that is not known
+    key_problem: str = ""  # Ceph: why libvirt has not taken the key, without which no guest starts on this host
 
 
 class DiskClient(msgspec.Struct, frozen=True, kw_only=True):

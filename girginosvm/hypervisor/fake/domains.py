@@ -183,6 +183,7 @@ class FakeDomains:
 
     async def can_lock_disks(self) -> bool:
         """See ``Domains``. A test sets ``is_old`` in the section ``qemu``."""
+        await self._state.apply_faults("domains.can_lock_disks")
         return not self._state.section("qemu").get("is_old")
 
     async def start_admitted(
@@ -194,6 +195,8 @@ class FakeDomains:
         if record.power is not PowerState.RUNNING and any(map(is_on_ceph, paths)):
             await self.shared_pools.require(*paths)
             if record.live is None:
+                if self.shared_pools.key_problem():
+                    raise HostError("libvirt-refused", "Secret not found: no secret with matching usage")
                 self.start_now(vm, generation, reboots, may_boot=may_boot, awaits_record=True)
             try:
                 await self.shared_pools.admit(vm, paths)

@@ -391,7 +391,7 @@ INCIDENTS = {
     "replace_disk": (1, _replace_disk),
     "break_disks": (12, lambda c: {"node": _node_with_copy(c)}),
     "cut_all_power": (4, _cut_all_power),
-    "end_guest": (2, _of_vm(runs, reason=("crashed", "shutdown"))),
+    "end_guest": (2, _of_vm(runs, reason=("crashed", "shutdown", "internal error"))),
     "eject_disk": (4, _eject_disk),
     "define_unmanaged_vm": (0.5, lambda c: c.at_most(_MAX_VMS, "ListVms") | {"node": c.node(), "name": c.name("old")}),
     "upload_image": (2, _upload_image),

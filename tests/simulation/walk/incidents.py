@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from girginosvm.core.backup.destinations import DestinationSettings
+from girginosvm.core.guests.pauses import INTERNAL_ERROR
 from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, PowerState
 from girginosvm.core.host.pool_paths import lvm_names
 from girginosvm.core.parsing.units import GIB, MIB
@@ -234,11 +235,14 @@ def place_of_pool(cluster, host, pool):
 
 
 async def end_guest(run, vm, reason):
-    """End a guest that shuts down by itself, or whose QEMU crashes."""
+    """End a guest that shuts down by itself, whose QEMU crashes, or that KVM stops."""
     power = PowerState.CRASHED if reason == "crashed" else PowerState.STOPPED
     for node in run.cluster.nodes:
         if (id_ := run.find_vm(vm).id) in node.host.running_vms():
-            node.host.domains.kill(id_, power=power, reason=reason)
+            if reason == INTERNAL_ERROR:
+                node.host.domains.pause(id_, reason=reason)
+            else:
+                node.host.domains.kill(id_, power=power, reason=reason)
 
 
 async def eject_disk(run, vm, number):

@@ -11,7 +11,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError, NoQuorum, OutcomeUnknown, Unavailable
 from girginosvm.core.parsing.units import MIB
-from girginosvm.core.storage.shared import SharedPoolSpec, SharedPoolState
+from girginosvm.core.storage.shared import SharedPoolSpec, SharedPoolState, key_not_stored
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
@@ -40,6 +40,8 @@ _SURVEY_PAUSE_FACTOR: Final = 20
 _STEP_BYTES: Final = 256 * MIB
 # The same holds for the words of Ceph about its health, which have counters in them.
 _DETAIL_INTERVAL_MS: Final = 60_000
+# A fault of this host's programs is reported after so many probes in a row. Their restart or update takes less.
+_LASTING_PROBES: Final = 3
 _LOG_AWAY: Final = (NoQuorum, OutcomeUnknown, Unavailable)
 
 
@@ -87,6 +89,7 @@ class PoolWatch:
         self._is_connected = self._is_cleaned = False
         self._replaced_marker = ""  # that of this cluster, once another one was found in its place
         self._reported_at_ms = 0
+        self._key_failures = self._qemu_failures = 0  # in a row
         self._last_survey: ReportPoolSurvey | None = None
         self._survey_due_ms = self._booked_bytes = 0
         self._trial_leftovers = TrialLeftovers(context, pool.path)
@@ -135,10 +138,22 @@ class PoolWatch:
             self._reported_at_ms = self._context.clock.monotonic_ms()
 
     async def _has_old_qemu(self, view: _View) -> bool:
-        if view.has_old_qemu is not None:
-            with contextlib.suppress(HostError):  # as while its package is replaced; the last report stays
-                return not await self._context.host.domains.can_lock_disks()
-        return bool(view.has_old_qemu)
+        """No failover may rely on a QEMU that cannot be asked for long."""
+        if view.has_old_qemu is None:
+            return False
+        try:
+            can_lock = await self._context.host.domains.can_lock_disks()
+        except HostError:
+            self._qemu_failures += 1
+            return view.has_old_qemu or self._qemu_failures >= _LASTING_PROBES
+        self._qemu_failures = 0
+        return not can_lock
+
+    def _require_stored_key(self, state: SharedPoolState) -> None:
+        """Raise HostError if libvirt keeps refusing the key. The node would fail at its next start or takeover."""
+        self._key_failures = self._key_failures + 1 if state.key_problem else 0
+        if self._key_failures >= _LASTING_PROBES:
+            raise key_not_stored(state.key_problem)
 
     async def _classify(self, error: HostError) -> HostError:
         """Keep the code ``pool-unavailable`` for a pool from which the guests of this host get no data either."""
@@ -167,6 +182,7 @@ class PoolWatch:
                 self._replaced_marker = view.marker
                 context.hurry("shared_pool")
             marker.require_marker(found, view.marker, pool.name)
+        self._require_stored_key(state)
         if not self._is_connected:
             await context.host.volumes.ensure_pool(pool.path)
             self._is_connected = True

@@ -7,7 +7,14 @@ from collections.abc import Collection
 from typing import Final
 
 from girginosvm.core.errors import HostError, Problem
-from girginosvm.core.storage.shared import CephSettings, DiskClient, RecordClients, SharedPoolSpec, SharedPoolState
+from girginosvm.core.storage.shared import (
+    CephSettings,
+    DiskClient,
+    RecordClients,
+    SharedPoolSpec,
+    SharedPoolState,
+    key_not_stored,
+)
 from girginosvm.hypervisor.fake.shared_storage.link import StorageLink, no_answer, require_right
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
 from girginosvm.hypervisor.fake.shared_storage.servers import FENCE_S, Servers
@@ -33,6 +40,8 @@ class FakeSharedPools(StorageLink):
             await self.take_time(5)
             raise no_answer(spec.path)
         _require_access(servers, spec)
+        if is_on_ceph(spec.path) and (problem := self.key_problem()):
+            raise key_not_stored(problem)
         with self._state.edit("shared_pools") as pools:
             pools[spec.path] = {"place": place, "key_checksum": zlib.crc32(spec.key.encode())}
             if isinstance(spec.settings, CephSettings):
@@ -69,7 +78,12 @@ class FakeSharedPools(StorageLink):
             health_detail=servers.health_detail,
             is_full=is_full,
             is_delaying=servers.is_in(path, servers.delaying),
+            key_problem=self.key_problem(),
         )
+
+    def key_problem(self) -> str:
+        """Return why libvirt takes no key of Ceph. A test sets ``problem`` in the section ``secrets``."""
+        return str(self._state.section("secrets").get("problem", ""))
 
     async def serves_data(self, path: str) -> bool:
         """See ``SharedPools``."""

@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import defaultdict
 from collections.abc import Collection
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from girginosvm.core.errors import HostError
 from girginosvm.core.storage import ceph_access
 from girginosvm.core.storage.ceph_access import CephAccess
-from girginosvm.core.storage.shared import DiskClient, RecordClients, SharedPoolSpec, SharedPoolState
+from girginosvm.core.storage.shared import DiskClient, RecordClients, SharedPoolSpec, SharedPoolState, key_not_stored
 from girginosvm.core.storage.sources import Rbd
 from girginosvm.core.system.storage_threads import set_stalled, stalled_pool_of
-from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.shared_storage.ceph import fencing, guest_users, host_setup, status
 from girginosvm.hypervisor.shared_storage.ceph.connection import PoolConnection
@@ -36,6 +36,7 @@ class CephPools:
         self._directory, self._libvirt, self._record = directory, libvirt, record
         self._pools: dict[str, tuple[CephAccess, PoolConnection]] = {}
         self._changing: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._storing: set[str] = set()  # the pools whose key libvirt is still busy with
         self.disks = RbdDisks(self._connection)
         self.volumes = RbdVolumes(self._connection, self.disks)
         for spec in host_setup.saved(directory):
@@ -50,7 +51,8 @@ class CephPools:
                 new = old
             try:
                 await new.ask_now(status.require_suitable)
-                await self._define_secret(access, spec.key)
+                if (error := await self._store_key(access, spec.key)) and error.code == "libvirt-refused":
+                    raise key_not_stored(error.detail) from error
                 host_setup.save(access, spec)
             except BaseException:
                 if new is not old:
@@ -68,7 +70,7 @@ class CephPools:
             if path in self._pools:
                 access, connection = self._pools[path]
                 remove = partial(host_setup.remove_secret, usage=access.secret_usage)
-                await self._libvirt.call("removing the key of Ceph", remove)
+                await self._libvirt.call_separately("removing the key of Ceph", remove)
                 del self._pools[path]
                 set_stalled(path, False)
                 ceph_access.remove(access)
@@ -92,8 +94,8 @@ class CephPools:
         state = await connection.ask_now(status.state)
         if path in self._pools and not self._changing[path].locked():
             async with self._changing[path]:
-                with contextlib.suppress(HostError):  # a fault of libvirt must not look like one of the storage
-                    await self._define_secret(self._pools[path][0], self._connection(path).login.key)
+                if problem := await self._store_key(self._pools[path][0], self._connection(path).login.key):
+                    return replace(state, key_problem=problem.detail)  # the storage itself works
         return state
 
     async def serves_data(self, path: str) -> bool:
@@ -174,18 +176,22 @@ class CephPools:
             raise ceph_access.not_connected(path)
         return self._pools[path][1]
 
-    async def _define_secret(self, access: CephAccess, key: str) -> None:
-        """While libvirt does not run or answer, that is left to the probe before the next start of a guest."""
+    async def _store_key(self, access: CephAccess, key: str) -> HostError | None:
+        """Return why libvirt has not taken the key. If libvirt does not run, the probe before the next start stores it.
+
+        This needs a new connection: for an old one, virtqemud never reaches a virtsecretd that has restarted."""
+        action, path = "storing the key of Ceph", access.path
+        if path in self._storing:  # each further call would occupy another one of libvirt's few threads
+            return HostError("libvirt-timeout", f"{action}: an earlier libvirt call has not finished")
+        self._storing.add(path)
         define = partial(host_setup.define_secret, usage=access.secret_usage, key=key)
         try:
-            await self._libvirt.call("storing the key of Ceph", define, timeout_s=_SECRET_S)
+            await self._libvirt.call_separately(
+                action, define, timeout_s=_SECRET_S, on_finished=partial(self._storing.discard, path)
+            )
         except HostError as error:
-            if error.code == "libvirt-refused":
-                detail = phrase(
-                    "{reason}; install libvirt-daemon-driver-secret, and run: systemctl start virtsecretd.socket",
-                    reason=error.detail,
-                )
-                raise HostError("pool-unsuitable", detail) from error
+            return None if error.code == "libvirt-unreachable" else error
+        return None
 
 
 def _images_in(path: str, disks: Collection[str]) -> list[str]:

@@ -59,7 +59,8 @@ async def scene(engine: Engine, tmp_path: Path) -> AsyncIterator[Scene]:
 
 async def test_guest_that_kvm_has_stopped_is_reported_as_crashed_and_starts_again(scene: Scene, engine: Engine) -> None:
     await scene.crash_and_restart()
-    sql = "SELECT kind FROM event WHERE kind IN ('vm.running', 'vm.paused', 'vm.crashed', 'vm.problem') ORDER BY log_index, n"
+    kinds = "'vm.running', 'vm.paused', 'vm.crashed', 'vm.problem'"
+    sql = f"SELECT kind FROM event WHERE kind IN ({kinds}) ORDER BY log_index, n"
     assert engine.reader.column(sql) == ["vm.running", "vm.crashed", "vm.running"]
     assert scene.found() == ("running", "booted", "")
 

@@ -182,8 +182,9 @@ class FakeDomains:
             self.shared_pools.open_disks(vm, (disk.path for disk in live.disks))
 
     async def can_lock_disks(self) -> bool:
-        """See ``Domains``. A test sets ``is_old`` in the section ``qemu``."""
-        await self._state.apply_faults("domains.can_lock_disks")
+        """See ``Domains``. A test sets ``is_old`` or ``is_missing`` in the section ``qemu``."""
+        if self._state.section("qemu").get("is_missing"):
+            raise HostError("program-missing", "QEMU is not installed")
         return not self._state.section("qemu").get("is_old")
 
     async def start_admitted(

@@ -21,9 +21,9 @@ _IDLE_INTERFACES: Final = {"eth2": "0000:02:00.0"}
 _BUILT_IN: Final[dict[str, dict[str, object]]] = {
     "0000:00:17.0": {"hardware_id": "8086:2922", "name": "Fake SATA controller", "iommu_group": 1, "disks": ["sda"]},
     _CARD: {"hardware_id": "8086:10c9", "name": "Fake network card", "iommu_group": 2, "used_interfaces": ["eth0"]},
-    "0000:01:10.0": {**_FUNCTION, "iommu_group": 3},
+    "0000:01:10.0": {**_FUNCTION, "iommu_group": 3, "driver": "igbvf"},
     "0000:01:10.2": {**_FUNCTION, "iommu_group": 4},
-    "0000:02:00.0": {"hardware_id": "8086:10c9", "name": "Fake network card", "iommu_group": 7},
+    "0000:02:00.0": {"hardware_id": "8086:10c9", "name": "Fake network card", "iommu_group": 7, "driver": "igb"},
     "0000:41:00.0": {**_GPU, "iommu_group": 5},
     "0000:81:00.0": {**_GPU, "iommu_group": 6},
     "usb-1-2": {"hardware_id": "0529:0001", "name": "Fake licence key", "usb_number": 2},
@@ -36,12 +36,17 @@ class FakePassthrough:
     def __init__(self, state: FakeHostState) -> None:
         self._state = state
 
-    async def scan(self, uplink: str) -> tuple[ScannedDevice, ...]:
+    async def scan(self, uplink: str, *, detaches: bool = False) -> tuple[ScannedDevice, ...]:
         """See ``Passthrough``."""
         await self._state.apply_faults("passthrough.scan")
         card = _IDLE_INTERFACES.get(uplink)
         hardware = _hardware(self._state)
-        return assess([replace(each, used_interfaces=(uplink,)) if each.address == card else each for each in hardware])
+        hardware = [replace(each, used_interfaces=(uplink,)) if each.address == card else each for each in hardware]
+        taken = _guests_by_device(self._state).keys() - {each.address for each in hardware if each.kind == "usb"}
+        return assess(
+            [replace(each, driver="vfio-pci") if each.address in taken else each for each in hardware],
+            detaches=detaches,
+        )
 
 
 def _hardware(state: FakeHostState) -> list[Hardware]:

@@ -19,6 +19,7 @@ from girginosvm.hypervisor.passthrough.rules import Hardware, assess
 
 _PCI_NAMES: Final = (Path("/usr/share/hwdata/pci.ids"), Path("/usr/share/misc/pci.ids"))
 _USB_PORT: Final = re.compile(r"\d+-[\d.]+")
+_ROOT_BUS: Final = re.compile(r"pci[0-9a-f]+:[0-9a-f]+")
 _USB_HUB: Final = "09"
 _MAX_NAME_LENGTH: Final = 80
 
@@ -26,10 +27,17 @@ _MAX_NAME_LENGTH: Final = 80
 class SysfsPassthrough:
     """The driver ``Passthrough``."""
 
-    async def scan(self, uplink: str) -> tuple[ScannedDevice, ...]:
-        """See ``Passthrough``."""
-        with_address = {link["ifname"] for link in await iproute.show("address") if link.get("addr_info")}
-        return assess(await asyncio.to_thread(read_hardware, SYSFS, {*with_address, uplink}))
+    def __init__(self) -> None:
+        self._with_address: set[str] = set()
+
+    async def scan(self, uplink: str, *, detaches: bool = False) -> tuple[ScannedDevice, ...]:
+        """See ``Passthrough``. NetworkManager takes the addresses from a card while that has no carrier."""
+        self._with_address = {
+            link["ifname"]
+            for link in await iproute.show("address")
+            if link.get("addr_info") or (link["ifname"] in self._with_address and "NO-CARRIER" in link["flags"])
+        }
+        return assess(await asyncio.to_thread(read_hardware, SYSFS, {*self._with_address, uplink}), detaches=detaches)
 
 
 def read_hardware(sysfs: Path, in_use: Collection[str]) -> list[Hardware]:
@@ -87,15 +95,18 @@ def _read_pci(path: Path, usb_ports: list[str]) -> Hardware:
         lacks_link=bool(ports) and not any(read_number(port / "carrier") for port in ports),
         virtual_functions=read_number(path / "sriov_numvfs"),
         is_console=bool(read_number(path / "boot_vga")),
+        is_onboard=_ROOT_BUS.fullmatch(path.resolve().parent.name) is not None,
         usb_devices=tuple(USB_PREFIX + port for port in usb_ports),
     )
 
 
 def _read_usb(path: Path) -> Hardware:
+    network_drivers = (_link_name(net.parent / "driver") for net in path.glob(f"{path.name}:*/net"))
     return Hardware(
         address=USB_PREFIX + path.name,
         hardware_id=f"{read_text(path / 'idVendor')}:{read_text(path / 'idProduct')}",
         name=f"{read_text(path / 'manufacturer')} {read_text(path / 'product')}".strip()[:_MAX_NAME_LENGTH],
+        driver=max(network_drivers, default=""),
         usb_number=read_number(path / "devnum"),
         is_claimed=any(_link_name(interface / "driver") == "usbfs" for interface in path.glob(f"{path.name}:*")),
     )

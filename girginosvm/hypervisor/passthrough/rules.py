@@ -12,17 +12,23 @@ from girginosvm.core.passthrough import USB_PREFIX, DeviceKind, HostDevice, Scan
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 
-# Class codes of PCI. Those of the chipset: memory controllers, bridges, system peripherals, SMBus, IPMI, other serial
-# buses, counters and instrumentation.
-_CHIPSET: Final = ("05", "06", "08", "0c05", "0c07", "0c80", "1101", "13")
-_BRIDGE: Final = "0604"
+# Class codes of PCI.
+_BRIDGE: Final = "06"
+_NEVER_CARDS: Final = (_BRIDGE, "13")  # with instrumentation
+# Memory controllers, system peripherals, SMBus, IPMI, other serial buses and counters. Some cards have these, too.
+_CHIPSET: Final = ("05", "08", "0c05", "0c07", "0c80", "1101")
+_SERIAL_BUS: Final = "0c80"
 _NETWORK: Final = "02"
 _DISPLAY: Final = "03"
-_STUB_DRIVERS: Final = ("vfio-pci", "pci-stub")
+_STUB: Final = "pci-stub"
+_HARMLESS_DRIVERS: Final = ("", _STUB, "pcieport")
 
 
 class Hardware(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What the kernel says about a device. ``disks``, ``used_interfaces`` and ``usb_devices`` are those behind it."""
+    """What the kernel says about a device. ``disks``, ``used_interfaces`` and ``usb_devices`` are those behind it.
+
+    The ``driver`` of a USB device is that of its network interface, if it has one.
+    """
 
     address: str
     hardware_id: str
@@ -34,6 +40,7 @@ class Hardware(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     lacks_link: bool = False  # its ``card`` is down, or has no cable
     virtual_functions: int = 0
     is_console: bool = False
+    is_onboard: bool = False  # no bridge leads to it, so it is in no slot
     disks: tuple[str, ...] = ()
     used_interfaces: tuple[str, ...] = ()
     usb_devices: tuple[str, ...] = ()
@@ -48,22 +55,38 @@ class Hardware(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return "vf" if self.card and self.pci_class.startswith(_NETWORK) else "pci"
 
 
-def assess(hardware: Sequence[Hardware]) -> tuple[ScannedDevice, ...]:
-    """Return the devices that users see, each with the reason against it."""
+def assess(hardware: Sequence[Hardware], *, detaches: bool = False) -> tuple[ScannedDevice, ...]:
+    """Return the devices that users see, each with the reason against it. See ``Passthrough`` for ``detaches``."""
     in_order = sorted(hardware, key=lambda each: each.address)
     groups: defaultdict[int | None, list[Hardware]] = defaultdict(list)
     for each in in_order:
-        if each.iommu_group is not None and not each.pci_class.startswith(_BRIDGE):  # VFIO tolerates bridges
+        if each.iommu_group is not None:
             groups[each.iommu_group].append(each)
-    return tuple(
-        _describe(each, [other for other in groups[each.iommu_group] if other is not each])
-        for each in in_order
-        if not each.pci_class.startswith(_CHIPSET)
-    )
+    return tuple(_describe(each, groups[each.iommu_group], detaches) for each in in_order if _is_listed(each))
 
 
-def _describe(found: Hardware, others: list[Hardware]) -> ScannedDevice:
-    reason = _use_by_host(found) or (None if found.kind == "usb" else _lack_of_isolation(found, others))
+def _is_listed(found: Hardware) -> bool:
+    """Bridges and the hundreds of functions of a processor or chipset would hide the cards among them."""
+    if _is_bound_to_vfio(found):
+        return True
+    return not found.pci_class.startswith(_NEVER_CARDS + (_CHIPSET if found.is_onboard else ()))
+
+
+def _is_bound_to_vfio(found: Hardware) -> bool:
+    """Some cards have a variant of vfio-pci, such as mlx5_vfio_pci."""
+    return found.driver.replace("_", "-").endswith("vfio-pci")
+
+
+def _has_host_driver(found: Hardware) -> bool:
+    """The kernel gives an IOMMU group to a guest only while none of its devices has such a driver."""
+    return not (found.driver in _HARMLESS_DRIVERS or _is_bound_to_vfio(found))
+
+
+def _describe(found: Hardware, group: list[Hardware], detaches: bool) -> ScannedDevice:
+    own = [each for each in group if _card_of(each) == _card_of(found) and _is_listed(each)]
+    reason = _use_by_host(found) or _need_to_unbind(found, detaches)
+    if not reason and found.kind != "usb":
+        reason = _lack_of_isolation(found, group, own, detaches) or _other_owner(found, group, own)
     if found.lacks_link and not reason:
         reason = phrase("its card {address} has no link", address=found.card)
     device = HostDevice(
@@ -73,10 +96,15 @@ def _describe(found: Hardware, others: list[Hardware]) -> ScannedDevice:
         name=found.name,
         iommu_group=found.iommu_group,
         card=found.card,
-        companions=() if reason else tuple(other.address for other in others),
+        companions=() if reason else tuple(other.address for other in own if other is not found),
         reason=reason,
     )
     return ScannedDevice(device, found.usb_number, found.is_claimed)
+
+
+def _card_of(found: Hardware) -> str:
+    """Return what the functions that go to a VM together have in common. A virtual function goes alone."""
+    return found.address if found.card else found.address.rpartition(".")[0]
 
 
 def _use_by_host(found: Hardware) -> Message | None:
@@ -89,27 +117,54 @@ def _use_by_host(found: Hardware) -> Message | None:
         return phrase("the USB device {address} is plugged into it", address=found.usb_devices[0])
     if found.virtual_functions:
         return phrase("it has virtual functions, which VMs can have in its place")
-    if found.driver in _STUB_DRIVERS:
-        return None
-    if found.is_console:
+    if found.is_console and found.driver != _STUB and not _is_bound_to_vfio(found):
         return phrase("it shows the console of the host")
-    if found.driver and found.pci_class.startswith(_DISPLAY):
-        return phrase("the host's graphics driver {name} has it; bind it to vfio-pci", name=found.driver)
     return None
 
 
-def _lack_of_isolation(found: Hardware, others: list[Hardware]) -> Message | None:
-    """A guest can reach all devices of an IOMMU group. So a group must be one card, named by its first function."""
+def _need_to_unbind(found: Hardware, detaches: bool) -> Message | None:
+    """A look at a device does not show all its uses: a network card has no address while its switch restarts."""
+    if not _has_host_driver(found) or ((detaches or found.card) and _can_be_detached(found)):
+        return None
+    if found.kind == "usb":
+        return phrase("the host's network driver {name} has it; keep that driver off it", name=found.driver)
+    return phrase(
+        "the host's driver {name} has it; if the host does not need it, run there: "
+        "driverctl set-override {address} vfio-pci",
+        name=found.driver,
+        address=found.address,
+    )
+
+
+def _can_be_detached(found: Hardware) -> bool:
+    """Graphics drivers and those of the chipset do not let go of a device reliably. A GPU's USB-C controller does."""
+    return found.pci_class.startswith(_SERIAL_BUS) or not found.pci_class.startswith(
+        (_DISPLAY, *_NEVER_CARDS, *_CHIPSET)
+    )
+
+
+def _lack_of_isolation(found: Hardware, group: list[Hardware], own: list[Hardware], detaches: bool) -> Message | None:
+    """A guest can reach all devices of an IOMMU group. libvirt detaches only its ``own`` from their drivers."""
     if found.iommu_group is None:
         return phrase("the IOMMU of the host is off")
-    for other in others:
-        # Some graphics cards have a controller of the class "other serial buses" for their USB-C port.
-        is_part_of_gpu = found.pci_class.startswith(_DISPLAY) and other.pci_class.startswith("0c80")
-        if _use_by_host(other) or (other.pci_class.startswith(_CHIPSET) and not is_part_of_gpu):
+    for other in (each for each in group if each is not found):
+        is_used = _use_by_host(other) and not other.pci_class.startswith(_BRIDGE)  # what is behind it counts itself
+        if is_used or (other not in own and _has_host_driver(other)):
             return phrase("it shares its IOMMU group with {address}, which the host uses", address=other.address)
-    for other in others:
-        if found.card or other.address.rpartition(".")[0] != found.address.rpartition(".")[0]:
-            return phrase("it shares its IOMMU group with another device, {address}", address=other.address)
-    if others and others[0].address < found.address:
-        return phrase("it goes to a VM together with {address}", address=others[0].address)
+    for other in own:
+        if reason := _need_to_unbind(other, detaches):
+            return phrase("its function {address} is not free: {reason}", address=other.address, reason=reason)
     return None
+
+
+def _other_owner(found: Hardware, group: list[Hardware], own: list[Hardware]) -> Message | None:
+    """A group goes to one VM. So only one of its cards is offered, under the address of its first function."""
+    chosen = min(filter(_is_listed, group), key=_precedence)
+    if chosen not in own:
+        return phrase("it shares its IOMMU group with another device, {address}", address=chosen.address)
+    return None if own[0] is found else phrase("it goes to a VM together with {address}", address=own[0].address)
+
+
+def _precedence(found: Hardware) -> tuple[bool, bool, bool]:
+    """A card that has to be detached is the only one that can be had. Otherwise the administrator's choice counts."""
+    return not _has_host_driver(found), not _is_bound_to_vfio(found), found.driver == _STUB

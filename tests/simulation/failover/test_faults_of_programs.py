@@ -44,10 +44,11 @@ def test_guest_keeps_running_and_fails_over_while_its_own_libvirt_takes_no_key()
 
 def test_no_failover_on_nfs_relies_on_a_qemu_that_cannot_be_asked():
     async def scenario(cluster, vm):
-        cluster.first.state.fail("domains.can_lock_disks", "program-missing", "no QEMU", times=6)
+        cluster.first.state.section("qemu")["is_missing"] = True
         await cluster.run_for(8)
         assert state_of(cluster, vm) == "protected"
         await cluster.wait_until(lambda: state_of(cluster, vm) == "unprotected", 15)
+        cluster.first.state.section("qemu").clear()
         await cluster.wait_until(lambda: state_of(cluster, vm) == "protected", 40)
 
     simulate("nfs", scenario)

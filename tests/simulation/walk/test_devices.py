@@ -51,6 +51,29 @@ def change_hardware(run, node, changes):
         hardware.update(changes)
 
 
+def test_card_that_a_driver_of_the_host_has_goes_to_a_vm_only_without_the_safeguard():
+    async def sequence(run):
+        card = "0000:02:00.0"
+        assert await run.do("CreateDeviceMapping", name="nic", hardware_id="8086:10c9") == "host-device-unusable"
+        await step(run, "SetSafeguard", safeguard="device-driver", enabled=False)
+        await run.do("wait", seconds=5)
+        assert await run.do("CreateDeviceMapping", name="nic", hardware_id="8086:10c9") == ""
+        await create(run, "nic")
+        await step(run, "SetSafeguard", safeguard="device-driver", enabled=True)
+        await run.do("wait", seconds=SCAN_S)
+        assert guest(run) == ("h1", [card])
+
+        await step(run, "StopVm", vm="db")
+        await run.do("StartVm", vm="db")
+        await run.do("wait", seconds=5)
+        assert f"driverctl set-override {card} vfio-pci" in run.find_vm("db").problem.detail
+        change_hardware(run, "h1", {card: {"driver": "vfio-pci"}})
+        await run.do("wait", seconds=2 * SCAN_S)
+        assert guest(run) == ("h1", [card])
+
+    run_sequence(sequence)
+
+
 @with_destination
 async def test_vm_moves_only_while_off_and_only_to_a_free_device(run):
     await create(run, "gpu", "key")

@@ -8,6 +8,7 @@ import msgspec
 
 SafeguardName = Literal[
     "boot-quorum",
+    "device-driver",
     "join-level",
     "last-write",
     "nfs-qemu",
@@ -32,6 +33,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="after a boot without a quorum, VMs on local disks wait for the quorum",
         risk="a host that boots without a quorum can start a VM that runs on another node by now",
+    ),
+    "device-driver": Safeguard(
+        level=5,
+        rule="no VM gets a card that a driver of its host has",
+        risk="a VM can get a card that its host needs, such as a network card without a link",
     ),
     "join-level": Safeguard(
         level=5,

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.action import Query, action
 from girginosvm.core.errors import ErrorInfo, Problem
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.guests.pauses import pause_kind
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
@@ -34,7 +35,8 @@ from girginosvm.features.vm.vm.responses import PlacementReason
 from girginosvm.state.reader import Reader
 
 _MAX_LISTED: Final = 1000
-_VMS: Final = f"""SELECT vm.*, ifnull(f.state, '') AS found_state, ifnull(place.name, '') AS place,
+_VMS: Final = f"""SELECT vm.*, ifnull(f.state, '') AS found_state, ifnull(f.reason, '') AS found_reason,
+  ifnull(place.name, '') AS place,
   ifnull(m.target, '') AS target, ifnull(target.name, '') AS target_name, ifnull(f.problem, '') AS problem FROM vm
   LEFT JOIN vm_found f ON f.vm = vm.id LEFT JOIN node place ON place.id = vm.node
   LEFT JOIN vm_migration m ON m.vm = vm.id LEFT JOIN node target ON target.id = m.target
@@ -52,6 +54,7 @@ class _ListedVm(Vm, frozen=True, kw_only=True):
     """A row of ``_VMS``. ``target`` is the node that the VM is moving to, if any."""
 
     found_state: str
+    found_reason: str
     place: str
     target: str
     target_name: str
@@ -238,6 +241,12 @@ def _power_obstacle(row: _ListedVm) -> _Reason | None:
     return None
 
 
+def _explain_pause(reason: str) -> Message:
+    if pause_kind(reason) == "chosen":
+        return phrase("it is paused; it moves when you start or stop it")
+    return phrase("it is paused ({why}); it moves when it runs again, or when you stop it with --force", why=reason)
+
+
 def _explain_state(row: _ListedVm) -> Message | None:
     """Return why a VM that is off or paused cannot move, and what lets it."""
     if row.deletion:
@@ -245,7 +254,7 @@ def _explain_state(row: _ListedVm) -> Message | None:
     if row.found_state not in _OFF:
         if row.problem:
             return phrase("it moves when it runs again, or when you stop it: {problem}", problem=row.problem)
-        return phrase("it is paused; it moves when you start or stop it") if row.found_state == "paused" else None
+        return _explain_pause(row.found_reason) if row.found_state == "paused" else None
     if row.problem:
         return phrase("it cannot start, and moves when you stop it: {problem}", problem=row.problem)
     return phrase("it is being created or started; it moves after that")

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from girginosvm.core.errors import HostError
 from girginosvm.core.passthrough import HostDevice, PassedDevice, ScannedDevice
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.safeguard.service import is_safeguard_on
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.vm.passthrough.records import WantedDevice
 from girginosvm.features.vm.vm.on_host.plan import has_guest
@@ -24,8 +25,9 @@ async def scan(context: NodeContext, booked: Collection[str] = ()) -> list[Scann
     others = await context.read(lambda reader: reader.column(_OTHER_VMS, (context.node,)))
     domains = await context.host.domains.observe(others) if others else ()
     owners = {address: domain.name for domain in domains for address in domain.host_devices}
+    is_strict = await context.read(lambda reader: is_safeguard_on(reader, "device-driver"))
     devices = []
-    for found in await context.host.passthrough.scan(context.settings.uplink):
+    for found in await context.host.passthrough.scan(context.settings.uplink, detaches=not is_strict):
         device, reason = found.device, None
         if owner := next(filter(None, map(owners.get, (device.address, *device.companions))), ""):
             reason = phrase("the libvirt definition of VM {name} has it", name=owner)

@@ -20,7 +20,7 @@ class HostDeviceReconciler:
     """Looks at the host once a minute."""
 
     name = "passthrough"
-    watched_tables = ("device_mapping", *own_vms("device_booking"))
+    watched_tables = ("device_mapping", "safeguard", *own_vms("device_booking"))
     resync_s = 60.0
 
     def __init__(self, context: NodeContext) -> None:

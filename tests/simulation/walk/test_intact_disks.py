@@ -109,6 +109,25 @@ def test_single_restore_beside_the_intact_disk_needs_an_option():
 
 
 @pytest.mark.soak
+def test_deleted_vm_with_an_orphan_gets_advice_that_works():
+    async def sequence(run):
+        path = await prepare(run, "nfs")
+        backup = run.cluster.list("ListVmBackups")[0].id
+        with run.world.storage.edit("volumes") as volumes:
+            volumes[orphan := path.replace(".qcow2", "-7.qcow2")] = volumes[path]
+        assert await run.do("DestroyVm", vm="db", force=True, purge=True) == ""
+        await run.do("wait", seconds=250)
+        assert await run.do("RestoreBackup", backup=backup) == "disks-intact"
+        assert "restore-all" not in str(run.last_hint)
+        assert await run.do("RestoreBackup", backup=backup, despite_disks=True) == ""
+        await run.do("wait", seconds=40)
+        await ask(run, "RetainOrphan", path=orphan)
+        assert await run.do("AttachDisk", vm="db", disk=run.cluster.list("ListDisks")[0].id) == ""
+
+    run_sequence(sequence, settles=False)
+
+
+@pytest.mark.soak
 @pytest.mark.parametrize("options", [{"despite_disks": True}, {"before": "2099-01-01T00:00:00Z"}])
 def test_user_can_prefer_the_backups(options):
     async def sequence(run):

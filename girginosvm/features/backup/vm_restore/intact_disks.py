@@ -95,12 +95,29 @@ def require_pools_seen(db: Database, vm: str, spec: VmSpec | None, request: Rest
     return remarks
 
 
-@since(level=5, before=lambda *_: [])
-def require_no_newer_disks(db: Database, spec: VmSpec, request: RestoreRequest) -> list[Message]:
-    """Raise SafetyCheckFailed ``disks-intact`` if a backup would take the place of newer disks. Returns remarks."""
+@since(level=5, before=lambda *_, **__: [])
+def require_no_newer_disks(db: Database, spec: VmSpec, request: RestoreRequest, *, is_deleted: bool) -> list[Message]:
+    """Raise SafetyCheckFailed ``disks-intact`` if a backup would take the place of newer disks. Returns remarks.
+
+    ``restore-all`` brings back no VM that ``is_deleted``. Its disks may be old orphans, or a restored center may not
+    know that the VM has come back and written to them.
+    """
     paths = paths_of(find_intact_disks(db, spec.id).values())
     if request.despite_disks:
         return [phrase("it does not use its newer disks, which stay in their pool: {paths}", paths=paths)] * bool(paths)
+    if paths and is_deleted:
+        raise SafetyCheckFailed(
+            "disks-intact",
+            phrase(
+                "VM {name} was deleted, but has left disks that may be newer than the backup: {paths}",
+                name=spec.name,
+                paths=paths,
+            ),
+            hint=phrase(
+                "to take the backup, add --despite-disks; the disks stay, and can be attached after: girginosvm "
+                "storage disk retain PATH"
+            ),
+        )
     if paths:
         raise SafetyCheckFailed(
             "disks-intact",

@@ -101,7 +101,7 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     if has_changed_hands(db, backup):
         remarks.append(phrase("the project has changed its customer, so the VM lacks the settings of the former one"))
     if returns:
-        remarks += require_no_newer_disks(db, spec, request)
+        remarks += require_no_newer_disks(db, spec, request, is_deleted=bool(backup.vm_deleted_at_ms))
     return _fit_into_cluster(db, spec, request, remarks, returns=returns, live=backup if request.live else None)
 
 

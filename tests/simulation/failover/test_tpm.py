@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from girginosvm.features.cluster.membership.removal import RemoveMember
 from girginosvm.features.ha.failover.commands import CreateReplicas, UnprepareVm
 from girginosvm.features.ha.failover.queries import protection_of
 from girginosvm.features.vm.migration.commands import MigrateVm
@@ -86,5 +87,25 @@ def test_state_leaves_the_database_with_the_replication():
         await run(cluster, UnprepareVm(vm=vm))
         await cluster.wait_until(lambda: not cluster.value("SELECT 1 FROM vm_tpm"))
         assert tpms(cluster.first) == {vm: "key"}
+
+    simulate(scenario)
+
+
+def test_former_node_with_an_old_database_keeps_the_tpm_of_a_vm_that_was_lost_with_its_new_node():
+    async def scenario(cluster):
+        vm = await create_vm(cluster, replicated=False)
+        cluster.first.state.broken = ("migrations.discard",)
+        cluster.run(MigrateVm(vm=vm, target=SECOND))
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second])
+        await cluster.run_for(2)
+        cluster.set_cuts({f"{FIRST} log"})
+        cluster.second.lose_power()
+        await cluster.run_for(10)
+        cluster.run(RemoveMember(member=SECOND, lost=True))
+        cluster.first.state.broken = ()
+        await cluster.run_for(20)
+        cluster.set_cuts(())
+        await cluster.wait_until(cluster.is_idle)
+        assert (vm in cluster.first.state.section("domains"), tpms(cluster.first)) == (False, {vm: "key"})
 
     simulate(scenario)

@@ -54,7 +54,12 @@ def _paths(row: Leftover) -> list[str]:
 
 
 async def delete_leftover(context: NodeContext, row: Leftover) -> None:
-    """Delete the VM's domain and files on the node that it has left, or that it has not reached."""
+    """Delete the VM's domain and files on the node that it has left, or that it has not reached.
+
+    Only the end of an old guest needs no entry of this node. While the node was away, the VM may have come back, and a
+    disk may have been retained, or given to a VM.
+    """
+    load_due = partial(due_leftovers, node=context.node)
     vm, host, kind = row.vm, context.host, row.kind
     is_kept = kind is LeftoverKind.MOVED and row.is_gone  # these may be the only disks that are left
     if kind is LeftoverKind.TAKEN_OVER:
@@ -63,6 +68,8 @@ async def delete_leftover(context: NodeContext, row: Leftover) -> None:
         await keep_takeover_files(context, vm, row.generation)
     if kind is LeftoverKind.MOVED or kind is LeftoverKind.TAKEN_OVER:
         await wait_until_unanswered(context, vm)
+    if row not in await read_after_own_entry(context, load_due):
+        return
     if kind is not LeftoverKind.DISKS_REPLACED:
         await host.migrations.discard(vm, generation=row.generation, keep_tpm=is_kept)
         await end_second_primary(context, vm)
@@ -71,8 +78,7 @@ async def delete_leftover(context: NodeContext, row: Leftover) -> None:
     elif _may_be_needed(row):
         await _require_present_disks(context, vm)
     if not is_kept:
-        # While this node was away, a disk may have been retained, or given to a VM.
-        if _paths(row) and row not in await read_after_own_entry(context, partial(due_leftovers, node=context.node)):
+        if row not in await context.read(load_due):  # libvirt may have taken long
             return
         await _remove_unused_volumes(context, vm, _paths(row))
     await context.propose(ReportLeftover(vm=vm, node=context.node, generation=row.generation, kept=is_kept))

@@ -23,7 +23,7 @@ from girginosvm.features.vm.migration.records import Leftover, Migration
 from girginosvm.features.vm.migration.source import MigrationSource
 from girginosvm.features.vm.migration.target import MAX_ARRIVALS, Arrival
 from girginosvm.features.vm.vm.on_host.step_executor import StepExecutor
-from girginosvm.features.vm.vm.on_host.takeover_files import remove_takeover_files
+from girginosvm.features.vm.vm.on_host.takeover_files import start_removal_of_takeover_files
 from girginosvm.features.vm.vm.records import LeftoverKind
 from girginosvm.state.reader import Reader
 
@@ -72,7 +72,7 @@ class MigrationReconciler:
         for row, problem in state.failed:
             if row.vm not in active:
                 queue.submit(row.vm, partial(end_migration, self._context, row, problem))
-        await remove_takeover_files(self._context)
+        await start_removal_of_takeover_files(self._context, queue)
         self._delete_leftovers(state.leftovers, queue, active)
         return None
 

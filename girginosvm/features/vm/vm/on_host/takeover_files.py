@@ -6,9 +6,19 @@ The log may say why the host has failed. The others may be newer than those that
 from __future__ import annotations
 
 import shutil
+from functools import partial
+from pathlib import Path
+from typing import Final
 
+from girginosvm.core.errors import HostError
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.features.shared.work_queue import WorkQueue
 from girginosvm.features.vm.vm.on_host import serial_log
+from girginosvm.state.reader import Reader
+
+_SUBJECT: Final = "takeover files"
 
 
 async def keep_takeover_files(context: NodeContext, vm: str, generation: int) -> None:
@@ -21,13 +31,26 @@ async def keep_takeover_files(context: NodeContext, vm: str, generation: int) ->
         shutil.move(path, directory / path.name)
 
 
-async def remove_takeover_files(context: NodeContext) -> None:
-    """Delete those of the VMs that no longer exist. One that was lost with its node or its cluster may return."""
-    directories = list(context.takeover_path("").glob("*"))
-    if not directories:
+async def start_removal_of_takeover_files(context: NodeContext, queue: WorkQueue) -> None:
+    """Delete those of the VMs that no longer exist. An old database may lack a VM, so that needs an entry."""
+    directories = list(context.takeover_path("").glob("*/"))
+    if not directories or _SUBJECT in queue.active():
         return
-    sql = "SELECT id FROM vm UNION SELECT vm FROM lost_settings ORDER BY 1"
-    vms = set(await context.read(lambda reader: reader.column(sql)))
-    for directory in directories:
-        if directory.name not in vms:
-            shutil.rmtree(directory, ignore_errors=True)
+    load = partial(_without_vm, directories)
+
+    async def remove() -> None:
+        for directory in await read_after_own_entry(context, load):
+            try:
+                shutil.rmtree(directory)
+            except OSError as error:  # the queue pauses after it, so that the retries do not fill the log
+                detail = phrase("cannot delete {path}: {reason}", path=str(directory), reason=error.strerror)
+                raise HostError("directory-refused", detail) from error
+
+    if await context.read(load):
+        queue.submit(_SUBJECT, remove)
+
+
+def _without_vm(directories: list[Path], reader: Reader) -> list[Path]:
+    """A VM that was lost with its node or its cluster may return."""
+    vms = set(reader.column("SELECT id FROM vm UNION SELECT vm FROM lost_settings ORDER BY 1"))
+    return [directory for directory in directories if directory.name not in vms]

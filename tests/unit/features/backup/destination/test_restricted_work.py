@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from msgspec.structs import replace
 
 from girginosvm.core.backup.check_jobs import WHOLE
 from girginosvm.core.backup.destinations import RecoveryKey
-from girginosvm.core.errors import Conflict
+from girginosvm.core.errors import Conflict, NoQuorum, Problem
 from girginosvm.features.backup.center_backup.commands import BackUpCenter, RemoveCenterBackup
 from girginosvm.features.backup.center_backup.reconciler import CenterBackupReconciler
 from girginosvm.features.backup.check.commands import VerifyVmBackup
@@ -21,6 +22,7 @@ from girginosvm.features.backup.vm_backup.commands import RemoveVmBackup, RunVmB
 from girginosvm.features.backup.vm_backup.records import find_run
 from tests.support.feature_engine import Engine
 from tests.support.feature_reconciler import run_round
+from tests.support.member_records import SECOND, add_member
 from tests.support.policy_cluster import DAY_MS, PolicyCluster
 from tests.support.update_records import START
 from tests.unit.features.backup.check.test_backup_checks import Cluster
@@ -79,6 +81,20 @@ async def test_archive_is_cancelled_at_an_append_only_destination(tmp_path: Path
     cluster.run(RemoveCenterBackup(name=cluster.run(BackUpCenter(destination=cluster.destination))["name"]))
     await run_round(CenterBackupReconciler(cluster.context))
     assert cluster.row("SELECT state FROM operation WHERE kind = 'backup.rm'") == {"state": "done"}
+
+
+async def test_archive_is_not_deleted_before_an_entry_of_its_node(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path)
+    add_member(cluster.engine, SECOND, "second")
+    cluster.run(RemoveCenterBackup(name=cluster.run(BackUpCenter(destination=cluster.destination))["name"]))
+    no_quorum = AsyncMock(side_effect=NoQuorum("no-leader", "no contact with a leader"))
+    with (
+        patch.object(cluster.context, "propose", no_quorum),
+        patch.object(cluster.context.workers, "run") as run_job,
+        pytest.raises(Problem),
+    ):
+        await run_round(CenterBackupReconciler(cluster.context))
+    assert (no_quorum.called, run_job.called) == (True, False)
 
 
 @pytest.mark.parametrize("mode", ["append_only", "read_only"])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ from girginosvm.hypervisor.fake.pools import FakePlaces
 from girginosvm.hypervisor.pool_disks.fake import FakePoolDisks
 from tests.support.feature_engine import ADMIN, NODE, Engine
 from tests.support.feature_reconciler import ReconcilerHarness, run_round
+from tests.support.member_records import SECOND, add_member
 from tests.support.node_records import create_cluster
 
 
@@ -133,3 +135,12 @@ async def test_lost_disk_is_replaced_only_after_its_loss_is_accepted(node: DiskN
     (disk,) = (await handlers.preview_disks(node.context, preview, ADMIN)).disks
     extended = node.run(StorePoolDisks(name="vms", pool=made["pool"], disks={NODE: (disk.id,)}))
     assert (await node.finish(extended), node.problem(made)) == ("done", "")
+
+
+async def test_disks_are_not_written_to_before_an_entry_of_the_node(node: DiskNode) -> None:
+    await node.create("sdb")
+    add_member(node.engine, SECOND, "second")
+    node.block_reports = True
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(run_round(reconciler.PoolDisksReconciler(node.context)), 0.3)
+    assert "pool" not in await node.states()

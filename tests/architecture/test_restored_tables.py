@@ -71,7 +71,7 @@ def unclassified(features: Iterable[Feature]) -> list[str]:
     """Return the tables that outlast a restore without a class, and the columns of facts that look like orders."""
     features = tuple(features)
     db, holdings = create_tables(features), [holding for feature in features for holding in feature.holdings]
-    known = {"vm", *HARMLESS, *EMPTIED.split(), *(each.table for each in holdings if each.orders or _goes(each))}
+    known = {*HARMLESS, *EMPTIED.split(), *(each.table for each in holdings if each.orders or _goes(each))}
     tables = [name for (name,) in db.execute("SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name")]
     facts = [table for table in tables if table in FACTS.split()]
     suspects = [f"{table}.{name}" for table in facts for name in columns_of(db, table) if _SUSPECT.search(name)]

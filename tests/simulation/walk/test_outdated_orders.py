@@ -3,6 +3,7 @@
 import pytest
 
 from girginosvm.core.errors import Conflict
+from girginosvm.features.cluster.membership.removal import RemoveMember
 from tests.simulation.walk import join
 from tests.simulation.walk.pool_requests import ask, create_pool, create_vm, recover, servers
 from tests.simulation.walk.restore import back_up, install_host, lose_cluster, restore, restore_without_h2
@@ -68,6 +69,46 @@ def test_recovered_cluster_ends_the_time_limits_of_retained_disks():
         assert run.cluster.engine.rows("SELECT 1 FROM event WHERE kind = 'disk.deletions-withdrawn'")
 
     run_sequence(sequence, settles=False, node_count=1)
+
+
+@pytest.mark.parametrize("purge", [True, soak(False)])
+def test_recovered_cluster_does_not_carry_out_a_deletion_that_may_have_been_taken_back(purge):
+    async def sequence(run):
+        await run.do("stop_agent", node="h1", seconds=1)
+        disks, h1 = run.find_vm("web").disks, run.cluster.node("h1")
+        assert await run.do("DestroyVm", vm="web", force=True, purge=purge) == ""
+        recover(run, h1)
+        await run.do("start_agent", node="h1")
+        await run.do("wait", seconds=30)
+        assert (run.find_vm("web").state, run.find_vm("web").disks) == ("stopped", disks)
+        assert run.cluster.engine.rows("SELECT state FROM operation WHERE kind = 'vm.destroy'") == [{"state": "failed"}]
+        assert run.cluster.engine.event_texts("vm.deletion-withdrawn")
+        assert await run.do("StartVm", vm="web") == ""
+        await run.do("wait", seconds=5)
+        assert run.find_vm("web").state == "running"
+        assert await run.do("DestroyVm", vm="web", force=True, purge=purge) == ""
+        await run.do("wait", seconds=5)
+        assert run.find_vm("web") is None
+
+    run_sequence(sequence, settles=False, node_count=1)
+
+
+@pytest.mark.soak
+def test_vm_of_a_lost_node_keeps_its_shared_disk_although_the_recovered_cluster_had_its_deletion():
+    async def sequence(run):
+        await create_pool(run, "ceph")
+        path = await create_vm(run, "ceph")
+        await run.do("cut_power", node="h2", seconds=7)
+        assert await run.do("DestroyVm", vm="db", force=True, purge=True) == ""
+        recover(run, run.cluster.node("h1"))
+        await run.do("wait", seconds=35)
+        await ask(run, "ClaimPool", "ceph")
+        await run.do("wait", seconds=8)
+        run.cluster.engine.run(RemoveMember(member=run.cluster.node("h2").id, lost=True))
+        await run.do("wait", seconds=30)
+        assert ([disk.path for disk in run.find_vm("db").disks], stored(run)) == ([path], {path})
+
+    run_sequence(sequence, settles=False)
 
 
 async def recover_without_h2(run):

@@ -79,6 +79,7 @@ MANIFEST: Final = Feature(
         "vm.created": "VM {name} was created from image {image}",
         "vm.destroying.purge": "deletion of VM {name} and its disks was requested",
         "vm.destroying.keep": "deletion of VM {name} was requested; its disks are kept",
+        "vm.deletion-withdrawn": "VM {name} is not deleted, since a user may have taken that back before the recovery",
         "vm.recognized": "VM {name} was created by girginosvm, and is an ordinary VM again",
         "vm.adopted": "the libvirt VM {domain} was adopted as VM {name}",
         "vm.start-asked": "start of VM {name} was requested",

@@ -18,13 +18,15 @@ from girginosvm.core.holdings import (
     Save,
     WithDisks,
 )
+from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.portal.service import has_strict_contracts
+from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.lost_images import give_up_creations
 from girginosvm.features.vm.vm.options import end_trunks
-from girginosvm.features.vm.vm.records import StoredTask, disks_of
-from girginosvm.features.vm.vm.rows import retain_disk, set_delete_protection, update_vm
+from girginosvm.features.vm.vm.records import StoredTask, Vm, disks_of
+from girginosvm.features.vm.vm.rows import next_generation, retain_disk, set_delete_protection, update_vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.records import to_record
 from girginosvm.state.sqlite import Row
@@ -71,9 +73,26 @@ def _forget_keys_of_rebuild(tx: Tx, vm: str) -> None:
     tx.execute(sql, (vm, "vm.rebuild", "vm.replicated-rebuild"))
 
 
+def _withdraw_deletions(tx: Tx) -> None:
+    """Turn each requested deletion into a power-off. A user may have taken it back in an entry that this log lacks.
+
+    A failed clone, import or restore is deleted without a request, and no user can take that back.
+    """
+    problem = phrase("the cluster was recovered; to delete the VM, repeat the command")
+    for vm in tx.load(
+        Vm,
+        "SELECT * FROM vm WHERE doomed <> '' "
+        "AND id IN (SELECT subject_id FROM operation WHERE kind = 'vm.destroy' AND state <> 'done') ORDER BY id",
+    ):
+        operations.finish(tx, vm.id, vm.generation, code="cancelled", problem=problem.text, problem_message=problem)
+        next_generation(tx, vm.id, doomed="")
+        tx.event("vm.deletion-withdrawn", "vm", vm.id, event_text("vm.deletion-withdrawn", name=vm.name))
+
+
 HOLDINGS: Final = (
     Holding(
         "vm",
+        orders=_withdraw_deletions,
         node=(
             Block(
                 phrase("it has these VMs"),

@@ -97,6 +97,17 @@ def _turned_away_copy(cluster, vm):
     return next((node for node, copy in cluster.links[vm].read().copies.items() if copy.was_turned_away), None)
 
 
+def has_split_brain(cluster, vm):
+    return _are_split(*cluster.links[vm].read().copies.values())
+
+
+def _waits_in_split_brain(cluster, vm):
+    """Return whether the VM waits after a boot for copies that cannot connect. The kernel's log tells a user why."""
+    sql = "SELECT 1 FROM replica_last_write JOIN vm ON vm.id = replica_last_write.vm JOIN replica_found f"
+    waits = cluster.value(f"{sql} ON (f.vm, f.node) = (vm.id, vm.node) AND problem_code = 'replica-not-ready'")
+    return waits and has_split_brain(cluster, vm)
+
+
 def _spared_old_copy(cluster, vm):
     """Return the old node of a failover if its copy has split off, and is kept since the VM's own one has failed."""
     sql = "SELECT discards FROM replica_set s JOIN replica r USING (vm) JOIN vm ON vm.id = s.vm AND vm.node = r.node"
@@ -127,12 +138,12 @@ async def check_recovery(cluster, vm, *, replicated=True):
     """After the repair the VM runs where the log has it, writes, and is protected again, with two equal copies.
 
     It needs no user, except for a copy that is reported with an error of its disk, and for the split brain that
-    such an error can cause or prolong, or the refusal of the other copy (see the limits in
-    docs/development/failover.md).
+    such an error can cause or prolong, or the refusal of the other copy, or a split brain that keeps it waiting for
+    the last write of a move (see the limits in docs/development/failover.md).
     """
 
     def has_recovered():
-        nonlocal unmoved_s
+        nonlocal unmoved_s, is_forced
         if cluster.value("SELECT 1 FROM vm_migration WHERE vm = ?", vm):  # it refuses a discard, and delays repairs
             unmoved_s = cluster.now_s
         # A request from before the repair may have met the broken disk.
@@ -141,6 +152,9 @@ async def check_recovery(cluster, vm, *, replicated=True):
         elif cluster.now_s - unmoved_s > 60 and (old := _copy_for_user_to_discard(cluster, vm)) not in discarded:
             cluster.run(RecoverReplicas(vm=vm, discard=old, force=not cluster.answering(vm)))
             discarded.add(old)
+        elif cluster.now_s - unmoved_s > 130 and not is_forced and _waits_in_split_brain(cluster, vm):
+            cluster.run(RecoverReplicas(vm=vm, force=True))
+            is_forced = True
         running = [node.id for node in cluster.nodes if node.domain(vm)]
         return (
             running == [cluster.value("SELECT node FROM vm WHERE id = ?", vm)]
@@ -155,7 +169,7 @@ async def check_recovery(cluster, vm, *, replicated=True):
     repair(cluster)
     await cluster.run_for(1)
     before, repaired_s, discarded = cluster.acknowledged[vm], cluster.now_s, {None}
-    unmoved_s = repaired_s
+    unmoved_s, is_forced = repaired_s, False
 
     def needs_restart():
         return cluster.now_s - repaired_s > 60 and refuses_migration_target(cluster, vm)

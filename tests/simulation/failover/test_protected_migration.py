@@ -151,7 +151,7 @@ def test_vm_that_lacks_the_last_write_of_its_migration_waits_for_the_source_with
         await lose_last_write(cluster, vm, source_lasts_s=1)
         await cluster.run_for(150)
         assert not cluster.second.domain(vm)
-        assert "the VM waits until the other host is back" in problem_of_copy(cluster)
+        assert "the VM waits until the copies are connected" in problem_of_copy(cluster)
 
     simulate("drbd", scenario)
 
@@ -173,15 +173,12 @@ def test_user_can_let_the_vm_start_without_the_last_write(choice):
     simulate("drbd", scenario)
 
 
-@pytest.mark.parametrize("was_alone", [True, False], ids=["alone", "equal"])
-def test_target_that_has_gone_on_waits_no_longer_than_after_any_boot(was_alone):
+def test_target_that_has_gone_on_alone_does_not_wait_for_the_source_without_a_limit():
     async def scenario(cluster, vm):
-        if was_alone:
-            after_step(cluster, "CompleteMigration", cluster.first.lose_power)
+        after_step(cluster, "CompleteMigration", cluster.first.lose_power)
         cluster.run(MigrateVm(vm=vm))
         assert await wait_for_service(cluster, vm) is cluster.second
         cluster.second.lose_power()
-        cluster.first.lose_power()
         cluster.second.start()
         await cluster.wait_until(lambda: cluster.second.domain(vm), 140)
 

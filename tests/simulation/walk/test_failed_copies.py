@@ -100,6 +100,7 @@ def test_vm_waits_for_the_other_copy_if_all_hosts_lose_power_before_a_failed_cop
 def test_wait_for_the_other_copy_ends_by_itself_or_with_force(is_forced, seconds):
     async def sequence(run):
         await step(run, "PrepareVm", vm="web")
+        await step(run, "SetSafeguard", safeguard="last-write", enabled=is_forced)
         await run.do("cut_all_power", first="h1", seconds=45)
         assert run.find_vm("web").state == "starting"
         if is_forced:

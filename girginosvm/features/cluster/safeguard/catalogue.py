@@ -46,8 +46,8 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
     ),
     "last-write": Safeguard(
         level=5,
-        rule="a replicated VM whose host went off just as it got the VM waits for the copy that has its last write",
-        risk="a replicated VM can lose its last write if its new host goes off at the end of a migration or failover",
+        rule="after a boot, a replicated VM waits for the other copy if that may have its last writes",
+        risk="a replicated VM can lose its last writes if its host boots while the other host stays away",
     ),
     "nfs-qemu": Safeguard(
         level=5,

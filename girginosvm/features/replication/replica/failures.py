@@ -44,13 +44,20 @@ def describe_doubt(vm_name: str) -> HostError:
     return HostError("replica-detached", detail)
 
 
-def describe_wait_for_last_write(vm_name: str) -> HostError:
+def describe_wait_for_last_write(vm_name: str, *, has_moved: bool) -> HostError:
     """Return why a VM waits without a time limit after a boot."""
-    detail = phrase(
-        "the host went off just as it got the VM, so its copy may lack the last write; the VM waits until the other "
-        "host is back; to start without that write: girginosvm drbd recover {vm} --force",
-        vm=vm_name,
-    )
+    if has_moved:
+        detail = phrase(
+            "the host went off just as it got the VM, so its copy may lack the last write; the VM waits until the "
+            "copies are connected; to start without that write: girginosvm drbd recover {vm} --force",
+            vm=vm_name,
+        )
+    else:
+        detail = phrase(
+            "after a boot the VM waits for the other copy, which may have newer writes; "
+            "to start without it: girginosvm drbd recover {vm} --force",
+            vm=vm_name,
+        )
     return HostError("replica-not-ready", detail)
 
 

@@ -130,16 +130,6 @@ def _may_lack_last_write(reader: Reader, row: _OwnCopy) -> bool:
     return reader.one(sql, (row.vm, row.vm_node)) is not None
 
 
-def _connection_of_other(reader: Reader, row: _OwnCopy) -> str | None:
-    """Return the connection that the node with the last write reports, if it is reachable and a secondary."""
-    connection: str | None = reader.value(
-        "SELECT connection FROM replica_last_write JOIN replica_found USING (vm, node) "
-        "WHERE vm = ? AND NOT is_primary AND node NOT IN (SELECT node FROM node_away)",
-        (row.vm,),
-    )
-    return connection
-
-
 def _with_port_of(host: str, member_address: str) -> str:
     """Return an address of the replication network with the port of Raft, on which leases are exchanged there too."""
     port = parse_host_port(member_address)[1]
@@ -188,6 +178,7 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, protection: De
     )
     is_promoted_by_user = protection.has_vm and not protection.is_taken_over and _is_promoted_by_user(reader, row)
     may_lack_last_write = protection.has_vm and not is_promoted_by_user and _may_lack_last_write(reader, row)
+    were_equal = protection.has_vm and not (row.wrote_alone or row.discards)  # unless an error was not reported
     return DesiredReplica(
         **msgspec.structs.asdict(protection),
         spec=spec,
@@ -210,6 +201,5 @@ def _desired(reader: Reader, context: NodeContext, row: _OwnCopy, protection: De
         is_held=row.is_held and not row.forced,
         has_abandoned_guest=protection.has_vm and has_abandoned_guest(reader, vm, context.node),
         may_lack_last_write=may_lack_last_write,
-        waits_for_last_write=may_lack_last_write and is_safeguard_on(reader, "last-write"),
-        other_connection=_connection_of_other(reader, row) if may_lack_last_write else None,
+        waits_for_last_write=(may_lack_last_write or were_equal) and is_safeguard_on(reader, "last-write"),
     )

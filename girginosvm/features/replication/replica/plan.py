@@ -15,7 +15,8 @@ from girginosvm.features.replication.protection import plan as protection
 from girginosvm.features.replication.replica.failures import Failure
 from girginosvm.features.replication.replica.fence import as_fence
 
-# After a power failure of both hosts, the one that boots first waits this long for the other one.
+# After a power failure of both hosts, the one that boots first waits this long for the other one, unless it
+# waits without a limit (``waits_for_last_write``).
 BOOT_WAIT_S: Final = 120
 
 
@@ -110,8 +111,7 @@ class DesiredReplica(protection.DesiredProtection, frozen=True, kw_only=True):
     is_held: bool = False  # the VM has returned after a restore without a guest, so the other copy may be newer
     has_abandoned_guest: bool = False  # the VM waits for the removal of that guest, which makes this node a secondary
     may_lack_last_write: bool = False  # this node has just got the VM, and may have had that write only in a cache
-    waits_for_last_write: bool = False  # the safeguard ``last-write`` forbids a start without it
-    other_connection: str | None = None  # as the other node reports it meanwhile; None: it is away, or still a primary
+    waits_for_last_write: bool = False  # the safeguard ``last-write`` forbids a start before the comparison
 
     @property
     def has_two_primaries(self) -> bool:
@@ -134,7 +134,6 @@ class LocalState(msgspec.Struct):
     waits_for_quorum: bool = False
     failure: Failure | None = None
     boot_wait_ends_ms: int = 0
-    refused_since_ms: int | None = None  # see ``note_refusal``
 
 
 def plan(
@@ -194,31 +193,13 @@ def waits_after_boot(desired: DesiredReplica, observed: ObservedReplica, state: 
     """Return whether the VM has to wait until its copy is compared with the other one.
 
     This copy may have failed just before the host went off, so that no report says so and only the other one has the
-    last writes. The wait has a limit, unless the log knows that the host went off just as it got the VM.
+    last writes. A refused connection does not end the wait: DRBD's state does not tell a split brain, after which this
+    copy is the right one, from other refusals.
     """
     if not desired.has_vm or desired.is_new or desired.other_is_behind or desired.is_forced:
         return False
     is_in_doubt = observed.known_disk == "consistent" and not observed.is_connected
-    if not (is_in_doubt and desired.waits_for_last_write):
-        return is_in_doubt and now_ms < state.boot_wait_ends_ms
-    has_lasted = state.refused_since_ms is not None and now_ms - state.refused_since_ms >= BOOT_WAIT_S * 1000
-    return not (has_lasted and _is_refused(desired, observed))
-
-
-def note_refusal(desired: DesiredReplica, observed: ObservedReplica | None, state: LocalState, now_ms: int) -> None:
-    """Remember since when the other node has been back, and DRBD has refused to connect the copies.
-
-    A lasting refusal is a split brain. This node has then been the primary alone, so it has the last write. The other
-    copy is overwritten only when this node is the primary again.
-    """
-    if observed is None or observed.is_connected or desired.other_connection is None:
-        state.refused_since_ms = None
-    elif state.refused_since_ms is None and _is_refused(desired, observed):
-        state.refused_since_ms = now_ms
-
-
-def _is_refused(desired: DesiredReplica, observed: ObservedReplica) -> bool:
-    return desired.other_connection is not None and "off" in (observed.connection, desired.other_connection)
+    return is_in_doubt and (desired.waits_for_last_write or now_ms < state.boot_wait_ends_ms)
 
 
 def _plan_deletion(desired: DesiredReplica, observed: ObservedReplica | None) -> tuple[Step, ...]:

@@ -140,7 +140,6 @@ class ReplicaReconciler:
                     state.failure = None
                 if replica is not None and replica.is_connected and vm not in active:
                     state.may_discard = state.has_untried_addresses = False
-                plans.note_refusal(desired, replica, state, now_ms)
                 steps = plans.plan(desired, replica, lease, state, now_ms)
                 if queue.is_backing_off(vm) and steps[-1:] != state.planned[-1:]:
                     queue.cancel(vm)  # a guest may be waiting for the new steps
@@ -283,7 +282,7 @@ def _lasting_problem(
         return describe_doubt(desired.name)
     if plans.waits_after_boot(desired, replica, state, now_ms):
         if desired.waits_for_last_write:
-            return describe_wait_for_last_write(desired.name)
+            return describe_wait_for_last_write(desired.name, has_moved=desired.may_lack_last_write)
         return describe_boot_wait(desired.name, plans.BOOT_WAIT_S, may_lose_write=desired.may_lack_last_write)
     return None
 

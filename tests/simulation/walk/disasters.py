@@ -194,15 +194,18 @@ class Disaster(Walk):
             self.run.cluster.engine.run(RemoveMember(member=row["id"], lost=True))
 
     async def _claim_pools(self):
-        for pool in POOLS:
+        present = {pool.name for pool in self.run.cluster.list("ListPools")}  # the walk may have removed one
+        for pool in (pool for pool in POOLS if pool in present):
             await ask(self.run, "ClaimPool", pool)
         await self.run.do("wait", seconds=8)
 
     async def _restore_vms(self):
+        sql = "SELECT batch, vm, problem_code FROM batch_result WHERE problem_code <> '' ORDER BY finished_at_ms"
+        earlier = {row["batch"] for row in self.run.cluster.engine.rows(sql)}
         if await self.run.do("RestoreVms", start=True) == "":
             await self.run.do("wait", seconds=10)
-            sql = "SELECT vm, problem_code FROM batch_result WHERE problem_code <> '' ORDER BY finished_at_ms"
-            self._refused = {row["vm"]: row["problem_code"] for row in self.run.cluster.engine.rows(sql)}
+            rows = [row for row in self.run.cluster.engine.rows(sql) if row["batch"] not in earlier]
+            self._refused = {row["vm"]: row["problem_code"] for row in rows}
 
     async def _let_lost_hosts_wake_up(self):
         """Each old guest tries to write, once all time limits are over."""

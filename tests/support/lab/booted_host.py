@@ -83,6 +83,9 @@ class BootedHost(KernelHost):
         (kernel,) = target_system().glob("boot/vmlinuz-*")
         return "-kernel", str(kernel), "-append", BOOT_OPTIONS
 
+    def _has_usable_kvm(self) -> bool:
+        return kvm.is_usable()
+
     def _create_disks(self) -> None:
         system, own, merged = (self.state / name for name in ("system.raw", "own", "merged"))
         if system.exists():
@@ -103,7 +106,7 @@ class BootedHost(KernelHost):
         units.mkdir(parents=True)
         addresses = {"address": self.address, "replication_address": self.replication_address}
         # With a /dev/kvm that QEMU cannot use, libvirt would examine QEMU again for nearly every call.
-        remove_kvm = "true" if kvm.is_usable() else "rm -f /dev/kvm"
+        remove_kvm = "true" if self._has_usable_kvm() else "rm -f /dev/kvm"
         unit = _UNIT.format(checkout=CHECKOUT, python=PYTHON, remove_kvm=remove_kvm, **addresses)
         (units / "lab-agent.service").write_text(unit)
         (units / "lab-journal.service").write_text(_JOURNAL_UNIT)

@@ -20,7 +20,7 @@ from typing import Any
 from tests.support import fork_client
 from tests.support.lab.kernel_host import KernelHost
 from tests.support.lab.kernel_network import ReplicationSwitch
-from tests.support.lab.kvm_host import QEMU_CONF
+from tests.support.lab.kvm_host import QEMU_CONF, KvmHost
 from tests.support.lab.lab_host import LabHost
 from tests.support.lab.lab_node import CHECKOUT, LabNode
 from tests.support.lab.namespaces import wait_until
@@ -105,9 +105,10 @@ class EmulatedNode(DrbdNode):
 
     start_script = START
     module = "girginosvm"
+    host_kind = KernelHost
 
     def __init__(self, state: Path, switch: ReplicationSwitch, number: int, *, memory_mib: int = 1024) -> None:
-        self.host = self.kernel = KernelHost(state / f"h{number}", switch, f"h{number}", memory_mib=memory_mib)
+        self.host = self.kernel = self.host_kind(state / f"h{number}", switch, f"h{number}", memory_mib=memory_mib)
         self.root = Path("/")
 
     def boot(self) -> None:
@@ -126,6 +127,15 @@ class PatientNode(EmulatedNode):
     """Its agent waits longer for pools and standby nodes."""
 
     module = PATIENT_RELEASE
+
+
+class KvmNode(EmulatedNode):
+    """Its guests run with KVM and vhost-net. They cannot have UEFI."""
+
+    host_kind = KvmHost
+
+    def variables(self) -> tuple[str, ...]:
+        return (*super().variables(), "GIRGINOSVM_KVM_TEST_TIMEOUT=120")
 
 
 class SplitNode(DrbdNode):

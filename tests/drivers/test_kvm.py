@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from girginosvm.core.guests.pauses import INTERNAL_ERROR, pause_kind
 from tests.support.lab.kernel_host import KernelHosts
 from tests.support.lab.kvm_host import KvmHost
 from tests.support.lab.lab_node import CHECKOUT
@@ -33,11 +34,11 @@ def test_guest_runs_with_kvm_and_vhost_net(found: dict[str, Any]) -> None:
     assert (found["state"], found["has_kvm"], found["has_vhost"]) == (["running", "booted"], True, True)
 
 
-@pytest.mark.xfail(strict=True, reason="the driver reports a pause without a reason")
-def test_guest_that_kvm_has_stopped_is_not_taken_for_a_paused_one(found: dict[str, Any]) -> None:
-    assert found["state_after_failure"] != ["paused", ""]
+def test_guest_that_kvm_has_stopped_counts_as_crashed_and_starts_again(found: dict[str, Any]) -> None:
+    power, reason = found["state_after_failure"]
+    assert (power, reason, pause_kind(reason)) == ("paused", INTERNAL_ERROR, "crash")
+    assert found["state_after_new_start"] == ["running", "booted"]
 
 
-@pytest.mark.xfail(strict=True, reason="host-passthrough gives svm to each guest")
-def test_guest_gets_no_nested_virtualization_by_default(found: dict[str, Any]) -> None:
-    assert not found["has_svm"]
+def test_guest_has_nested_virtualization_only_if_it_is_allowed_and_its_record_agrees(found: dict[str, Any]) -> None:
+    assert (found["nesting_by_default"], found["nesting_if_allowed"]) == ([False, False], [True, True])

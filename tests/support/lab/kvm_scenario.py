@@ -12,8 +12,10 @@ from pathlib import Path
 from typing import Any, Final
 
 import libvirt_qemu
+from msgspec.structs import replace
 
-from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec, PowerState
+from girginosvm.core.guests.pauses import UNEXPLAINED
+from girginosvm.core.host.host_types import Acceleration, DiskSpec, DomainSpec, Firmware, NicSpec
 from girginosvm.hypervisor.libvirt.connection import LibvirtConnection
 from girginosvm.hypervisor.libvirt.domains import LibvirtDomains
 from girginosvm.hypervisor.libvirt.kvm_probe import probe_kvm, qemu_binary
@@ -55,10 +57,11 @@ class Guest:
 
     async def start(self) -> None:
         """Define and start the domain, and wait until its boot sector runs."""
+        (log := Path(self.spec.serial_log)).unlink(missing_ok=True)
         await self.domains.define(self.spec)
         await self.domains.start(self.spec.id, generation=self.spec.generation)
         async with asyncio.timeout(_TIMEOUT_S):
-            while b"#" not in Path(self.spec.serial_log).read_bytes():  # noqa: ASYNC110
+            while b"#" not in log.read_bytes():  # noqa: ASYNC110
                 await asyncio.sleep(0.5)
 
     async def ask_qemu(self, command: str, **arguments: str) -> Any:
@@ -74,18 +77,27 @@ class Guest:
         (processor,) = await self.ask_qemu("query-cpus-fast")
         return bool(await self.ask_qemu("qom-get", path=processor["qom-path"], property=name))
 
+    async def nesting(self) -> tuple[bool, bool]:
+        """Whether the guest has AMD-V, and whether the record of its processor says so."""
+        (domain,) = await self.domains.observe()
+        assert domain.processor is not None
+        assert "sse2" in (features := domain.processor.features.split()), domain.processor
+        return await self.has_cpu_feature("svm"), "svm" in features
+
     def has_vhost_thread(self) -> bool:
         """Whether the kernel has started a thread of vhost-net in the guest's QEMU."""
         pid = Path(f"/run/libvirt/qemu/{self.spec.domain_name}.pid").read_text().strip()
         return f"vhost-{pid}\n" in {name.read_text() for name in Path(f"/proc/{pid}/task").glob("*/comm")}
 
     async def make_kvm_fail(self) -> None:
-        """Let the guest go on to the instruction that KVM cannot emulate, and wait until it no longer runs."""
+        """Let the guest go on to the instruction that KVM cannot emulate, and wait until it no longer runs.
+
+        The driver waits only briefly for QEMU's reason, so a slow host may need several looks."""
         await self._connection.call(
             "key", lambda libvirt: libvirt.lookupByUUIDString(self.spec.id).sendKey(0, 50, [_KEY_A], 1, 0)
         )
         async with asyncio.timeout(_TIMEOUT_S):
-            while (await self.state())[0] == PowerState.RUNNING.value:  # noqa: ASYNC110
+            while await self.state() in (("running", "booted"), ("paused", UNEXPLAINED)):  # noqa: ASYNC110
                 await asyncio.sleep(0.5)
 
     async def state(self) -> tuple[str, str]:
@@ -102,9 +114,14 @@ async def main() -> dict[str, Any]:
     found["state"] = await guest.state()
     found["has_kvm"] = (await guest.ask_qemu("query-kvm"))["enabled"]
     found["has_vhost"] = guest.has_vhost_thread()
-    found["has_svm"] = await guest.has_cpu_feature("svm")
+    found["nesting_by_default"] = await guest.nesting()
     await guest.make_kvm_fail()
     found["state_after_failure"] = await guest.state()
+    await guest.domains.power_off(guest.spec.id, generation=guest.spec.generation)
+    guest.spec = replace(guest.spec, nested=True)
+    await guest.start()
+    found["state_after_new_start"] = await guest.state()
+    found["nesting_if_allowed"] = await guest.nesting()
     await connection.close()
     return found
 

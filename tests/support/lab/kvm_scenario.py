@@ -81,7 +81,8 @@ class Guest:
         """Whether the guest has AMD-V, and whether the record of its processor says so."""
         (domain,) = await self.domains.observe()
         assert domain.processor is not None
-        assert "sse2" in (features := domain.processor.features.split()), domain.processor
+        features = domain.processor.features.split()
+        assert "sse2" in features, domain.processor
         return await self.has_cpu_feature("svm"), "svm" in features
 
     def has_vhost_thread(self) -> bool:

@@ -49,12 +49,22 @@ def _run_one(invocation: Invocation, client: Client, console: Console) -> int:
     if is_dry_run:
         _print_dry_run(answer, invocation, console)
     elif invocation.options._no_wait or answer.get("starts_at"):
-        remote.print_answer(answer, invocation, None, console)
+        _print_begun(answer, invocation, console)
     else:
         for line in _plan_lines(answer) if "hosts" in answer and not asks else ():
             console.print_message(line)
         return _wait(answer["id"], invocation, client, console)
     return 0
+
+
+def _print_begun(answer: dict[str, Any], invocation: Invocation, console: Console) -> None:
+    """A table has only the names of the VMs that cannot move; the lines of the plan have the reasons."""
+    if "hosts" in answer and invocation.is_table and not console.has_reader(invocation):
+        for line in _plan_lines(answer):
+            console.print_message(line)
+        hosts = [host | {"unmovable": [vm["name"] for vm in host["unmovable"]]} for host in answer["hosts"]]
+        answer = answer | {"hosts": hosts}
+    remote.print_answer(answer, invocation, None, console)
 
 
 def _ask(invocation: Invocation, client: Client, console: Console) -> None:
@@ -113,12 +123,22 @@ def _wait(run_id: str, invocation: Invocation, client: Client, console: Console)
         return STILL_RUNNING
     if not console.has_reader(invocation):
         console.print_result(status, invocation)
+    for line in _result_lines(status):
+        console.print_message(line)
     if status["state"] == "stopped":
         raise CliError("HostFault", status["code"], f"the run has stopped: {status['why']}", hint=status["advice"])
     if status["state"] == "cancelled":
         raise CliError("Conflict", "host-run-none", "the run was cancelled", hint=status["advice"] or hint)
     console.print_message(f"The run is {status['state']}. {status['advice']}".strip())
     return STILL_RUNNING if status["state"] == "paused" else 0
+
+
+def _result_lines(status: dict[str, Any]) -> Iterator[str]:
+    """Yield what a host lacks, and the VMs that have not returned. A node of an older release names neither."""
+    for thing in status.get("missing", ()):
+        yield f"missing on {thing['node']}: {thing['why']}\n  to do: {thing['advice']}"
+    for vm in status.get("away", ()):
+        yield f"{vm['name']} stays on {vm['node']}, and has not returned to {vm['home']}: {vm['why']}"
 
 
 def _follow(run_id: str, client: Client, console: Console, timeout_s: float | None) -> dict[str, Any] | None:

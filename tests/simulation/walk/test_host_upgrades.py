@@ -197,7 +197,7 @@ def test_kernel_on_which_drbd_does_not_start_is_not_kept():
         await begin(run, hosts, KERNEL, names=["h3"])
         await until(run, lambda: hosts.shutdowns)
         run.cluster.node("h3").host.replicas.ensure = fail
-        assert (await rest(run), hosts.packages("h3").system().default_kernel) == ("host-unhealthy", FIRST_KERNEL)
+        assert (await rest(run), hosts.packages("h3").system().default_kernel) == ("host-incomplete", FIRST_KERNEL)
 
     run_with_hosts(sequence, settles=False)
 

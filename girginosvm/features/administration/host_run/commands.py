@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from typing import Annotated
+
 from girginosvm.core.action import Command, action
+from girginosvm.core.fields import field
 from girginosvm.features.administration.host_run import service
+from girginosvm.features.administration.host_run.belongings.stored import belongings_of, missing_of, store_belongings
 from girginosvm.features.administration.host_run.records import Run, Turn, find_run, load_turns
 from girginosvm.features.administration.host_run.responses import HostRunChanged
 from girginosvm.state.tx import Tx
@@ -45,10 +49,14 @@ class PauseHostRun(Command, frozen=True, kw_only=True):
     audit="resume the run on the hosts",
     response=HostRunChanged,
     status=202,
-    levels=(4,),
+    levels=(4, 5),
 )
 class ResumeHostRun(Command, frozen=True, kw_only=True):
     """After a stop, the hosts that are not done check again what they need. The one that has failed goes first."""
+
+    accept_missing: Annotated[
+        bool, field("Go on without what the stopped host lacks, because that is gone for good.", since=2)
+    ] = False
 
     def apply(self, tx: Tx) -> HostRunChanged:
         run = service.require_open_run(tx)
@@ -56,10 +64,21 @@ class ResumeHostRun(Command, frozen=True, kw_only=True):
             return _changed(tx, run)
         for turn in load_turns(tx):
             if run.state == "stopped" and turn.step != "done":
-                service.set_step(tx, turn, "check")
+                self._forget_missing(tx, run, service.set_step(tx, turn, "check"))
         service.change_run(tx, state="scheduled" if run.starts_at_ms > tx.log_time_ms else "checking", code="", why="")
         service.record_event(tx, run, "host_run.resumed")
         return _changed(tx, run)
+
+    def _forget_missing(self, tx: Tx, run: Run, turn: Turn) -> None:
+        """The host looks again for all that it had, except for what the user has seen missing and accepts."""
+        if not (missing := missing_of(turn)):
+            return
+        lost = {each.belonging for each in missing if self.accept_missing}
+        had = store_belongings(each for each in belongings_of(turn) if each not in lost)
+        service.change_turn(tx, turn, had=had, missing="")
+        if lost:
+            names = ", ".join(dict.fromkeys(each.name for each in missing))
+            service.record_event(tx, run, "host_run.missing-accepted", node=turn.name, names=names)
 
 
 @action(

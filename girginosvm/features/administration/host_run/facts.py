@@ -6,6 +6,7 @@ from functools import cache, partial
 from typing import Final
 
 from girginosvm.core.node_control import RaftView
+from girginosvm.features.administration.host_run.belongings.stored import expected_copies
 from girginosvm.features.administration.host_run.plan import Facts, Guests
 from girginosvm.features.administration.host_run.records import Turn
 from girginosvm.features.administration.host_run.returns import is_refused_for_now, is_returning, takes_vms_back
@@ -22,12 +23,16 @@ _MIGRATIONS: Final = """SELECT vm.name FROM vm CROSS JOIN operation o ON o.subje
   AND o.kind = 'vm.migrate' AND o.state = ?2 AND o.created_index > ?3
   GROUP BY vm.id HAVING count(*) >= ?4 ORDER BY vm.name, vm.id"""
 # Both nodes have to confirm a copy, since one report may be from before the boot.
-_BEHIND: Final = """SELECT vm.name || ' (' || min(ifnull(f.synced_percent, 0)) || ' %)' FROM replica own
+_BEHIND: Final = """SELECT vm.id, vm.name || ' (' || min(ifnull(f.synced_percent, 0)) || ' %)' FROM replica own
   JOIN replica_set s ON s.vm = own.vm JOIN vm ON vm.id = own.vm JOIN replica r ON r.vm = own.vm AND NOT r.removing
   LEFT JOIN replica_found f ON f.vm = r.vm AND f.node = r.node
   WHERE own.node = ? AND NOT own.removing AND s.port <> 0 AND vm.doomed = ''
   AND r.node NOT IN (SELECT node FROM node_away) GROUP BY vm.id
   HAVING count(*) > 1 AND NOT min(f.disk IS 'up-to-date' AND f.connection IS 'connected') ORDER BY vm.name, vm.id"""
+# A copy with a fault does not catch up by waiting.
+_BROKEN: Final = """SELECT DISTINCT vm.id, vm.name FROM replica own JOIN vm ON vm.id = own.vm
+  JOIN replica r ON r.vm = own.vm AND NOT r.removing LEFT JOIN replica_found f ON f.vm = r.vm AND f.node = r.node
+  WHERE own.node = ? AND (r.detached OR f.problem_code <> '') ORDER BY vm.name, vm.id"""
 
 
 def load_facts(reader: Reader, view: RaftView, *, now_ms: int, watched_since_ms: int = 0) -> Facts:
@@ -61,6 +66,9 @@ def _load_guests(reader: Reader, turn: Turn) -> Guests:
     moving = {vm.name for vm in vms if vm.state in ("moving", "arriving")}
     moving.update(reader.column(_MIGRATIONS, (turn.node, "running", 0, 1)))
     expected = vms if takes_vms_back(reader, turn.node) else []
+    behind: dict[str, str] = reader.mapping(_BEHIND, (turn.node,))
+    lagging = expected_copies(turn, behind)
+    awaited = lagging if turn.step == "copies" else {vm.id for vm in vms if is_leaving(vm)}
     return Guests(
         moving=tuple(sorted(moving)),
         leaving=tuple(vm.name for vm in vms if is_leaving(vm)),
@@ -68,5 +76,6 @@ def _load_guests(reader: Reader, turn: Turn) -> Guests:
         returning=tuple(vm.name for vm in expected if is_returning(vm)),
         refused=tuple(vm.name for vm in expected if is_refused_for_now(vm)),
         failing=tuple(reader.column(_MIGRATIONS, (turn.node, "failed", turn.step_index, 2))),
-        behind=tuple(reader.column(_BEHIND, (turn.node,))),
+        behind=tuple(text for vm, text in behind.items() if vm in lagging),
+        broken=tuple(name for vm, name in reader.mapping(_BROKEN, (turn.node,)).items() if vm in awaited),
     )

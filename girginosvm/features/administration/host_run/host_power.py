@@ -8,6 +8,7 @@ from typing import Final
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.package_types import HostSoftware
 from girginosvm.core.texts.phrases import clauses, phrase
+from girginosvm.features.administration.host_run.belongings.comparison import require_belongings
 from girginosvm.features.administration.host_run.records import Needs
 from girginosvm.features.administration.host_run.work import HostWork
 from girginosvm.features.administration.selftest.handlers import try_host
@@ -37,11 +38,13 @@ class Reboot(HostWork):
     async def verify(self) -> None:
         """See ``HostWork``. Only a host that has kept its VMs may be too full for the test."""
         self.context.trigger("host_packages")
-        await self._wait_for_drbd()
+        if not self.turn.had:  # otherwise the comparison names each copy that is missing
+            await self._wait_for_drbd()
         for step in (await try_host(self.context)).steps:
             if step.state == "fail" or (step.state == "postponed" and self.turn.cordon_at_ms):
                 detail = phrase("selftest --host has failed at {step}: {reason}", step=step.name, reason=step.says)
                 raise HostError("host-unhealthy", detail, hint=step.next)
+        await require_belongings(self)
 
     async def _wait_for_drbd(self) -> None:
         """A module that is installed may still not load, as with Secure Boot. The selftest uses no replicated disk."""

@@ -6,7 +6,7 @@ Invariants:
 * A host restarts only while it does not lead, and the others have a quorum without it, unless it is the only member.
 * It then has no running VM, except those that cannot move and that the user has left to it. No VM depends on its copy.
 * The next host is drained when the copies have caught up, and the VMs are back and protected.
-* No wait lasts for ever. Only a migration has no limit here.
+* No wait lasts for ever. Only a migration has no limit here. A wait for something that is refused ends soon.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import msgspec
 
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.host_run.belongings.stored import describe_missing, missing_of
 from girginosvm.features.administration.host_run.records import OWN_STEPS, Run, Turn
 from girginosvm.features.administration.host_run.service import UPDATE_AT_WORK
 from girginosvm.features.administration.update import plan as update_plan
@@ -29,6 +30,8 @@ WAIT_LIMIT_MS: Final = 30 * _MINUTE_MS
 WORK_LIMIT_MS: Final = 180 * _MINUTE_MS  # for dnf on a host that is reachable
 # A run that is later than this has missed the quiet hours for which it was planned.
 START_LIMIT_MS: Final = 60 * _MINUTE_MS
+# A refusal may rest on a report that a node is about to correct. After these times it counts as lasting.
+REFUSAL_LIMIT_MS: Final = 2 * _MINUTE_MS
 RETURN_PATIENCE_MS: Final = _MINUTE_MS
 _MAX_NAMES: Final = 5
 
@@ -56,6 +59,7 @@ class Guests(msgspec.Struct, frozen=True, kw_only=True):
     refused: tuple[str, ...] = ()  # they cannot return, perhaps only until the host has reported after its boot
     failing: tuple[str, ...] = ()  # their migration has failed twice in this step
     behind: tuple[str, ...] = ()  # their copies are not in sync; each with its progress
+    broken: tuple[str, ...] = ()  # the step waits for them, and one of their copies has a fault
 
 
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
@@ -76,6 +80,8 @@ def decide(run: Run, turns: Sequence[Turn], facts: Facts) -> Decision:
     """Return the next decision about a run that has neither ended nor stopped."""
     decision = _decide(run, turns, facts)
     idle_ms = facts.cluster.now_ms - max(run.changed_at_ms, facts.cluster.watched_since_ms)
+    if idle_ms >= REFUSAL_LIMIT_MS and (code := _refusal(run, turns, decision, facts)):
+        decision = msgspec.structs.replace(decision, code=code, limit_ms=REFUSAL_LIMIT_MS)
     if decision.action not in ("wait", "hand-over") or decision.limit_ms is None or idle_ms < decision.limit_ms:
         return decision
     if decision.action == "wait" and store_why(decision.why) != run.why:
@@ -85,7 +91,20 @@ def decide(run: Run, turns: Sequence[Turn], facts: Facts) -> Decision:
         minutes=decision.limit_ms // _MINUTE_MS,
         reason=decision.why or phrase("it has not reported the end of its step"),
     )
-    return Decision("stop", decision.node, why, "host-run-stalled")
+    return Decision("stop", decision.node, why, decision.code or "host-run-stalled")
+
+
+def _refusal(run: Run, turns: Sequence[Turn], decision: Decision, facts: Facts) -> str:
+    """Return the code of an error if a decision waits for something that only a user can bring about."""
+    turn = next((turn for turn in turns if turn.node == decision.node), None)
+    if turn is None or decision.action != "wait" or not decision.why or decision.limit_ms != WAIT_LIMIT_MS:
+        return ""
+    if absence(turn, facts) or turn.step == "return":
+        return ""
+    if turn.step == "copies":
+        return "host-incomplete" if facts.guests_of(turn).broken else ""
+    is_broken = facts.guests_of(turn).broken and decision.why == _drain_obstacle(run, turn, facts)
+    return "vms-unmovable" if is_broken or decision.why == unmovable_obstacle(run, turn, facts) else ""
 
 
 def _decide(run: Run, turns: Sequence[Turn], facts: Facts) -> Decision:
@@ -104,9 +123,9 @@ def _decide(run: Run, turns: Sequence[Turn], facts: Facts) -> Decision:
 
 
 def in_order(turns: Sequence[Turn], facts: Facts) -> list[Turn]:
-    """Return hosts in the order of their turns. One whose turn has failed goes first, since it may be drained."""
+    """Return hosts in the order of their turns. One that has failed, or is still drained, goes first."""
     order = {node.id: n for n, node in enumerate(update_plan.in_order(facts.cluster.nodes, facts.cluster.leader))}
-    return sorted(turns, key=lambda turn: (not turn.turn_index, order.get(turn.node, 0)))
+    return sorted(turns, key=lambda turn: (not (turn.turn_index or turn.cordon_at_ms), order.get(turn.node, 0)))
 
 
 def _finish(run: Run, turns: Sequence[Turn], facts: Facts) -> Decision:
@@ -187,7 +206,8 @@ def _watch_own_step(run: Run, turn: Turn, facts: Facts) -> Decision:
         return Decision("leave-off" if is_off else "wait", turn.node, why)
     if is_restart:
         return Decision("wait", turn.node, None if turn.boot_id else restart_obstacle(run, turn, facts))
-    return Decision("wait", turn.node, limit_ms=WORK_LIMIT_MS)
+    missing = missing_of(turn)
+    return Decision("wait", turn.node, describe_missing(missing) if missing else None, limit_ms=WORK_LIMIT_MS)
 
 
 def _hand_over(run: Run, turn: Turn, facts: Facts) -> Decision:

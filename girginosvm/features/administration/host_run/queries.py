@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import ClassVar
 
 from girginosvm.core.action import Query, action
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.host_run import service
-from girginosvm.features.administration.host_run.records import ENDED, Run, find_run, load_turns
-from girginosvm.features.administration.host_run.responses import HostInRun, HostRunStatus
+from girginosvm.features.administration.host_run.belongings.stored import missing_of, remedy_for
+from girginosvm.features.administration.host_run.records import ENDED, Run, Turn, find_run, load_turns
+from girginosvm.features.administration.host_run.responses import HostInRun, HostRunStatus, MissingThing
+from girginosvm.features.administration.host_run.returns import staying_away
 from girginosvm.features.administration.update.records import read_why
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.cluster.node.service import unreachable_nodes
@@ -32,7 +35,10 @@ class ShowHostRun(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> HostRunStatus:
         if (run := find_run(reader)) is None:
             return HostRunStatus()
-        why, advice, absent = read_why(run.why), _advice(reader, run), unreachable_nodes(reader)
+        turns = sorted(load_turns(reader), key=lambda turn: (not turn.turn_index, turn.turn_index))
+        missing = [] if run.state in ENDED else [thing for turn in turns for thing in _missing_things(turn)]
+        why, absent = read_why(run.why), unreachable_nodes(reader)
+        advice = _advice(reader, run, lacks_something=bool(missing))
         return HostRunStatus(
             id=run.id,
             kind=run.kind,
@@ -58,12 +64,33 @@ class ShowHostRun(Query, frozen=True, kw_only=True):
                     drains=turn.drains,
                     restarts=turn.restarts,
                 )
-                for turn in sorted(load_turns(reader), key=lambda turn: (not turn.turn_index, turn.turn_index))
+                for turn in turns
             ],
+            missing=missing,
+            away=[vm for turn in turns for vm in staying_away(reader, turn)],
         )
 
 
-def _advice(reader: Reader, run: Run) -> Message | None:
+def _missing_things(turn: Turn) -> Iterator[MissingThing]:
+    for each in missing_of(turn):
+        advice = remedy_for(each)
+        yield MissingThing(
+            node=turn.name,
+            kind=each.belonging.kind,
+            name=each.name,
+            why=each.why.text,
+            why_said=each.why,
+            advice=advice.text,
+            advice_said=advice,
+        )
+
+
+def _advice(reader: Reader, run: Run, *, lacks_something: bool) -> Message | None:
+    if run.state == "stopped" and lacks_something:
+        return phrase(
+            "repair what is missing, and run girginosvm node upgrade resume; if it is gone for good, "
+            "run girginosvm node upgrade resume --accept-missing"
+        )
     node = service.left_in_maintenance(reader)
     if run.state == "stopped" and node:
         return phrase(

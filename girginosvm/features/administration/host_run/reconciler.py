@@ -10,6 +10,7 @@ from girginosvm.core.errors import NoQuorum, OutcomeUnknown, Problem, Unavailabl
 from girginosvm.core.texts.phrases import clauses
 from girginosvm.core.texts.stored_messages import shorten
 from girginosvm.features.administration.host_run import plan
+from girginosvm.features.administration.host_run.belongings.comparison import find_belongings
 from girginosvm.features.administration.host_run.facts import load_facts
 from girginosvm.features.administration.host_run.kinds import KINDS
 from girginosvm.features.administration.host_run.records import Needs, find_run, find_turn, has_own_step
@@ -121,11 +122,12 @@ class HostStepReconciler:
         return bool(view.leader) and await context.read(is_safe)
 
     async def _announce(self, work: HostWork) -> HostWork:
-        """Write an entry before a change. The database is then current, and shows whether the step is still wanted."""
+        """Write an entry with all that the host has, before a change. The database is then current, and shows whether
+        the step is still wanted."""
         context = self._context
-        boot_id = context.packages.boot_id()
+        boot_id, has = context.packages.boot_id(), await find_belongings(work)
         await context.propose(
-            ReportHostStep(node=context.node, step_index=work.turn.step_index, result="begun", boot_id=boot_id)
+            ReportHostStep(node=context.node, step_index=work.turn.step_index, result="begun", boot_id=boot_id, has=has)
         )
         return await self._reload(work)
 

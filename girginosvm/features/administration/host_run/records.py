@@ -63,6 +63,9 @@ class Turn(Record, frozen=True, kw_only=True):
     is_unverified: bool = False  # it may have changed since it was last found healthy
     cordon_at_ms: int = 0  # identifies the maintenance that the run has begun; one of a user is not ended
     gave_vote: bool = False
+    had: str = ""  # these two are read by ``belongings/stored.py``; ``had`` is empty until the host is changed
+    missing: str = ""
+    away: str = "{}"  # see ``vms_away``
 
     @property
     def is_active(self) -> bool:
@@ -75,6 +78,11 @@ def has_own_step(run: Run, turn: Turn) -> bool:
     if turn.step == "check":
         return run.state == "checking"
     return turn.is_active and turn.step in OWN_STEPS and run.state not in ENDED
+
+
+def vms_away(turn: Turn) -> dict[str, str]:
+    """Return the node of each VM that was to return to a host when its step ``return`` began, by the ID of the VM."""
+    return msgspec.json.decode(turn.away, type=dict[str, str])
 
 
 def find_run(db: Database) -> Run | None:

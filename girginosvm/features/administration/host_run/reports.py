@@ -7,7 +7,15 @@ from typing import Annotated, Literal
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.administration.host_run import service
+from girginosvm.features.administration.host_run import leftovers, service
+from girginosvm.features.administration.host_run.belongings.stored import (
+    MAX_MISSING,
+    Belonging,
+    Missing,
+    belongings_of,
+    store_belongings,
+    store_missing,
+)
 from girginosvm.features.administration.host_run.plan import Action
 from girginosvm.features.administration.host_run.records import (
     ENDED,
@@ -49,6 +57,7 @@ class StartHostRun(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         service.require_nothing_running(tx)
+        leftovers.remember_maintenances(tx)
         tx.execute("DELETE FROM host_turn WHERE true")
         tx.execute("DELETE FROM host_run WHERE true")
         tx.insert(
@@ -68,6 +77,7 @@ class StartHostRun(Command, frozen=True, kw_only=True):
             tx.insert(
                 "host_turn", node=row.id, name=row.name, step="check", step_index=tx.index, step_at_ms=tx.log_time_ms
             )
+        leftovers.take_over_maintenances(tx)
         run = service.require_open_run(tx)
         service.record_event(tx, run, f"host_run.{self.kind}-asked", names=", ".join(sorted(r.name for r in chosen)))
         return {"run": run.id}
@@ -125,7 +135,7 @@ class AdvanceHostRun(Command, frozen=True, kw_only=True):
     summary="Report a host's step in the run",
     audit="report a step of node {node} in the run on the hosts",
     response=Answer,
-    levels=(4,),
+    levels=(4, 5),
 )
 class ReportHostStep(Command, frozen=True, kw_only=True):
     """A host reports `begun` before it changes anything, and so learns whether the step is still wanted."""
@@ -137,12 +147,15 @@ class ReportHostStep(Command, frozen=True, kw_only=True):
     needs: Annotated[Needs | None, field("What the host needs, if the step has found that out.")] = None
     code: Code = ""
     why: Why = None
+    has: Annotated[tuple[Belonging, ...] | None, field("What the host has before it is changed.", since=2)] = None
+    missing: Annotated[tuple[Missing, ...], field("What it lacks afterwards.", max_length=MAX_MISSING, since=2)] = ()
 
     def apply(self, tx: Tx) -> Answer:
         require_own_node(tx, self.node)
         run, turn = find_run(tx), find_turn(tx, self.node)
         if not (run and turn and has_own_step(run, turn) and turn.step_index == self.step_index):
             return {"accepted": False}
+        turn = self._store_belongings(tx, turn)
         if self.result == "failed":
             service.stop(tx, run, turn, self.code, self.why or Message(self.code))
         elif self.result == "done":
@@ -152,6 +165,14 @@ class ReportHostStep(Command, frozen=True, kw_only=True):
         elif not turn.is_unverified:
             service.change_turn(tx, turn, is_unverified=1)
         return {"accepted": True}
+
+    def _store_belongings(self, tx: Tx, turn: Turn) -> Turn:
+        """A second record, as before the restart, only adds to the first one."""
+        if self.has is not None:
+            turn = service.change_turn(tx, turn, had=store_belongings((*belongings_of(turn), *self.has)))
+        if self.missing or (turn.missing and self.result == "done"):
+            turn = service.change_turn(tx, turn, missing=store_missing(self.missing))
+        return turn
 
     def _store_needs(self, tx: Tx, turn: Turn) -> Turn:
         if (needs := self.needs) is None:

@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.administration.host_run.belongings.stored import BelongingKind
 from girginosvm.features.administration.host_run.records import Kind, RunState, Step
 from girginosvm.features.vm.migration.evacuation_status import EvacuatedVm
 
@@ -57,9 +58,33 @@ class HostInRun(msgspec.Struct, frozen=True, kw_only=True):
     restarts: bool
 
 
+class MissingThing(msgspec.Struct, frozen=True, kw_only=True):
+    """Something that the host ``node`` had before its turn, and lacks now. ``advice``: how to get it back."""
+
+    node: str
+    kind: BelongingKind
+    name: str
+    why: str
+    why_said: Message
+    advice: str
+    advice_said: Message
+
+
+class VmAway(msgspec.Struct, frozen=True, kw_only=True):
+    """A VM that has left the host ``home`` in its turn, and is still on ``node``."""
+
+    name: str
+    id: str
+    home: str
+    node: str
+    why: str
+    why_said: Message
+
+
 class HostRunStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The last run; ``state`` is none if there was none. ``why``: what it waits for or, with ``code``, why it has
-    stopped. ``advice``: what a user can do now."""
+    stopped. ``advice``: what a user can do now. ``missing``: what the host in its turn lacks. ``away``: the VMs that
+    have not returned to a host whose turn has ended."""
 
     id: str = ""
     kind: Kind | None = None
@@ -73,6 +98,8 @@ class HostRunStatus(msgspec.Struct, frozen=True, kw_only=True):
     advice: str = ""
     advice_said: Message | None = None
     hosts: list[HostInRun] = []
+    missing: list[MissingThing] = []
+    away: list[VmAway] = []
 
 
 class HostRunChanged(msgspec.Struct, frozen=True, kw_only=True):

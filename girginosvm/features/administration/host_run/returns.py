@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.host_run.records import Turn, vms_away
+from girginosvm.features.administration.host_run.responses import VmAway
 from girginosvm.features.cluster.node.records import cordons_of
+from girginosvm.features.cluster.node.service import node_name
 from girginosvm.features.vm.migration.evacuation_status import EvacuatedVm
+from girginosvm.features.vm.migration.planning.way_back import lasting_obstacle
+from girginosvm.features.vm.vm.records import Vm
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 
-# These refusals do not depend on a report that a host may still have to send after its boot.
-_FOR_GOOD: Final = ("host-device-attached", "migration-unsupported", "replica-elsewhere")
 _WITHOUT_GUEST: Final = ("vm-off", "vm-paused", "vm-stopping")
 
 
@@ -24,5 +31,20 @@ def is_returning(vm: EvacuatedVm) -> bool:
 
 
 def is_refused_for_now(vm: EvacuatedVm) -> bool:
-    """Return whether the return of a VM is refused for a reason that the next report of a node may end."""
-    return vm.state == "away" and not is_returning(vm) and vm.code not in (*_FOR_GOOD, *_WITHOUT_GUEST)
+    """Return whether the return of a VM is refused. The next report of a node may end that."""
+    return vm.state == "away" and not is_returning(vm) and vm.code not in _WITHOUT_GUEST
+
+
+def staying_away(reader: Reader, turn: Turn) -> Iterator[VmAway]:
+    """Yield the VMs that a host has not got back in its turn, unless they have moved or were deleted since."""
+    for vm, node in vms_away(turn).items() if turn.step == "done" else ():
+        row = reader.load_one(Vm, "SELECT * FROM vm WHERE id = ? AND node = ?", (vm, node))
+        if row and node != turn.node:
+            why, place = _why_away(reader, row, turn), node_name(reader, node)
+            yield VmAway(name=row.name, id=vm, home=turn.name, node=place, why=why.text, why_said=why)
+
+
+def _why_away(reader: Reader, row: Vm, turn: Turn) -> Message:
+    if reader.one("SELECT 1 FROM vm_home WHERE vm = ? AND node = ?", (row.id, turn.node)):
+        return phrase("it returns when it can; girginosvm node evacuation {node} says why it has not", node=turn.name)
+    return lasting_obstacle(reader, row, turn.node) or phrase("it does not return by itself")

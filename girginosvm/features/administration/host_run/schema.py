@@ -24,4 +24,14 @@ CREATE TABLE host_turn (
 """,
         level=4,
     ),
+    SchemaChange(
+        2,
+        """
+ALTER TABLE host_turn ADD COLUMN had TEXT NOT NULL DEFAULT '';
+ALTER TABLE host_turn ADD COLUMN missing TEXT NOT NULL DEFAULT '';
+ALTER TABLE host_turn ADD COLUMN away TEXT NOT NULL DEFAULT '{}';
+CREATE TABLE host_left_in_maintenance (node TEXT PRIMARY KEY, cordon_at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+""",
+        level=5,
+    ),
 )

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
@@ -16,6 +18,7 @@ from girginosvm.features.administration.host_run.records import (
     find_run,
     find_turn,
     load_turns,
+    vms_away,
 )
 from girginosvm.features.administration.update.records import RUNNING, find_update
 from girginosvm.features.administration.update.service import STATUS_HINT as UPDATE_HINT
@@ -29,6 +32,7 @@ from girginosvm.features.shared.timestamps import readable_time
 from girginosvm.features.shared.update_turns import nodes_in_turn
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 RESOURCE: Final = "host_run"
 _HOLDER: Final = "maintenance"
@@ -130,9 +134,18 @@ def advance(tx: Tx, run: Run, turn: Turn) -> None:
     elif step == "verify":
         _return_vote(tx, turn)
     elif step == "return":
+        _expect_vms(tx, turn)
         _end_maintenance(tx, turn)
     elif step == "done":
         record_event(tx, run, "host_run.turn-ended", node=turn.name)
+
+
+@since(level=5)
+def _expect_vms(tx: Tx, turn: Turn) -> None:
+    """Remember the VMs that are to return. One that never can loses its way back when the maintenance has ended."""
+    sql = "SELECT id, vm.node FROM vm_home h JOIN vm ON vm.id = h.vm WHERE h.node = ? AND power = 'on' ORDER BY id"
+    if vms := tx.mapping(sql, (turn.node,)):
+        change_turn(tx, turn, away=msgspec.json.encode(vms_away(turn) | vms, order="sorted").decode())
 
 
 def leave_off(tx: Tx, run: Run, turn: Turn) -> None:

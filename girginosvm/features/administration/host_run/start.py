@@ -12,7 +12,8 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.administration.host_run import plan, service
 from girginosvm.features.administration.host_run.facts import is_leaving, is_unmovable, load_facts, preview_evacuation
-from girginosvm.features.administration.host_run.records import Needs, Run, Turn
+from girginosvm.features.administration.host_run.leftovers import left_maintenances
+from girginosvm.features.administration.host_run.records import ENDED, Needs, Run, Turn, find_run
 from girginosvm.features.administration.host_run.reports import StartHostRun
 from girginosvm.features.administration.host_run.responses import HostRunPlan, PlannedHost
 from girginosvm.features.administration.update.plan import protection_obstacle
@@ -61,13 +62,20 @@ def _make_plan(
 ) -> tuple[HostRunPlan, Problem | None]:
     chosen = start.nodes or [node.id for node in facts.cluster.nodes]
     needs = {node: forecast(facts.node(node).name) for node in chosen}
+    left = left_maintenances(reader)
     turns = [
-        Turn(node=node, name=facts.node(node).name, step="waiting", restarts=bool(need and need.restarts))
+        Turn(
+            node=node,
+            name=facts.node(node).name,
+            step="waiting",
+            restarts=bool(need and need.restarts),
+            cordon_at_ms=left.get(node, 0),
+        )
         for node, need in needs.items()
     ]
     turns = plan.in_order(turns, facts)
     hosts = [_plan_host(reader, start, turn, needs[turn.node], facts) for turn in turns]
-    notes = list(_notes(start, hosts, facts))
+    notes = [*_takeover_notes(reader, start, turns), *_notes(start, hosts, facts)]
     answer = HostRunPlan(
         id="",
         kind=start.kind,
@@ -110,6 +118,13 @@ def _costs_spare_vote(turn: Turn, facts: plan.Facts) -> bool:
     return not plan.gives_vote(turn, facts) and 2 * (present - 1) <= len(voters)
 
 
+def _takeover_notes(reader: Reader, start: StartHostRun, turns: Sequence[Turn]) -> Iterator[Message]:
+    run = find_run(reader)
+    if start.kind != "poweroff" and run and run.state in ENDED:
+        for turn in (turn for turn in turns if turn.cordon_at_ms):
+            yield phrase("a cancelled run has left {node} in maintenance; that ends with its turn", node=turn.name)
+
+
 def _notes(start: StartHostRun, hosts: Sequence[PlannedHost], facts: plan.Facts) -> Iterator[Message]:
     nodes = facts.cluster.nodes
     if start.kind == "upgrade":
@@ -136,7 +151,8 @@ def _require_possible(reader: Reader, start: StartHostRun, turns: Sequence[Turn]
         if turn.restarts and (why := plan.quorum_obstacle(turn, facts)):
             raise SafetyCheckFailed("host-run-costs-quorum", why, hint="girginosvm quorum")
     run = Run(id="", kind=start.kind, state="checking", leaves_vms=start.leaves_vms)
-    if reasons := [why for turn in turns if (why := plan.unmovable_obstacle(run, turn, facts))]:
+    judged = turns[:1] if turns and turns[0].cordon_at_ms else turns  # a drained host takes no VM before its turn
+    if reasons := [why for turn in judged if (why := plan.unmovable_obstacle(run, turn, facts))]:
         hint = phrase("remove the cause, or add --stop-unmovable to shut them down with their host")
         if start.kind == "network":
             hint = phrase("remove the cause, or add --keep-vms to leave them running on their host")

@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.host_run.belongings.comparison import require_belongings
 from girginosvm.features.administration.host_run.records import Needs
 from girginosvm.features.administration.host_run.work import HostWork
 from girginosvm.features.administration.network_change.changer import network_changer
@@ -31,6 +32,11 @@ class NetworkWork(HostWork):
         await network_changer(self.context).change(self._options())
 
     async def verify(self) -> None:
+        """See ``HostWork``."""
+        await self._wait_for_address()
+        await require_belongings(self)
+
+    async def _wait_for_address(self) -> None:
         """Wait until the log has a new replication address, so that the copies reconnect within this host's turn."""
         node = self.context.node
         if (wanted := self._options().addresses.get(node)) is None:

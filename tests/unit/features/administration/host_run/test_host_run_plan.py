@@ -87,7 +87,31 @@ def test_step_waits_for_a_vm_and_only_an_unmovable_one_may_be_left(step, kind):
     late = facts(guests={"b": {kind: ("web",)}}, now_ms=plan.WAIT_LIMIT_MS)
     assert decide(RUN, turns(b=step), late).action == "wait", "the limit counts from the beginning of this wait"
     waited = replace(RUN, why=store_why(decision.why))
-    assert decide(waited, turns(b=step), late).code == ("" if kind == "moving" else "host-run-stalled")
+    code = {"moving": "", "unmovable": "vms-unmovable"}.get(kind, "host-run-stalled")
+    assert decide(waited, turns(b=step), late).code == code
+
+
+@pytest.mark.parametrize(
+    ("step", "guests", "code"),
+    [
+        *((step, {"unmovable": ("web",)}, "vms-unmovable") for step in ("waiting", "drain", "handover", "restart")),
+        ("drain", {"leaving": ("web",), "broken": ("web",)}, "vms-unmovable"),
+        ("copies", {"behind": ("web",), "broken": ("web",)}, "host-incomplete"),
+        ("drain", {"leaving": ("web",)}, ""),
+        ("copies", {"behind": ("web",)}, ""),
+    ],
+)
+def test_wait_for_what_only_a_user_can_correct_ends_soon(step, guests, code):
+    waited = replace(RUN, why=store_why(decide(RUN, turns(b=step), facts(guests={"b": guests})).why))
+    early, late = (facts(guests={"b": guests}, now_ms=plan.REFUSAL_LIMIT_MS + ms) for ms in (-1, 0))
+    assert decide(waited, turns(b=step), early).action == "wait"
+    decision = decide(waited, turns(b=step), late)
+    assert (decision.action, decision.code) == ("stop" if code else "wait", code)
+
+
+@pytest.mark.parametrize(("now_ms", "action"), [(0, "wait"), (plan.RETURN_PATIENCE_MS, "advance")])
+def test_refused_return_is_awaited_only_while_reports_may_be_from_before_the_boot(now_ms, action):
+    assert decide(RUN, turns(b="return"), facts(guests={"b": {"refused": ("web",)}}, now_ms=now_ms)).action == action
 
 
 def test_unmovable_vm_of_the_last_host_stops_the_run_before_the_first_turn():

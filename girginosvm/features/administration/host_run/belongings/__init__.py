@@ -1,0 +1,1 @@
+"""What a host had before its turn, and the comparison with what it has afterwards."""

@@ -23,7 +23,7 @@ FIRST_BOUNDED_LEVEL = 4
 FEW_ROWS, MANY_ROWS = 250, 1000
 # Tables that stay small in every cluster, so that a step may read or change all their rows. Add one with its reason.
 SMALL_TABLES = {
-    *("member", "node"),  # one row for each node
+    *("member", "node", "host_turn"),  # one row for each node
     *("machine_state", "migration"),  # one row, and one for each schema change
     *("user", "token", "session", "sign_in_source"),  # of the staff; tenants have tables of their own
     *("traffic_volume", "plan_content"),  # at most one row for each plan

@@ -11,11 +11,13 @@ from playwright.sync_api import Browser, Locator, Page, expect
 
 from girginosvm.core.host.package_types import Package
 from girginosvm.hypervisor.packages.fake import FakePackages
+from girginosvm.hypervisor.packages.fake_boot import keep_until_boot
+from tests.integration.test_host_turns import FUNCTIONS, cli, run_vm_with_device
 from tests.support.accessibility import LOOKS, check
 from tests.support.node_cluster import StartNode, start_voters
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.panel_sessions import MARKUP, OpenPanel, add_users, choose, panel_sessions, press, submit
-from tests.support.vm_pair import host_of, run_vm
+from tests.support.vm_pair import host_of, request_until_accepted, run_vm, wait_for_end
 
 pytestmark = pytest.mark.web
 Nodes = dict[str, Node]
@@ -116,6 +118,34 @@ def test_upgrade_is_planned_paused_stopped_by_a_kernel_and_resumed(open_panel: O
     expect(note_of(page)).to_contain_text("n3 stays in maintenance")
     expect(hosts_of(page).last).to_contain_text("Unknown")
     assert faults + check(page, "hosts-off") == []
+
+
+@pytest.mark.parametrize("nodes", [3], indirect=True)
+def test_stopped_run_lists_what_a_host_lacks_and_continues_without_it(open_panel: OpenPanel, nodes: Nodes) -> None:
+    first = nodes["n1"]
+    first.call("POST", "/v1/membership/lead", {"node": "n1", "order": "first"})
+    cli(first, "net create public --bridge br-public --vlan 100 --cidr 203.0.113.0/24")
+    cli(first, "device mapping create fast --id 8086:10ca --network public")
+    cli(first, "device mapping create gpu --id 10de:2235")
+    render = run_vm_with_device(nodes, "render", "n2", "gpu")
+    run_vm_with_device(nodes, "router", "n3", "fast")
+    wait_for_end(first, request_until_accepted(first, f"/v1/vms/{render}/replicas", target="n1"))
+    first.wait_for(f"/v1/vms/{render}/ha/explanation", lambda reply: reply["facts"]["protected"])
+    keep_until_boot(host_of(nodes["n3"]), devices=FUNCTIONS)
+    cli(first, "node upgrade n2 n3 --stop-unmovable --timeout 300", 9)
+
+    faults = []
+    for look in (*LOOKS[1:], LOOKS[0]):
+        page = open_panel(PAGE, look=look)
+        expect(page.locator(".host-run .missing li")).to_contain_text(["router", *FUNCTIONS])
+        faults += check(page, f"hosts-incomplete-{look[0]}")
+    expect(note_of(page)).to_contain_text("render stays on n1, and has not returned to n2.")
+    press(page, "Continue without…")
+    expect(page.locator("dialog pre").first).to_have_text("girginosvm node upgrade resume --accept-missing")
+    faults += check(page, "hosts-accept")
+    submit(page)
+    expect(note_of(page)).to_contain_text(re.compile("is done.*moves only while it is off"), timeout=90_000)
+    assert faults + check(page, "hosts-vm-away") == []
 
 
 def test_reboot_needs_consent_for_a_vm_that_cannot_move(open_panel: OpenPanel, nodes: Nodes) -> None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from girginosvm.core.texts.messages import Message
+from girginosvm.features.administration.host_run.belongings.stored import Belonging, Missing
 from girginosvm.features.administration.host_run.commands import CancelHostRun, PauseHostRun, ResumeHostRun
 from girginosvm.features.administration.host_run.records import OWN_STEPS, Needs, find_run, find_turn, load_turns
 from girginosvm.features.administration.host_run.reports import AdvanceHostRun, ReportHostStep, StartHostRun
@@ -45,6 +47,18 @@ def record_host_runs(log):
     go_to(engine, node, "restart")
     report(engine, node, "failed", code="kernel-lacks-drbd")
     log.run(ResumeHostRun())
+    go_to(engine, node, "install")
+    pool, bridge = Belonging("pool", "lost"), Belonging("bridge", "br0")
+    report(engine, node, "begun", has=(pool, bridge))
+    go_to(engine, node, "verify")
+    report(
+        engine,
+        node,
+        "begun",
+        missing=(Missing(bridge, "br0", Message("bridge {name} is missing or down", {"name": "br0"})),),
+    )
+    report(engine, node, "failed", code="host-incomplete")
+    log.run(ResumeHostRun(accept_missing=True))
     go_to(engine, node, "done")
     decide(engine, "finish")
     log.expect_refusal("host-run-none", ResumeHostRun())

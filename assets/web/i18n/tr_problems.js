@@ -198,6 +198,7 @@ export default {
   "title.host-run-costs-quorum": "Küme, çoğunluk için bu düğüme ihtiyaç duyuyor",
   "title.host-run-none": "Sunucularda süren bir çalışma yok",
   "title.host-run-stalled": "Sunuculardaki çalışma çok uzun süre bekledi",
+  "title.host-incomplete": "Sunucuda, sırası gelmeden önce var olan bir şey eksik",
   "title.host-unhealthy": "Sunucu testi geçemedi",
   "title.host-upgrade-failed": "Bir sunucuda dnf başarısız oldu",
   "title.id-ambiguous": "Birden çok kimlik bu karakterlerle başlıyor",

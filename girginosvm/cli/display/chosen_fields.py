@@ -57,6 +57,8 @@ NESTED_FIELDS: Final[dict[tuple[str, str], tuple[str, ...]]] = {
     ("node packages", "hosts"): ("node", "state", "waiting", "security", "reboot_for", "old_qemu", "checked_at"),
     ("node packages", "packages"): ("name", "installed", "version", "security", "nodes"),
     ("node upgrade status", "hosts"): ("name", "step", "failed", "since", "packages", "restarts", "in_maintenance"),
+    ("node upgrade status", "missing"): ("node", "why", "advice"),
+    ("node upgrade status", "away"): ("name", "home", "node", "why"),
     ("vm show", "nics"): (
         *("number", "network", "address", "address6", "secondary_addresses", "mac", "bridge"),
         *("connected", "vlans"),

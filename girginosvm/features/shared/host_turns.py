@@ -25,7 +25,8 @@ def is_run_at_work(db: Database) -> bool:
 
 def restarting_node(db: Database) -> str:
     """Return the ID of the node that must not become the leader since it is about to restart, or an empty text."""
-    return _first(db, f"{_IN_TURN} AND step IN ('handover', 'restart')")
+    is_before_boot = "step IN ('download', 'drain', 'install', 'handover', 'restart')"
+    return _first(db, f"{_IN_TURN} AND restarts AND {is_before_boot}")
 
 
 def keeps_stopped_vms(db: Database, node: str) -> bool:

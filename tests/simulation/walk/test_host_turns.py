@@ -173,6 +173,8 @@ def test_run_does_not_wait_for_a_copy_that_was_cut_off_before_the_turn():
             link.cut = True
         await run.do("wait", seconds=5)
         assert await reboot(run, hosts, "h3") == "done"
+        with run.world.links[run.find_vm("db").id].edit() as link:
+            link.cut = False
 
     run_with_hosts(sequence)
 

@@ -20,18 +20,22 @@ import { showOutput } from "./dnf_output.js";
 import { nodeLink } from "./parts.js";
 import { workTexts } from "./plan_content.js";
 
-const TABLES = ["host_run", "host_turn", "node_away", "node_cordon"];
+const TABLES = ["host_run", "host_turn", "node_away", "node_cordon", "vm_home"];
 const SHAPES = { scheduled: "stop", paused: "attn", stopped: "fault", cancelled: "stop", done: "ok" };
 
 const isOpen = ({ state }) => !["none", "cancelled", "done"].includes(state);
 const doneCount = (run) => run.hosts.filter((host) => host.step === "done").length;
 
-function decisions({ state }) {
-  const button = (key, action, danger = false) =>
-    changeButton(t(key), "host.manage", () => keyedDialog(action, key, {}, { danger, done() {} }));
+function decisions({ state, missing = [] }) {
+  const names = [...new Set(missing.map((thing) => thing.name))].join(", ");
+  const button = (key, action, danger = false, fixed = {}) => {
+    const options = { danger, fixed, formOptions: { without: ["accept_missing"] }, done() {} };
+    return changeButton(t(key), "host.manage", () => keyedDialog(action, key, { names }, options));
+  };
   return [
     ["scheduled", "checking", "running"].includes(state) && button("run-pause", "PauseHostRun"),
     ["paused", "stopped"].includes(state) && button("run-resume", "ResumeHostRun"),
+    state === "stopped" && names && button("run-accept", "ResumeHostRun", true, { accept_missing: true }),
     button(state === "cancelling" ? "run-abandon" : "run-cancel", "CancelHostRun", true),
   ].filter(Boolean);
 }
@@ -45,19 +49,35 @@ function meter(run) {
 const maintenanceLine = ({ name }) =>
   h("p", {}, t("hostrun.left", { name }), " ", h("a", { class: "link", href: to("nodes", name) }, t("hostrun.open", { name })));
 
+/** What the host in its turn lacks. Things with the same advice share it. */
+function missingList(missing) {
+  const item = (thing, n) =>
+    h(
+      "li",
+      {},
+      serverText(thing.why_said, thing.why),
+      thing.advice !== missing[n + 1]?.advice && serverText(thing.advice_said, thing.advice, "muted"),
+    );
+  return [h("p", {}, t("hostrun.lacks", { name: missing[0].node })), h("ul", { class: "missing" }, missing.map(item))];
+}
+
+const awayLine = (vm) => [h("p", {}, t("hostrun.stays", vm)), serverText(vm.why_said, vm.why, "muted")];
+
 function runNote(run) {
+  const { missing = [], away = [] } = run;
   const words = { what: t(`hostrun.kind.${run.kind}`, run.hosts[0] ?? { name: "?" }), time: dateTime(run.starts_at) };
   const help = { class: "link", href: `/problems/${encodeURIComponent(run.code)}`, target: "_blank", rel: "noopener" };
   const buttons = isOpen(run) ? decisions(run) : [];
   // An ended run has advice only if it has left a node in maintenance.
   const left = !isOpen(run) && run.advice ? run.hosts.filter((host) => host.in_maintenance) : [];
   return statusNote(
-    left.length ? "attn" : (SHAPES[run.state] ?? "work"),
+    left.length || (away.length && !isOpen(run)) ? "attn" : (SHAPES[run.state] ?? "work"),
     t(`hostrun.is.${run.state}`, words),
     "",
-    serverText(run.why_said, run.why),
+    missing.length ? missingList(missing) : serverText(run.why_said, run.why),
     run.state === "stopped" && h("p", {}, t("hostrun.stopped.say"), " ", h("a", help, t("documentation.more"))),
     left.map(maintenanceLine),
+    away.flatMap(awayLine),
     isOpen(run) && run.hosts.length > 1 && meter(run),
     detail(t("hostrun.by", { name: run.started_by }), [t("hostrun.changed"), " ", time(run.changed_at)]),
     buttons.length > 0 && h("div", { class: "btns" }, buttons),

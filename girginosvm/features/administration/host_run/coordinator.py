@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 from girginosvm.features.administration.host_run import plan
 from girginosvm.features.administration.host_run.facts import load_facts
-from girginosvm.features.administration.host_run.records import ENDED, Run, find_run, load_turns
+from girginosvm.features.administration.host_run.records import ENDED, OWN_STEPS, TURN, Run, find_run, load_turns
 from girginosvm.features.administration.host_run.reports import AdvanceHostRun
 from girginosvm.features.administration.update.service import store_why
 from girginosvm.features.cluster.chore.leader_runner import LeaderChore, Leading
@@ -15,11 +15,18 @@ from girginosvm.state.reader import Reader
 
 _POLL_S: Final = 0.5
 _IDLE_POLL_S: Final = 5.0
+# Most of the waits that the leader ends take seconds, and the run stands still from their end until it looks.
+_EAGER_POLL_S: Final = 0.1
+_EAGER_MS: Final = 30_000
+_WAITS: Final = tuple(step for step in TURN if step not in OWN_STEPS)
 
 
 def _poll_s(reader: Reader) -> float | None:
     if _undecided_run(reader) is None:
         return None
+    sql = f"SELECT 1 FROM host_turn WHERE step IN {_WAITS} AND NOT has_failed AND step_at_ms > ? LIMIT 1"
+    if reader.one(sql, (reader.log_time_ms - _EAGER_MS,)):
+        return _EAGER_POLL_S
     return _POLL_S if is_run_at_work(reader) else _IDLE_POLL_S
 
 

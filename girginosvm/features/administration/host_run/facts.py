@@ -6,10 +6,14 @@ from functools import cache, partial
 from typing import Final
 
 from girginosvm.core.node_control import RaftView
+from girginosvm.features.administration.host_run.belongings.returns import (
+    is_refused_for_now,
+    is_returning,
+    takes_vms_back,
+)
 from girginosvm.features.administration.host_run.belongings.stored import expected_copies
 from girginosvm.features.administration.host_run.plan import Facts, Guests
 from girginosvm.features.administration.host_run.records import Turn
-from girginosvm.features.administration.host_run.returns import is_refused_for_now, is_returning, takes_vms_back
 from girginosvm.features.administration.host_run.service import is_update_at_work
 from girginosvm.features.administration.update import facts as update_facts
 from girginosvm.features.cluster.membership.service import members

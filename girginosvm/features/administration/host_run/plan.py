@@ -206,6 +206,8 @@ def _watch_own_step(run: Run, turn: Turn, facts: Facts) -> Decision:
         return Decision("leave-off" if is_off else "wait", turn.node, why)
     if is_restart:
         return Decision("wait", turn.node, None if turn.boot_id else restart_obstacle(run, turn, facts))
+    if turn.restarts and turn.step in ("download", "install") and must_hand_over(turn, facts):
+        return Decision("hand-over", turn.node, limit_ms=WORK_LIMIT_MS)  # a new leader needs seconds before it decides
     missing = missing_of(turn)
     return Decision("wait", turn.node, describe_missing(missing) if missing else None, limit_ms=WORK_LIMIT_MS)
 

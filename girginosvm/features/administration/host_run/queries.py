@@ -9,10 +9,10 @@ from girginosvm.core.action import Query, action
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.host_run import service
+from girginosvm.features.administration.host_run.belongings.returns import staying_away
 from girginosvm.features.administration.host_run.belongings.stored import missing_of, remedy_for
 from girginosvm.features.administration.host_run.records import ENDED, Run, Turn, find_run, load_turns
 from girginosvm.features.administration.host_run.responses import HostInRun, HostRunStatus, MissingThing
-from girginosvm.features.administration.host_run.returns import staying_away
 from girginosvm.features.administration.update.records import read_why
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.cluster.node.service import unreachable_nodes

@@ -11,6 +11,7 @@ from girginosvm.core.texts.phrases import clauses
 from girginosvm.core.texts.stored_messages import shorten
 from girginosvm.features.administration.host_run import plan
 from girginosvm.features.administration.host_run.belongings.comparison import find_belongings
+from girginosvm.features.administration.host_run.early_download import EarlyDownload
 from girginosvm.features.administration.host_run.facts import load_facts
 from girginosvm.features.administration.host_run.kinds import KINDS
 from girginosvm.features.administration.host_run.records import Needs, find_run, find_turn, has_own_step
@@ -38,11 +39,14 @@ class HostStepReconciler:
 
     def __init__(self, context: NodeContext) -> None:
         self._context = context
+        self._early = EarlyDownload(context)
 
     async def reconcile(self, queue: WorkQueue) -> float | None:
         """Begin the step that this host has to carry out, if there is one."""
         if await self._context.read(self._due_work):
             queue.keep_running("step", self._carry_out)
+        elif "early download" not in queue.active() and await self._early.is_due():
+            queue.keep_running("early download", self._early.run)
         return None
 
     def _due_work(self, reader: Reader) -> HostWork | None:
@@ -81,9 +85,10 @@ class HostStepReconciler:
     async def _run_step(self, work: HostWork) -> Needs | None:
         match work.turn.step:
             case "check":
+                await self._early.forget()
                 return await work.check()
             case "download":
-                return await work.download()
+                return await self._early.download(work)
             case "install":
                 return await (await self._announce(work)).install()
             case "restart":

@@ -4671,7 +4671,9 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'doc': 'After a stop, the hosts that are not done check again what they need. The one that has failed goes first.',
         'positionals': [],
         'examples': [],
-        'fields': [],
+        'fields': [
+            {'name': 'accept_missing', 'help': 'Go on without what the stopped host lacks, because that is gone for good.', 'flag': 'accept-missing', 'type': 'bool', 'default': False},
+        ],
         'idempotent': True,
     },
     {

@@ -538,6 +538,7 @@ CREATE TABLE host_device (
   is_usable INTEGER NOT NULL, report TEXT NOT NULL, PRIMARY KEY (node, address)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX host_device_hardware ON host_device (hardware_id, node);
+CREATE TABLE host_left_in_maintenance (node TEXT PRIMARY KEY, cordon_at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE TABLE host_packages (
   node TEXT PRIMARY KEY, waiting INTEGER NOT NULL, security INTEGER NOT NULL, needs_reboot INTEGER NOT NULL,
   old_qemu INTEGER NOT NULL, is_damaged INTEGER NOT NULL, has_failed INTEGER NOT NULL
@@ -554,7 +555,7 @@ CREATE TABLE host_turn (
   packages INTEGER NOT NULL DEFAULT 0, drains INTEGER NOT NULL DEFAULT 0, restarts INTEGER NOT NULL DEFAULT 0,
   boot_id TEXT NOT NULL DEFAULT '', is_unverified INTEGER NOT NULL DEFAULT 0, cordon_at_ms INTEGER NOT NULL DEFAULT 0,
   gave_vote INTEGER NOT NULL DEFAULT 0, details TEXT NOT NULL DEFAULT ''
-) STRICT, WITHOUT ROWID;
+, had TEXT NOT NULL DEFAULT '', missing TEXT NOT NULL DEFAULT '', away TEXT NOT NULL DEFAULT '{}') STRICT, WITHOUT ROWID;
 CREATE TABLE identity_provider (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, sealed_secret TEXT NOT NULL, revision INTEGER NOT NULL, created_at_ms INTEGER NOT NULL

@@ -136,7 +136,8 @@ def _wait(run_id: str, invocation: Invocation, client: Client, console: Console)
 def _result_lines(status: dict[str, Any]) -> Iterator[str]:
     """Yield what a host lacks, and the VMs that have not returned. A node of an older release names neither."""
     for thing in status.get("missing", ()):
-        yield f"missing on {thing['node']}: {thing['why']}\n  to do: {thing['advice']}"
+        yield f"missing on {thing['node']}: {thing['why']}"
+        yield f"  to do: {thing['advice']}"
     for vm in status.get("away", ()):
         yield f"{vm['name']} stays on {vm['node']}, and has not returned to {vm['home']}: {vm['why']}"
 

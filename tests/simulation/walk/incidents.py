@@ -221,6 +221,8 @@ async def unmount_pool(run, node, pool, seconds):
 
 async def replace_disk(run, node, pool):
     """Replace the disk of an empty pool, and accept the new one when the node has noticed it."""
+    if run.cluster.node(node).has_lost_processes:  # only an agent notices it
+        run.cluster.node(node).start()
     host = run.cluster.node(node).host
     FakePlaces(host.state).replace_disk(place_of_pool(run.cluster, host, pool))
     await asyncio.sleep(30)

@@ -125,7 +125,7 @@ def test_card_gives_up_its_lease_and_its_default_route_and_gets_them_back_by_an_
         before = bridged.devices()
         assert before["eth1"] == ((), ("10.30.0.77/24",), 1500, "10.30.0.1")
         assert "the address 10.30.0.77 is a lease" in installer(bridged, "address=10.30.0.77; check_lease")
-        assert installer(bridged, "check_lease") == ""
+        assert installer(bridged, f"address={bridged.node.address}; check_lease") == ""
         bridged.begin("br0", bridge="eth1")
         bridged.node.call(bridged.driver.settle)
         wait_until(lambda: bridged.devices() == before, 20, "the lease")

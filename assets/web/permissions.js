@@ -22,6 +22,7 @@ const ADMIN_ACTIONS = [
   "ha.arm",
   "balance.configure",
   "plan.change",
+  "processor.override",
   "offer.change",
   "module.change",
   "portal.change",

@@ -26,7 +26,7 @@ SMALL_TABLES = {
     *("member", "node", "host_turn"),  # one row for each node
     *("machine_state", "migration"),  # one row, and one for each schema change
     *("user", "token", "session", "sign_in_source"),  # of the staff; tenants have tables of their own
-    *("traffic_volume", "plan_content"),  # at most one row for each plan
+    *("plan", "traffic_volume", "plan_content"),  # at most one row for each of the 1,000 plans
 }
 _VALUES = {"INTEGER": "k", "BLOB": "CAST(k AS BLOB)"}
 _TEXT = "printf('%08d', k)"

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import Acceleration, DomainSpec
-from girginosvm.core.host.processor_types import GuestProcessor, HostProcessor, x86_level
+from girginosvm.core.host.processor_types import FeatureDifference, GuestProcessor, HostProcessor, x86_level
 from girginosvm.hypervisor.fake.facts import FakeFacts
-from girginosvm.hypervisor.libvirt.processors import ProcessorReader, machine_types, record_origin
+from girginosvm.hypervisor.libvirt.processors import ProcessorReader, machine_types, record_origin, with_libvirt_names
 from tests.drivers.domain_drivers import Driver, FakeDriver, QemuDriver
 
 both_drivers = pytest.mark.parametrize("driver", ["fake", pytest.param("qemu", marks=pytest.mark.host)], indirect=True)
@@ -64,7 +64,7 @@ async def test_guest_has_the_features_of_the_host_that_started_it(driver: Driver
     spec, host = driver.spec(), await offer(driver)
     defined = GuestProcessor(model="host", machine_type=host.machine_types[0])
     await start(driver, spec)
-    assert await processor_of(driver, spec) == defined.started_on(host)
+    assert await processor_of(driver, spec) == defined.started_on(host, nested=False)
     await driver.domains.power_off(spec.id, generation=1)
     assert await processor_of(driver, spec) == defined
 
@@ -115,6 +115,40 @@ async def test_qemu_runs_the_named_model_and_libvirt_checks_it_in_full(driver: A
     assert (await processor_of(driver, spec)).model == names[-1]
     text = await driver.connection.call("reading", lambda connection: connection.lookupByUUIDString(spec.id).XMLDesc(0))
     assert "<cpu mode='custom' match='exact' check='full'>" in text
+
+
+@both_drivers
+@pytest.mark.parametrize("nested", [False, True, None])
+async def test_guest_keeps_its_nested_virtualization_until_its_next_start(driver: Driver, nested: bool | None) -> None:
+    if isinstance(driver, FakeDriver):
+        with driver.state.edit("processor") as processor:
+            processor["features"] = ["lm", "npt", "svm"]  # as QEMU emulates them
+    spec = driver.spec(nested=nested)
+    await start(driver, spec)
+    await driver.domains.define(replace(spec, generation=2, nested=not nested))
+    domain = await driver.observe(spec.id)
+    assert domain is not None
+    assert domain.nested is nested
+    features = {"svm", "npt"}.intersection((await processor_of(driver, spec)).features.split())
+    assert features == (set() if nested is False else {"svm", "npt"})
+
+
+@only_qemu
+@pytest.mark.parametrize(("model", "nested"), [("host", False), ("Westmere", True), ("qemu64", False)])
+async def test_qemu_gets_the_choice_about_nested_virtualization(driver: Any, model: str, nested: bool) -> None:
+    spec = driver.spec(cpu_model=model, nested=nested)
+    await start(driver, spec)
+    (arguments,) = (line for line in driver.host.command_lines().values() if spec.id in line)
+    assert {f"svm={'on' if nested else 'off'}", "vmx=off"} <= set(arguments[arguments.index("-cpu") + 1].split(","))
+
+
+@only_qemu
+async def test_differences_get_the_names_of_libvirt(driver: Any) -> None:
+    difference = FeatureDifference(machine_types=("old",), added=("gds-maybe", "pdcm"), removed=("tsc-adjust",))
+    unknown = FeatureDifference(machine_types=("older",), added=("gds-maybe",))
+    host = replace(await offer(driver), differences=(difference, unknown))
+    named = await driver.connection.call("naming", lambda connection: with_libvirt_names(connection, host))
+    assert named.differences == (replace(difference, added=("pdcm",), removed=("tsc_adjust",)),)
 
 
 @only_qemu

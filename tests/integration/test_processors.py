@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
 
-from tests.support.processor_records import NEW, UPDATED
+from tests.support.processor_records import EARLIER_QEMU, LATER_QEMU, NEW, UPDATED
 from tests.support.vm_pair import Pair, host_of, request_until_accepted, run_pair, run_vm, wait_for_end
 
 
@@ -78,3 +79,22 @@ def test_vm_of_an_updated_node_moves_with_an_older_machine_type(pair: Pair) -> N
     do(pair, vm, "reboot")
     do(pair, vm, "migrate")
     assert guest_on(pair, "n1", vm) == ("Westmere", "pc-q35-7.1")
+
+
+def test_vm_moves_to_a_host_with_a_newer_qemu_and_back(tmp_path: Path) -> None:
+    with run_pair(tmp_path) as pair:
+        for name, offer in (("n1", EARLIER_QEMU), ("n2", LATER_QEMU)):
+            with host_of(pair[name]).edit("processor") as processor:
+                processor.update(msgspec.to_builtins(offer))
+            pair[name].kill("agent")
+        pair["n2"].wait_for("/v1/nodes/n1/cpu", lambda reply: "gds-no" in reply["features"])
+        pair["n1"].wait_for("/v1/nodes/n2/cpu", lambda reply: "pc-q35-10.0" in reply["machine_types"])
+        vm = run_vm(pair)
+        assert "gds-no" in pair["n1"].host_state()["domains"][vm]["live"]["processor"]["features"]
+        assert "gds-no" not in pair["n1"].call("GET", "/v1/nodes/n2/cpu")["features"]
+        assert [item["code"] for item in pair["n1"].call("GET", f"/v1/vms/{vm}/migration-targets")["items"]] == [""]
+        do(pair, vm, "migrate", target="n2")
+        do(pair, vm, "stop")
+        do(pair, vm, "start")
+        assert "gds-no" in pair["n2"].host_state()["domains"][vm]["live"]["processor"]["features"]
+        do(pair, vm, "migrate", target="n1")

@@ -28,4 +28,5 @@ CHANGED_OPTIONS = VmOptions(
     smbios_uuid="5e1f0c52-7a3b-4c1d-9e2f-0123456789ab",
     disconnected=(0,),
     trunks=((0, "10,20-29"),),
+    nested=True,
 )

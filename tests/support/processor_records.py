@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from girginosvm.core.host.processor_types import CpuModel, GuestProcessor, HostProcessor
+from girginosvm.core.host.processor_types import CpuModel, FeatureDifference, GuestProcessor, HostProcessor
 from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.features.cluster.processor import service
 from girginosvm.features.cluster.processor.commands import ReportProcessor
+from girginosvm.features.cluster.processor.nesting import nesting_of
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.migration.reports import CompleteMigration, ReportLeftover, ReportTargetReady
 from girginosvm.features.vm.vm.reports import ReportVm
@@ -24,6 +25,13 @@ NEW = replace(
 )
 AMD = replace(OLD, vendor="AMD")
 UPDATED = replace(OLD, machine_types=("pc-q35-10.0", *OLD.machine_types))
+# One host with two releases of QEMU. The later one gives some features only to the machine types of the earlier one.
+KEPT_FOR_OLD_TYPES = ("arch-capabilities", "gds-no", "mds-no")
+EARLIER_QEMU = replace(OLD, features=(*OLD.features, *KEPT_FOR_OLD_TYPES))
+LATER_QEMU = replace(
+    UPDATED, differences=(FeatureDifference(machine_types=OLD.machine_types, added=KEPT_FOR_OLD_TYPES),)
+)
+WITH_NESTING = replace(OLD, features=(*OLD.features, "vmx", "vmx-ept"))
 
 
 def report_processors(engine: Engine, **processors: HostProcessor) -> None:
@@ -44,7 +52,7 @@ def boot(engine: Engine, vm: str) -> None:
     settings, host = service.get_settings(engine.reader, vm), host_processor(engine.reader, node_of(engine, vm))
     assert host is not None
     guest = GuestProcessor(model=settings.cpu_model, machine_type=settings.machine_type or host.machine_types[0])
-    report_running(engine, vm, guest.started_on(host))
+    report_running(engine, vm, guest.started_on(host, nested=nesting_of(engine.reader, vm)))
 
 
 def running_vm(engine: Engine, name: str, node: str, **fields: object) -> str:

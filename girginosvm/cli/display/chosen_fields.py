@@ -19,7 +19,7 @@ FIELDS: Final[dict[str, tuple[str, ...]]] = {
         *("failover", "backups", "last_backup_at", "firewall"),
         *("plan", "vcpu", "memory_mb", "disk_gb", "limits", "image"),
         *("os", "firmware", "secure_boot", "tpm", "iso", "second_iso", "boot", "cpu_model", "machine_type", "pinning"),
-        *("boot_disks", "disk_serials", "smbios_uuid"),
+        *("nested", "boot_disks", "disk_serials", "smbios_uuid"),
         *("disk_bus", "nic_model", "acceleration", "agent", "snapshots", "ssh_keys", "anti_affinity"),
         *("anti_affinity_soft", "delete_protection", "adopted", "tags", "external_id", "notes", "created_at", "id"),
         *("disks", "nics", "placement", "operations"),

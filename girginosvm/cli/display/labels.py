@@ -140,6 +140,7 @@ LABELS: Final = {
     "require_totp": "Second factor required of",
     "restart_changes": "Waits for a reboot",
     "says": "Status",
+    "nested": "Nested virtualization",
     "secure_boot": "Secure Boot",
     "seen_at": "Last seen",
     "sentence": "Sentence to type",

@@ -92,6 +92,7 @@ _VM: Final[dict[str, str | dict[str, str]]] = {
     "device mapping rm": "Mapping {mapping} was deleted.",
     "vm device add": "{vm} has device {number} ({mapping}) from its next start on.",
     "vm device rm": "Device {number} ({mapping}) was removed from {vm}.",
+    "cpu-model ignore": "The ignored CPU features were set[: {ignored_features}].",
     "cpu-model reset": "New VMs get the processor of their host.",
     "cpu-model set": "New VMs get the CPU model {model}.",
     "plan add": "The plan {name} was created. vCPUs: {vcpu}, memory: {memory_mb}[, disk: {disk_gb}].",

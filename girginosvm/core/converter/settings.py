@@ -49,6 +49,7 @@ class KeptSettings(msgspec.Struct, frozen=True, kw_only=True):
     smbios_uuid: str = ""
     links: tuple[Link, ...] = ()  # in the order of the source's interfaces
     start_order: StartPlace | None = None
+    nested: bool = False  # the source asks for nested virtualization
 
     def link(self, nic: int) -> Link:
         """Return the link of an interface of the source."""
@@ -160,6 +161,10 @@ class Settings:
         if uuid := parse_uuid(text):
             shown = UUID(bytes_le=uuid.bytes) if is_in_table_order else uuid
             self.kept = msgspec.structs.replace(self.kept, smbios_uuid=str(shown))
+
+    def keep_nesting(self, is_asked_for: bool) -> None:
+        """Keep nested virtualization if the source asks for it. That a host's own processor has it does not count."""
+        self.kept = msgspec.structs.replace(self.kept, nested=is_asked_for)
 
     def remarks(self) -> list[Message]:
         """Return all that has to be said."""

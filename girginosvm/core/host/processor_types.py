@@ -106,3 +106,9 @@ class GuestProcessor(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
             features = tuple(name for name in features if name in NESTING_FEATURES)
         text = " ".join(features if has_nesting(self.model, nested) else without_nesting(features))
         return msgspec.structs.replace(self, acceleration=host.acceleration, vendor=host.vendor, features=text)
+
+    def without(self, features: Iterable[str]) -> GuestProcessor:
+        """Return this processor without some of its features."""
+        left_out = set(features)
+        kept = (name for name in self.features.split() if name not in left_out)
+        return msgspec.structs.replace(self, features=" ".join(kept))

@@ -80,6 +80,8 @@ MESSAGES: Final = {
     # Decisions about a failover, and why none would happen.
     "processor.low-level": "the CPU model {model} is only {level}; guests with AlmaLinux 10 need x86-64-v3 to boot",
     "processor.missing": "these nodes do not offer the CPU model {model}, and get no new VMs with it: {nodes}",
+    "processor.ignored": "guests may move to nodes that lack these CPU features, and crash if they use them: "
+    "{features}",
     "processor.differ": "the nodes' processors differ, so VMs with the CPU model host cannot move to all of them",
     "processor.vendors": "the processors are of several vendors ({vendors}); no running VM can move between those",
     "ha.failover": "{node} has failed; the VM starts on {standby}, which has every write",

@@ -14,12 +14,13 @@ _KNOWN: Final = one_of(
     r"\.encoding displayname annotation numvcpus memsize firmware guestos\S* uefi\.secureboot\.enabled bios\.hddorder",
     r"(scsi|sata|nvme|ide)[\d:]+\.(present|filename|devicetype|virtualdev) sched\.[\w:]+\.throughputcap uuid\.bios",
     r"ethernet\d+\.(present|virtualdev|networkname|\w*address\w*|startconnected|dvs\.\S+|opaquenetwork\.\S+)",
+    r"vhv\.enable",
     # These have remarks of their own.
     r"(pcipassthru|serial|parallel|nvdimm)[\d:]+\.\S+ vtpm\.\S+ nvram checkpoint\.\S+",
     # These have their defaults.
     r"\S+\.present=false \S+\.shares=normal sched\.\w+\.(min|minsize)=0 sched\.\w+\.max=unlimited",
     r"sched\.cpu\.affinity=all sched\.cpu\.latencysensitivity=normal cpuid\.corespersocket=1",
-    r"\S+\.sharedbus=none \S+\.mode=persistent disk\.enableuuid=false vhv\.enable=false",
+    r"\S+\.sharedbus=none \S+\.mode=persistent disk\.enableuuid=false",
     # These are about the virtual board, or the work of VMware itself.
     r"(pcibridge|vmci|hpet|floppy)\d*\.\S+ (usb|usb_xhci|ehci)(:\d+)?\.(present|devicetype|port|parent|speed)",
     r"\S+\.(pcislotnumber|saswwid|redo|ctkenabled|uptcompatibility|wakeonpcktrcv|allowguestconnectioncontrol)",
@@ -40,6 +41,7 @@ def read_settings(config: Mapping[str, str], disks: Sequence[str], interfaces: S
     caps = {key: config.get(key, "") for key in (f"sched.{name}.throughputcap" for name in disks)}
     settings.keep_limit("disk_iops", {key: re.sub("(?i)^off$|iops$", "", cap) for key, cap in caps.items()})
     settings.keep_uuid(config.get("uuid.bios", ""), is_in_table_order=True)
+    settings.keep_nesting(config.get("vhv.enable", "").lower() == "true")
     for name in interfaces:
         settings.keep_link(is_connected=config.get(f"{name}.startconnected", "").lower() != "false")
     return settings

@@ -7,6 +7,7 @@ from typing import Final
 from xml.etree.ElementTree import Element
 
 from girginosvm.core.converter.settings import Settings, one_of
+from girginosvm.core.host.processor_types import NESTING_FEATURES
 from girginosvm.core.parsing.units import MIB
 
 # The children of these elements count as settings of their own.
@@ -47,6 +48,8 @@ def read_settings(domain: Element, disks: Mapping[str, Element], interfaces: Seq
         settings.keep_limit(field, limits, factor)
     settings.keep_serials({f"{name}/serial": disk.findtext("serial", "") for name, disk in disks.items()})
     settings.keep_uuid(domain.findtext("hwuuid", domain.findtext("uuid", "")))
+    given = (each for each in domain.iterfind("cpu/feature") if each.get("policy") not in ("disable", "forbid"))
+    settings.keep_nesting(any(feature.get("name") in NESTING_FEATURES for feature in given))
     rates = {}
     for number, interface in enumerate(interfaces):
         is_connected = interface.find("link[@state='down']") is None

@@ -44,6 +44,7 @@ def read_settings(config: Mapping[str, str], disks: Devices, interfaces: Devices
     """Sort the settings of a VM and of the devices that it takes along. A megabyte of Proxmox is one MiB."""
     settings = Settings()
     settings.lose_unknown(config, _KNOWN)
+    settings.keep_nesting(bool(re.search(r"[=;]\+(nested-virt|svm|vmx)([;,]|$)", config.get("cpu", ""))))
     settings.keep_labels(
         notes=config.get("description", ""),
         tags=re.findall(r"[^;,\s]+", config.get("tags", "")),

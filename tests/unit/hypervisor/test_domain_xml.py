@@ -199,3 +199,13 @@ def test_migration_changes_only_the_tuning_that_depends_on_the_host() -> None:
     assert ET.canonicalize(ET.tostring(moved)) == ET.canonicalize(expected)
     assert 'cache="none"' in expected
     assert "cputune" not in target_xml(source, MigrationSpec(vm=_ID, generation=3, disks={}))
+
+
+@pytest.mark.parametrize(
+    ("vendor", "threads", "model", "count"),
+    [("AMD", 2, "host", 1), ("AMD", 1, "host", 0), ("Intel", 2, "host", 0), ("AMD", 2, "Westmere", 0)],
+)
+def test_guest_with_threads_gets_topoext_from_an_amd_host(vendor: str, threads: int, model: str, count: int) -> None:
+    pinning = msgspec.structs.replace(TUNING.pinning, layout=GuestLayout(threads=threads))
+    text = domain_xml(msgspec.structs.replace(UEFI, cpu_model=model, tuning=Tuning(pinning, TUNING.io)), vendor=vendor)
+    assert (text.count('<feature policy="require" name="topoext" />'), _is_valid(text)) == (count, True)

@@ -25,6 +25,7 @@ function keptFact({ tags, notes, delete_protection: isLocked, limits, ...boot })
     boot.boot_disks.length > 0 && `${t("field.boot_disks")}: ${boot.boot_disks.join(", ")}`,
     boot.disk_serials.length > 0 && t("field.disk_serials"),
     boot.smbios_uuid && t("field.smbios_uuid"),
+    boot.nested && t("field.nested"),
     boot.start_order && t("import.start-order"),
     ...Object.entries(limits).map(([name, value]) => value > 0 && `${t(`field.${name}`)}: ${number(value)}`),
   ];

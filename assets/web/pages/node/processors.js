@@ -1,7 +1,9 @@
 // The CPU model of new VMs with a dialog to change it, and what the processor of a node offers.
 import { fact } from "../../components/detail_panel.js";
 import { h, icon } from "../../components/dom.js";
+import { actionDialog } from "../../components/forms/action_dialog.js";
 import { confirm } from "../../components/forms/dialog.js";
+import { smallButton } from "../../components/forms/fields.js";
 import { translatedElement } from "../../components/server_messages.js";
 import { statusNote } from "../../components/status_note.js";
 import { toast } from "../../components/toast.js";
@@ -51,12 +53,13 @@ export function defaultModelSection() {
         (problem) => toast(problem.message, "fault"),
       );
     const button = h("button", { type: "button", class: "btn compact", onclick: change }, t("cpu-model.change"));
+    const ignore = smallButton(t("cpu-model.ignore"), () => ignoreFeatures(answer.ignored_features ?? [], show));
     element.replaceChildren(
       h(
         "div",
         { class: "section-head" },
         h("h2", {}, t("cpu-model.title")),
-        h("span", { class: "end" }, isAllowed("processor.set") && writeButton(button)),
+        h("span", { class: "end" }, writeButton(ignore, "processor.override"), " ", isAllowed("processor.set") && writeButton(button)),
       ),
       h(
         "dl",
@@ -72,6 +75,18 @@ export function defaultModelSection() {
   }
   get(DEFAULT).then(show, () => {});
   return element;
+}
+
+function ignoreFeatures(present, show) {
+  actionDialog({
+    action: "IgnoreCpuFeatures",
+    title: t("cpu-model.ignore.title"),
+    text: t("cpu-model.ignore.say"),
+    button: t("vm-set.do"),
+    formOptions: { overrides: { features: { default: present, "x-form": { label: "cpu-features", hint: "cpu-features" } } } },
+    adjust: (values) => ({ features: [], ...values }),
+    done: show,
+  }).catch((problem) => toast(problem.message, "fault"));
 }
 
 function changeDefault(present, models, show) {
@@ -133,6 +148,8 @@ export const processorSection = (processor) =>
       fact(t("processor.level"), processor.level),
       fact(t("field.machine_type"), processor.machine_types[0], t("processor.newest")),
     ),
+    processor.probe_error &&
+      statusNote("attn", t("processor.probe-error"), h("span", { lang: "en" }, processor.probe_error)),
     foldedList(t("processor.models"), processor.cpu_models),
     foldedList(t("processor.features"), processor.features),
     foldedList(t("processor.machine-types"), processor.machine_types),

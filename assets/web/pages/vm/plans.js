@@ -18,8 +18,8 @@ function changePlan(plan) {
   editDialog({
     action: "ChangePlan",
     fixed: { plan: plan.name },
-    row: plan,
-    fields: ["vcpu", "memory_mb", "disk_gb", ...LIMITS],
+    row: { ...plan, nested: Boolean(plan.nested) },
+    fields: ["vcpu", "memory_mb", "disk_gb", ...LIMITS, "nested"],
     hints: { memory_mb: "plan-memory", disk_gb: "plan-disk" },
     text: t("vm-plan.change.say"),
     // An emptied field is 0, which means no limit.
@@ -75,6 +75,7 @@ function trafficVolumes() {
 
 function planLine(plan, traffic) {
   const disk = plan.disk_gb > 0 && t("vm-plan.disk", { gib: number(plan.disk_gb) });
+  const abilities = [plan.dedicated && t("vm-plan.dedicated"), plan.nested && t("vm-plan.nested")];
   return h(
     "li",
     { class: "plan-line" },
@@ -82,7 +83,7 @@ function planLine(plan, traffic) {
     h(
       "span",
       { class: "grow secondary" },
-      [sizeText(plan), disk, plan.dedicated && t("vm-plan.dedicated"), limitsText(plan), ...contentsTexts(plan)]
+      [sizeText(plan), disk, ...abilities, limitsText(plan), ...contentsTexts(plan)]
         .filter(Boolean)
         .join(" · "),
       traffic.element(plan.name),

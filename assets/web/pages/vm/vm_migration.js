@@ -7,6 +7,7 @@ import { checkbox, labelled, selectInput, textInput } from "../../components/for
 import { protectionOf } from "../../failover_state.js";
 import { fetchAll, get, send } from "../../http.js";
 import { bytes, loadTexts, mebibytes, number, t, translate } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
 import { rowsOf } from "../../store.js";
 import { path, reportMigration } from "./vm_actions.js";
 
@@ -23,7 +24,7 @@ function refusal({ code, word, values, text }) {
 }
 
 /** `load` is that of its host; undefined if that is not known. */
-function targetLine(target, load, { isBest, isChosen }) {
+function targetLine(target, load, { isBest, isChosen, canBeChosen }) {
   const node = rowsOf("nodes").get(target.id);
   const figures = [
     node && t("migrate.free", { size: mebibytes(freeMemory(node)) }),
@@ -37,7 +38,7 @@ function targetLine(target, load, { isBest, isChosen }) {
       name: "target",
       value: target.name,
       checked: isChosen,
-      disabled: Boolean(target.code),
+      disabled: !canBeChosen,
     }),
     h(
       "span",
@@ -64,11 +65,23 @@ function targetList(vm, onChange) {
   });
   const hostLoads = get("/v1/load/nodes").catch(() => ({ items: [] }));
   let [targets, loads, lastRequest] = [null, [], 0];
+  // An administrator can choose a node whose only known fault is that it lacks features of the guest's processor.
+  const ignoreFeatures = checkbox(t("migrate.ignore-features"), {
+    name: "ignore_cpu_features",
+    onchange() {
+      draw();
+      onChange();
+    },
+  });
+  ignoreFeatures.hidden = true;
+  const lacksFeatures = ({ word }) => word === "cpu-features";
+  const canBeChosen = (target) => !target.code || (lacksFeatures(target) && ignoreFeatures.querySelector("input").checked);
   const chosen = () => list.querySelector("input:checked:enabled")?.value;
 
   function draw() {
     const fitting = targets.filter(({ code }) => !code);
-    const next = fitting.find(({ name }) => name === chosen()) ?? fitting[0];
+    const next = targets.filter(canBeChosen).find(({ name }) => name === chosen()) ?? fitting[0];
+    ignoreFeatures.hidden = !(targets.some(lacksFeatures) && isAllowed("processor.override"));
     const hadFocus = list.contains(document.activeElement);
     const line = (target) =>
       targetLine(
@@ -77,6 +90,7 @@ function targetList(vm, onChange) {
         {
           isBest: fitting.length > 1 && target === fitting[0],
           isChosen: target === next,
+          canBeChosen: canBeChosen(target),
         },
       );
     list.replaceChildren(
@@ -105,7 +119,7 @@ function targetList(vm, onChange) {
     if (targets) draw();
   });
   list.append(h("p", { class: "copy-choice muted" }, t("loading")));
-  return { elements: [error.box, list], load, chosen };
+  return { elements: [error.box, list, ignoreFeatures], load, chosen };
 }
 
 function requestBody(form) {
@@ -114,14 +128,16 @@ function requestBody(form) {
     pool: form.get("pool"),
     bandwidth_mib_s: Number(form.get("bandwidth")),
     detect_zeroes: form.has("zeroes"),
+    ignore_cpu_features: form.has("ignore_cpu_features"),
   };
   return Object.fromEntries(Object.entries(values).filter(([, value]) => value));
 }
 
-function commandLine(vm, { target, pool, bandwidth_mib_s: bandwidth, detect_zeroes: skipsZeroes }) {
+function commandLine(vm, { target, pool, bandwidth_mib_s: bandwidth, ...switches }) {
   const flags = Object.entries({ target, "to-pool": pool, bandwidth }).filter(([, value]) => value);
   const options = flags.map(([flag, value]) => `--${flag} ${quote(String(value))}`);
-  return ["girginosvm vm migrate", vm.name, ...options, ...(skipsZeroes ? ["--detect-zeroes"] : [])].join(" ");
+  const switchedOn = Object.keys(switches).map((name) => `--${name.replaceAll("_", "-")}`);
+  return ["girginosvm vm migrate", vm.name, ...options, ...switchedOn].join(" ");
 }
 
 /** Open the dialog. It always names the node: with a pool alone, the disks would move on the present node. */

@@ -15,7 +15,7 @@ const GROUPS = {
   what: ["name", "plan", "vcpu", "memory_mb", "delete_protection"],
   boot: ["firmware", "secure_boot", "tpm", "iso", "boot", "boot_disks"],
   devices: ["os", "disk_bus", "nic_model", "second_iso", "disk_serials", "smbios_uuid"],
-  processor: ["cpu_model", "machine_type"],
+  processor: ["cpu_model", "machine_type", "nested"],
   limits: LIMITS,
   place: ["anti_affinity", "anti_affinity_soft"],
   notes: ["tags", "notes", "external_id"],

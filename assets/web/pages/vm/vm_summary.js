@@ -146,6 +146,12 @@ function restartNote({ restart_changes: changes = [] }) {
 /** A switch that is off is not listed. */
 const switchFact = (name, isOn) => fact(t(`field.${name}`), isOn && t("switch.on"));
 
+/** It is also shown while it is off and the guest still has it. */
+function nestedFact(vm, { nested }) {
+  const later = laterNote(vm, "nested");
+  return fact(t("field.nested"), (nested || later) && t(nested ? "option.on" : "option.off"), later);
+}
+
 const titled = (title, content) =>
   h("section", { class: "section" }, h("div", { class: "section-head" }, h("h3", {}, title)), content);
 
@@ -165,6 +171,7 @@ function hardwareFacts(vm, details) {
       !vm.adopted && [
         switchFact("secure_boot", details.secure_boot),
         switchFact("tpm", details.tpm),
+        nestedFact(vm, details),
         ...["os", "disk_bus", "nic_model"].map((name) =>
           fact(t(`field.${name}`), details[name] && t(`option.${details[name]}`), laterNote(vm, name)),
         ),

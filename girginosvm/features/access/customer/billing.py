@@ -43,6 +43,8 @@ def require_billing_scope(db: Database, request: Request, actor: Actor) -> None:
         raise Forbidden("permission-missing", phrase("the role billing cannot end a protection against deletion"))
     if getattr(request, "mac", ""):  # that of a router or a host would draw the traffic of others
         raise Forbidden("permission-missing", phrase("the role billing cannot choose a MAC address"))
+    if getattr(request, "nested", None):
+        raise Forbidden("permission-missing", phrase("the role billing can give nested virtualization only by a plan"))
     operation = getattr(request, "operation", "")
     if operation and not db.one("SELECT 1 FROM operation WHERE id = ? AND actor_id = ?", (operation, actor.id)):
         raise NotFound("operation-missing", phrase("the role billing sees only its own operations"))

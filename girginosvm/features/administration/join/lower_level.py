@@ -18,6 +18,7 @@ _SETTINGS: Final = {
     "boot_disks": "boot order of disks",
     "device_booking": "PCI and USB devices",
     "disconnected": "disconnected interfaces",
+    "nested": "nested virtualization",
     "port_forward": "forwarded ports",
     "port_forward_range": "forwarded ranges of ports",
     "smbios_uuid": "SMBIOS UUID",

@@ -123,7 +123,7 @@ def _as_level_3(tx: Tx, spec: VmSpec) -> VmSpec:
 @since(level=4, before=_as_level_3)
 def spec_to_store(tx: Tx, spec: VmSpec) -> VmSpec:
     """Return a spec without the fields that nodes of an older release would drop, while the cluster may have those."""
-    return spec
+    return msgspec.structs.replace(spec, options=spec.options.without(options_after(tx.level)))
 
 
 def encode_manifest(manifest: Manifest) -> bytes:

@@ -42,6 +42,7 @@ from girginosvm.features.network.network.records import Network
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.expected_vm import service as expected_vms
+from girginosvm.features.vm.hardware.plan_service import nesting_of_plan
 from girginosvm.features.vm.order import locations
 from girginosvm.features.vm.order.addresses import assign_missing
 from girginosvm.features.vm.passthrough.arrivals import restore_devices_of_plan
@@ -244,6 +245,8 @@ def _store_settings(tx: Tx, vm: str, plan: NewVmPlan) -> None:
         options = replace(options.without(options_of("setup", "identity")), is_clone=True)
     elif not has_same_interfaces(spec.nics, saved_nics(tx, vm)):
         options = with_network_reset(options, options.instance + 1)
+    if options.nested and tx.actor.is_confined:  # an operator may have taken it from the VM since the backup
+        options = replace(options, nested=nesting_of_plan(tx, options.plan))
     store_options(tx, vm, replace(options, trunks=_returning_trunks(tx, plan)))
     forget_removed_disks(tx, vm)
     processors.store_settings(tx, vm, plan.processor)

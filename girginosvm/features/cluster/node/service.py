@@ -388,6 +388,12 @@ def _placement_error(result: PlacementResult) -> Problem:
             hint = phrase(
                 "choose a model that all nodes offer (girginosvm cpu-model list); a guest gets it with a reboot"
             )
+            if any(candidate.message_code == "cpu-features" for candidate in candidates):
+                hint = phrase(
+                    "{hint}; if the guest does not use these features, an administrator can override the check with "
+                    "`vm migrate --ignore-cpu-features`, or for all VMs with `cpu-model ignore`",
+                    hint=hint,
+                )
             return Conflict(code, detail, hint=hint)
         case _:
             return Conflict(code, detail)

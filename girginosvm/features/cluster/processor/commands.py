@@ -1,4 +1,4 @@
-"""Commands that set the default CPU model, and the one with which a node reports its processor."""
+"""Commands that set the default CPU model and the ignored features, and the report of a node's processor."""
 
 from typing import Annotated
 
@@ -12,9 +12,14 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.features.cluster.processor import service
 from girginosvm.features.cluster.processor.compatibility import lost_features, name_features
+from girginosvm.features.cluster.processor.ignored_features import ignored_features
 from girginosvm.features.cluster.processor.overview import describe_default
 from girginosvm.features.cluster.processor.responses import DefaultCpuModel
 from girginosvm.state.tx import Tx
+
+_FeatureName = Annotated[
+    str, field("", pattern=r"^[a-z0-9][a-z0-9_.-]{0,39}$", pattern_help="the name of a CPU feature, such as avx512f")
+]
 
 
 def _set_default(tx: Tx, model: str) -> DefaultCpuModel:
@@ -59,6 +64,45 @@ class ResetDefaultCpuModel(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> DefaultCpuModel:
         return _set_default(tx, HOST_MODEL)
+
+
+@action(
+    "POST /v1/cpu-models/ignored-features",
+    cli="cpu-model ignore",
+    permission="processor.override",
+    summary="Let guests move to nodes that lack some of their CPU features",
+    audit="set the ignored CPU features",
+    response=DefaultCpuModel,
+    levels=(5,),
+    examples=("girginosvm cpu-model ignore --feature mpx,pku", 'girginosvm cpu-model ignore --feature ""'),
+)
+class IgnoreCpuFeatures(Command, frozen=True, kw_only=True):
+    """It holds for each migration, also in a maintenance or an upgrade of hosts, and for saved memory. A guest that
+    uses such a feature crashes on a node that lacks it. `vm migrate --ignore-cpu-features` is for a single VM."""
+
+    features: Annotated[
+        tuple[_FeatureName, ...],
+        field(
+            'Features as a refusal names them, instead of the present ones; "": none.',
+            max_length=200,
+            flag="feature",
+            separated=True,
+            unique=True,
+        ),
+    ]
+
+    def apply(self, tx: Tx) -> DefaultCpuModel:
+        names = sorted(set(self.features))
+        if names != ignored_features(tx):
+            tx.execute("DELETE FROM ignored_cpu_feature")
+            for name in names:
+                tx.insert("ignored_cpu_feature", name=name)
+            if names:
+                text = event_text("processor.features-ignored", features=", ".join(names))
+                tx.event("processor.features-ignored", "cluster", "", text)
+            else:
+                tx.event("processor.features-compared", "cluster", "", event_text("processor.features-compared"))
+        return describe_default(tx)
 
 
 @action(

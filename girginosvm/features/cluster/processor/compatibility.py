@@ -62,6 +62,13 @@ def missing_features(host: HostProcessor, guest: GuestProcessor) -> set[str]:
     return set(guest.features.split()).difference(host.features_for(guest.machine_type)) if host.features else set()
 
 
+def really_given(guest: GuestProcessor, own: HostProcessor | None) -> GuestProcessor:
+    """Return a guest without the features that its own host withholds from its machine type.
+
+    Releases up to 0.4.0 have recorded the features of the host, whatever the machine type of the guest."""
+    return guest.without(set(own.features).difference(own.features_for(guest.machine_type))) if own else guest
+
+
 def lost_features(before: HostProcessor, after: HostProcessor) -> set[str]:
     """Return the features that a host no longer gives to a machine type that it still offers."""
     kept = [kind for kind in before.machine_types if kind in after.machine_types] or [""]

@@ -22,6 +22,7 @@ MANIFEST: Final = Feature(
         commands.SetDefaultCpuModel,
         commands.ResetDefaultCpuModel,
         commands.ReportProcessor,
+        commands.IgnoreCpuFeatures,
     ),
     schema=schema.CHANGES,
     holdings=(
@@ -36,8 +37,12 @@ MANIFEST: Final = Feature(
         ),
     ),
     reconcilers=_reconcilers,
+    admin_permissions=("processor.override",),
     event_messages={
         "processor.default-set": "the CPU model of new VMs was set to {model}",
         "processor.features-lost": "the processor of node {name} no longer has these features: {features}",
+        "processor.features-ignored": "guests may move to nodes that lack these CPU features: {features}",
+        "processor.features-compared": "guests move only to nodes that have all their CPU features again",
+        "vm.cpu-features-ignored": "VM {name} moves to node {node}, although that lacks these CPU features: {features}",
     },
 )

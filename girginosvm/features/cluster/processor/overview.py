@@ -4,10 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 from girginosvm.core.host.processor_types import HOST_MODEL, HostProcessor
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.cluster.node.processors import host_level, host_processors, level_name
 from girginosvm.features.cluster.processor import service
+from girginosvm.features.cluster.processor.compatibility import name_features
+from girginosvm.features.cluster.processor.ignored_features import ignored_features
 from girginosvm.features.cluster.processor.responses import DefaultCpuModel, OfferedCpuModel
 from girginosvm.state.reader import Reader
 from girginosvm.state.tx import Tx
@@ -59,12 +63,15 @@ def describe_default(db: Reader | Tx) -> DefaultCpuModel:
     """Return the default CPU model with all warnings about it."""
     name, hosts, level = service.default_model(db), _hosts_by_name(db), default_level(db)
     messages = _warnings(name, level, hosts)
+    if ignored := ignored_features(db):
+        messages.append(message("processor.ignored", features=name_features(ignored)))
     return DefaultCpuModel(
         model=name,
         level=level_name(level),
         best_common=next((model.name for model in offered_models(db) if model.on_all_nodes), ""),
         warnings=[warning.text for warning in messages],
         warnings_said=messages,
+        ignored_features=ignored or msgspec.UNSET,
     )
 
 

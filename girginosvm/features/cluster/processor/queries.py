@@ -2,12 +2,19 @@
 
 from typing import Annotated
 
+import msgspec
+
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.processors import host_level, host_processor, level_name
 from girginosvm.features.cluster.processor import overview
-from girginosvm.features.cluster.processor.responses import CpuModels, DefaultCpuModel, NodeProcessor
+from girginosvm.features.cluster.processor.responses import (
+    CpuModels,
+    DefaultCpuModel,
+    MachineTypeFeatures,
+    NodeProcessor,
+)
 from girginosvm.state.reader import Reader
 
 
@@ -66,4 +73,6 @@ class ShowNodeProcessor(Query, frozen=True, kw_only=True):
             features=list(host.features),
             cpu_models=[model.name for model in host.models],
             machine_types=list(host.machine_types),
+            differences=msgspec.convert(host.differences, list[MachineTypeFeatures], from_attributes=True),
+            probe_error=host.probe_error,
         )

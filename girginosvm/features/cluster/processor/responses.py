@@ -24,18 +24,29 @@ class CpuModels(msgspec.Struct, frozen=True):
 
 class DefaultCpuModel(msgspec.Struct, frozen=True, kw_only=True):
     """``model``: that of new VMs; host is the processor of the node that starts the VM. ``best_common``: the model
-    with the most features that all nodes offer; empty if there is none. ``warnings_said``: codes of ``warnings``."""
+    with the most features that all nodes offer; empty if there is none. ``warnings_said``: codes of ``warnings``.
+    ``ignored_features``: only if guests may move to nodes that lack some features."""
 
     model: str
     level: str
     best_common: str
     warnings: list[str]
     warnings_said: list[Message]
+    ignored_features: list[str] | msgspec.UnsetType = msgspec.UNSET
+
+
+class MachineTypeFeatures(msgspec.Struct, frozen=True, kw_only=True):
+    """The features that guests of some machine types have beyond those of their node, and those that they lack."""
+
+    machine_types: list[str]
+    added: list[str]
+    removed: list[str]
 
 
 class NodeProcessor(msgspec.Struct, frozen=True, kw_only=True):
     """What a node offers to VMs. ``level`` and ``features`` are those of the CPU model host. ``machine_types``: the
-    newest first. All are empty while the node has not ``reported`` them."""
+    newest first. ``differences``: the machine types that get other features. ``probe_error``: why QEMU has not told
+    the features of a machine type. All are empty while the node has not ``reported`` them."""
 
     node: str
     reported: bool
@@ -44,3 +55,5 @@ class NodeProcessor(msgspec.Struct, frozen=True, kw_only=True):
     features: list[str] = []
     cpu_models: list[str] = []
     machine_types: list[str] = []
+    differences: list[MachineTypeFeatures] = []
+    probe_error: str = ""

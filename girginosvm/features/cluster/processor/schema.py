@@ -22,4 +22,5 @@ END;
 """,
         level=3,
     ),
+    SchemaChange(2, "CREATE TABLE ignored_cpu_feature (name TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;", level=5),
 )

@@ -18,6 +18,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import PlacementMessage
 from girginosvm.features.cluster.node.processors import host_processor, host_processors
 from girginosvm.features.cluster.processor.compatibility import ProcessorSettings, lacks_to_continue, lacks_to_start
+from girginosvm.features.cluster.processor.nesting import nesting_of
 from girginosvm.features.shared.vm_view import VmView
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
@@ -132,8 +133,9 @@ def guest_processor(db: Reader | Tx, vm: VmView) -> GuestProcessor | None:
     if guest is not None and guest.acceleration:
         return guest
     settings, host = to_settings(row), host_processor(db, vm.node)
+    nested = None if guest else nesting_of(db, vm.id)  # the release that has started such a guest had no choice
     guest = guest or GuestProcessor(model=settings.cpu_model or HOST_MODEL, machine_type=settings.machine_type)
-    return guest.started_on(host) if host else None
+    return guest.started_on(host, nested=nested) if host else None
 
 
 def unsuitable_nodes(

@@ -11,6 +11,7 @@ SafeguardName = Literal[
     "device-driver",
     "join-level",
     "last-write",
+    "nested-vms",
     "nfs-qemu",
     "vlan-trunk",
 ]
@@ -48,6 +49,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="after a boot, a replicated VM waits for the other copy if that may have its last writes",
         risk="a replicated VM can lose its last writes if its host boots while the other host stays away",
+    ),
+    "nested-vms": Safeguard(
+        level=5,
+        rule="a guest gets nested virtualization only if its VM or its plan allows that",
+        risk="each guest can use nested virtualization, a part of the host's kernel through which guests have escaped",
     ),
     "nfs-qemu": Safeguard(
         level=5,

@@ -16,8 +16,8 @@ from girginosvm.core.parsing.units import parse_duration_s
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.processors import host_processor
-from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.compatibility import lacks_to_continue
+from girginosvm.features.cluster.processor.ignored_features import needed_processor
 from girginosvm.features.ha.drill.proof_responses import describe_proofs
 from girginosvm.features.ha.failover import responses
 from girginosvm.features.ha.failover.decision import FailoverFacts, decide, obstacles
@@ -86,10 +86,7 @@ def _replacement_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
 
 
 def _migration_warnings(reader: Reader, row: WatchedVm) -> list[Message]:
-    guest, standby = (
-        processors.guest_processor(reader, get_vm(reader, row.id)),
-        host_processor(reader, row.standby),
-    )
+    guest, standby = needed_processor(reader, get_vm(reader, row.id)), host_processor(reader, row.standby)
     if guest and standby and lacks_to_continue(standby, guest):
         return [message("ha.no-migration", standby=row.standby_name)]
     return []

@@ -46,6 +46,7 @@ class WarmStandbyReconciler:
     name = "warm_standby"
     watched_tables = (
         "network",
+        "safeguard",
         *own_vms(*NODE_TABLES, *PROTECTION_TABLES, "disk_client"),
         *own_vms("vm", "vm_disk", "vm_nic", "vm_option", "vm_uefi", "vm_migration", "vm_leftover"),
     )

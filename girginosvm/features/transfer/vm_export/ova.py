@@ -101,6 +101,8 @@ def _add_hardware(section: ET.Element, vm: VmSpec, disk_count: int) -> None:
     settings = {"firmware": "efi" if vm.firmware == "uefi" else "bios"}
     if vm.options.secure_boot:
         settings["bootOptions.efiSecureBootEnabled"] = "true"
+    if vm.options.nested:
+        settings["nestedHVEnabled"] = "true"
     for key, value in settings.items():
         ET.SubElement(section, "vmw:Config", {"ovf:required": "false", "vmw:key": key, "vmw:value": value})
 

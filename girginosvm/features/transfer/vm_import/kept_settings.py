@@ -27,6 +27,8 @@ def choose_kept(source: DescribedVm, *, can_keep: bool) -> tuple[KeptSettings, l
         return KeptSettings(), [remark]
     tried = source.kept.boot_disks or tuple(range(len(source.disks)))
     kept, remarks = replace(source.kept, boot_disks=() if tried == (0,) else tried), []
+    if kept.nested:
+        remarks.append(phrase("the VM gets nested virtualization, as on the source; `vm set --no-nested` ends that"))
     if not kept.smbios_uuid:
         remarks.append(phrase("the VM gets a new SMBIOS UUID; licences may depend on it"))
     if renamed := [disk.name for number, disk in enumerate(source.disks) if number not in dict(kept.disk_serials)]:
@@ -58,7 +60,7 @@ def store_kept(tx: Tx, vm: str, kept: KeptSettings, nics: Sequence[NewInterface]
     """Give a new VM these settings, except the deletion lock, which would keep a failed import from deleting it."""
     rows.update_vm(tx, vm, tags=msgspec.json.encode(kept.tags).decode(), notes=kept.notes)
     same = {name: getattr(kept, name) for name in ("limits", "boot_disks", "disk_serials", "smbios_uuid")}
-    options = replace(get_options(tx, vm), **same)
+    options = replace(get_options(tx, vm), **same, nested=kept.nested or None)
     for number, nic in enumerate(nics):
         link = kept.link(nic.number)
         options = options.with_link(number, link if nic.network.carries_vlans else replace(link, vlans=""))

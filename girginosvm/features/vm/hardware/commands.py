@@ -10,6 +10,7 @@ from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.host.host_types import DiskBus, GuestOs, NicModel
+from girginosvm.core.host.processor_types import has_nesting
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
@@ -17,6 +18,7 @@ from girginosvm.features.access.customer.vm_external_ids import require_free_ext
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.compatibility import ProcessorSettings
+from girginosvm.features.cluster.processor.nesting import default_nesting, nesting_of
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
 from girginosvm.features.replication.firmware.uefi_service import forget_variables
 from girginosvm.features.replication.replica import service as replicas
@@ -28,7 +30,12 @@ from girginosvm.features.vm.disk_change.service import require_reachable_standby
 from girginosvm.features.vm.hardware import boot_settings, legacy
 from girginosvm.features.vm.hardware.group_change import change_group
 from girginosvm.features.vm.hardware.growth import predict_growth
-from girginosvm.features.vm.hardware.plan_change import limits_of_provider, rebook, without_deleted_plan
+from girginosvm.features.vm.hardware.plan_change import (
+    limits_of_provider,
+    nesting_with_plan,
+    rebook,
+    without_deleted_plan,
+)
 from girginosvm.features.vm.hardware.plan_service import Plan, get_plan
 from girginosvm.features.vm.hardware.project_change import (
     check_project_change,
@@ -102,7 +109,7 @@ class GrowGuest(ApplyOptions, frozen=True, kw_only=True):
     audit="change VM {vm}",
     response=VmChanged,
     status=202,
-    levels=(2, 3, 4),
+    levels=(2, 3, 4, 5),
     examples=(
         "girginosvm vm set web01 --vcpu 4 --memory 8GiB",
         "girginosvm vm set web01 --disk-iops 2000 --network-mbit-s 100",
@@ -113,9 +120,9 @@ class GrowGuest(ApplyOptions, frozen=True, kw_only=True):
 )
 class ChangeVm(Command, frozen=True, kw_only=True):
     """What you leave out stays. A running guest grows at once, to at most four times the vCPUs and the memory that
-    it was started with. It gets any other size, firmware, a CPU model, a machine type, a boot order, a new drive,
-    another system, disk bus, interface model, UUID or serial number with `vm reboot`, or at its next start; everything
-    else at once. For dedicated cores, Secure Boot and the TPM the VM has to be off."""
+    it was started with. It gets any other size, firmware, a CPU model, a machine type, nested virtualization, a boot
+    order, a new drive, another system, disk bus, interface model, UUID or serial number with `vm reboot`, or at its
+    next start; everything else at once. For dedicated cores, Secure Boot and the TPM the VM has to be off."""
 
     vm: VmRef
     name: Annotated[Name | None, field("New name.")] = None
@@ -209,6 +216,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         Annotated[str, msgspec.Meta(max_length=60)] | None,
         field('UUID that the guest sees; "": the ID of the VM.', since=3),
     ] = None
+    nested: Annotated[bool | None, field("Nested virtualization: the guest can run VMs of its own.", since=4)] = None
 
     def changes(self) -> list[str]:
         """Return the names of the settings that the request gives."""
@@ -245,7 +253,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         size = self._size(tx, row, plan, options)
         is_resized = any(getattr(row, name) != value for name, value in size.items())
         has_new_hardware = self._set_processor(tx, row) or platform_of(options) != platform_of(before)
-        has_new_hardware |= options != options.taking(boot, before)
+        has_new_hardware |= options != options.taking(boot, before) or self._changes_nesting(tx, options)
         is_redefined = self._change_while_off(tx, row, plan, before, options, size["memory_bytes"])
         if plan:
             assign_missing(tx, self.vm, plan.name)
@@ -268,6 +276,12 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         if options != stored:
             operation = tasks.start_task(tx, get_vm(tx, self.vm), ApplyOptions(options=options)).operation
         return VmChanged(self.vm, needs_restart or needed_restart, operation)
+
+    def _changes_nesting(self, tx: Tx, options: VmOptions) -> bool:
+        """Whether these options give nested virtualization to the VM, or take it away."""
+        model = processors.get_settings(tx, self.vm).cpu_model
+        nested = default_nesting(tx) if options.nested is None else options.nested
+        return has_nesting(model, nested) != has_nesting(model, nesting_of(tx, self.vm))
 
     def _boot_settings(self, tx: Tx, row: Vm) -> dict[str, Any]:
         """Return boot order, serial numbers and UUID as options, as far as the request names them."""
@@ -383,6 +397,7 @@ class ChangeVm(Command, frozen=True, kw_only=True):
             options,
             **{name: value for name in ("plan", "secure_boot", "tpm") if (value := getattr(self, name)) is not None},
             limits=msgspec.structs.replace((plan or options).limits, **limits),
+            nested=nesting_with_plan(tx, options, plan) if self.nested is None else self.nested,
             iso=iso,
             second_iso=options.second_iso if second_iso is None else second_iso,
             **platform_of(self),

@@ -1,4 +1,4 @@
-"""Gives a VM the cores of another plan, on its own node and on the standby node of its replicated disks."""
+"""Gives a VM the cores, the limits and the nested virtualization of another plan."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor.allocation import Demand
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.vm.hardware import legacy
-from girginosvm.features.vm.hardware.plan_service import Plan, to_plan
+from girginosvm.features.vm.hardware.plan_service import Plan, nesting_of_plan, to_plan
 from girginosvm.features.vm.vm.capacity import require_capacity
 from girginosvm.features.vm.vm.options import VmOptions
 from girginosvm.features.vm.vm.records import Vm
@@ -60,3 +60,16 @@ def limits_of_provider(tx: Tx, options: VmOptions, new_plan: Plan) -> dict[str, 
     row = tx.one("SELECT * FROM plan WHERE name = ?", (options.plan,))
     planned = asdict(to_plan(row).limits if row else Limits())
     return {name: value for name, value in present.items() if value not in (0, planned[name])}
+
+
+def nesting_with_plan(tx: Tx, options: VmOptions, new_plan: Plan | None) -> bool | None:
+    """Return the choice about nested virtualization of a VM that gets a plan.
+
+    What the VM has from its present plan ends. A choice that an operator has made for the VM stays, unless an
+    operator gives the VM a plan that makes one itself.
+    """
+    if new_plan is None or (tx.actor.is_confined and new_plan.name == options.plan):
+        return options.nested
+    own = None if options.nested == nesting_of_plan(tx, options.plan) else options.nested
+    choices = (own, new_plan.nesting) if tx.actor.is_confined else (new_plan.nesting, own)
+    return next((choice for choice in choices if choice is not None), None)

@@ -11,11 +11,12 @@ from girginosvm.core.host.tuning_types import HUGE_PAGE_BYTES
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.vm.hardware.plan_service import DEDICATED_PREFIX, Plan, get_plan
+from girginosvm.features.vm.hardware.plan_service import DEDICATED_PREFIX, Plan, get_plan, store_nesting
 from girginosvm.features.vm.order.service import PlanContents, store_contents
 from girginosvm.state.tx import Tx
 
 MAX_PLANS: Final = 1000
+Nested = Annotated[bool | None, field("Nested virtualization: its guests can run VMs of their own.", since=2)]
 
 
 @action(
@@ -26,7 +27,7 @@ MAX_PLANS: Final = 1000
     audit="add plan {name}",
     response=Plan,
     status=201,
-    levels=(2,),
+    levels=(2, 5),
     positionals=("name",),
     examples=(
         "girginosvm plan add small --vcpu 2 --memory 2GiB --disk 40 --network-mbit-s 200",
@@ -50,6 +51,7 @@ class AddPlan(Command, frozen=True, kw_only=True):
     network_mbit_s: Annotated[
         int, field("Mbit per second for each interface and direction; 0: no limit.", ge=0, le=30_000)
     ] = 0
+    nested: Nested = None
 
     def validate(self) -> None:
         _check_memory(self.name, self.memory_mb)
@@ -62,7 +64,9 @@ class AddPlan(Command, frozen=True, kw_only=True):
             raise Invalid(
                 "body-invalid", phrase("there are {max_plans} plans, which is the limit", max_plans=MAX_PLANS)
             )
-        tx.insert("plan", created_index=tx.index, **msgspec.structs.asdict(self))
+        size = {name: value for name, value in msgspec.structs.asdict(self).items() if name != "nested"}
+        tx.insert("plan", created_index=tx.index, **size)
+        store_nesting(tx, self.name, self.nested)
         tx.event("plan.added", "plan", self.name, event_text("plan.added", name=self.name))
         return get_plan(tx, self.name)
 
@@ -74,11 +78,11 @@ class AddPlan(Command, frozen=True, kw_only=True):
     summary="Change the size or the limits of a plan",
     audit="change plan {plan}",
     response=Plan,
-    levels=(3,),
+    levels=(3, 5),
     examples=("girginosvm plan set small --memory 4GiB",),
 )
 class ChangePlan(Command, frozen=True, kw_only=True):
-    """What you leave out stays. Its VMs keep their size and limits until `vm set --plan` gives them the plan again."""
+    """What you leave out stays. Its VMs keep their settings until `vm set --plan` gives them the plan again."""
 
     plan: Annotated[str, field("Name of the plan.", resource="plan", max_length=63)]
     vcpu: Annotated[Annotated[int, msgspec.Meta(ge=1, le=512)] | None, field("Number of virtual CPUs.")] = None
@@ -100,6 +104,7 @@ class ChangePlan(Command, frozen=True, kw_only=True):
         Annotated[int, msgspec.Meta(ge=0, le=30_000)] | None,
         field("Mbit per second for each interface and direction; 0: no limit."),
     ] = None
+    nested: Nested = None
 
     def _changes(self) -> dict[str, int]:
         values = msgspec.structs.asdict(self)
@@ -114,7 +119,7 @@ class ChangePlan(Command, frozen=True, kw_only=True):
         plan, changes = get_plan(tx, self.plan), self._changes()
         _check_memory(plan.name, self.memory_mb or plan.memory_mb)
         for column, value in changes.items():
-            tx.execute(f"UPDATE plan SET {column} = ? WHERE name = ?", (value, plan.name))
+            tx.execute(f"UPDATE plan SET {column} = ? WHERE name = ?", (int(value), plan.name))
         what = ", ".join(f"{name}={value}" for name, value in changes.items())
         tx.event("plan.changed", "plan", plan.name, event_text("plan.changed", name=plan.name, what=what))
         return get_plan(tx, plan.name)

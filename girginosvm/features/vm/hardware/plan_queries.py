@@ -12,7 +12,7 @@ from girginosvm.state.reader import Reader
 
 COLUMNS: Final = {
     name: name for name in ("name", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s")
-}
+} | {"nested": "nested"}
 
 
 class Plans(msgspec.Struct, frozen=True):
@@ -31,7 +31,9 @@ def find_id(reader: Reader, text: str) -> str | None:
 
 def _describe(reader: Reader, plan: Plan) -> Plan:
     contents = msgspec.structs.asdict(contents_of(reader, plan.name))
-    return msgspec.structs.replace(plan, **contents, backup_policies=policies_of(reader, plan.name))
+    return msgspec.structs.replace(
+        plan, **contents, nested=plan.nesting, backup_policies=policies_of(reader, plan.name)
+    )
 
 
 @action("GET /v1/plans", cli="plan list", permission="plan.read", summary="List plans", response=Plans)
@@ -39,5 +41,6 @@ class ListPlans(ListQuery, frozen=True, kw_only=True):
     """A plan is a named size for `vm create --plan`. VMs of plans named vds-* have dedicated cores."""
 
     def fetch(self, reader: Reader) -> Plans:
-        rows, cursor = fetch_page(reader, "SELECT name AS id, * FROM plan", COLUMNS, self)
+        # Below feature level 5 the table has no column ``nested``. Of two columns with one name, the first counts.
+        rows, cursor = fetch_page(reader, "SELECT name AS id, *, NULL AS nested FROM plan", COLUMNS, self)
         return Plans([_describe(reader, to_plan(row)) for row in rows], cursor, reader.applied_index)

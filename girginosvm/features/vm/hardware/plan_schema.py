@@ -16,4 +16,6 @@ INSERT INTO plan SELECT 'vds-' || value, key, value, 2048 * value, 0, 0, 0, 0 FR
 """,
         level=2,
     ),
+    # It is null if the plan makes no choice about nested virtualization.
+    SchemaChange(2, "ALTER TABLE plan ADD COLUMN nested INTEGER;", level=5),
 )

@@ -14,6 +14,7 @@ from girginosvm.features.cluster.processor.allocation import Demand
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 DEDICATED_PREFIX: Final = "vds-"
 _COLUMNS: Final = ("name", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s")
@@ -21,7 +22,8 @@ _COLUMNS: Final = ("name", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mi
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """A named size. ``dedicated``: its VMs have cores of their own. ``disk_gb``: 0 if the image decides. The limits are
-    those of `vm set`; 0: none.
+    those of `vm set`; 0: none. ``nested``: whether its VMs get nested virtualization; null or missing: the safeguard
+    nested-vms decides.
 
     Only the list of plans has the other fields. ``snapshots`` and ``backups``: how many of them tenants can make of
     each VM; null: the default. ``addresses``: IPv4 addresses. ``locations``: tags of nodes; empty: all nodes.
@@ -36,6 +38,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     disk_mib_s: int
     network_mbit_s: int
     # They stay unset in commands and in their results, which are in the log since before these fields existed.
+    nested: bool | msgspec.UnsetType | None = msgspec.UNSET
     snapshots: int | msgspec.UnsetType | None = msgspec.UNSET
     backups: int | msgspec.UnsetType | None = msgspec.UNSET
     addresses: int | msgspec.UnsetType = msgspec.UNSET
@@ -47,6 +50,11 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     def limits(self) -> Limits:
         """The limits for disks and network that the VMs of this plan get."""
         return Limits(disk_iops=self.disk_iops, disk_mib_s=self.disk_mib_s, network_mbit_s=self.network_mbit_s)
+
+    @property
+    def nesting(self) -> bool | None:
+        """The choice about nested virtualization that the VMs of this plan get, or None."""
+        return None if self.nested is msgspec.UNSET else self.nested
 
     @property
     def demand(self) -> Demand | None:
@@ -69,7 +77,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
 
 def to_plan(row: Row) -> Plan:
     """Convert a row of the table ``plan`` to a ``Plan``."""
-    return msgspec.convert(row | {"dedicated": row["name"].startswith(DEDICATED_PREFIX)}, Plan)
+    plan = msgspec.convert(row | {"dedicated": row["name"].startswith(DEDICATED_PREFIX), "nested": None}, Plan)
+    return msgspec.structs.replace(plan, nested=msgspec.UNSET if row.get("nested") is None else bool(row["nested"]))
 
 
 def get_plan(db: Reader | Tx, name: str) -> Plan:
@@ -80,7 +89,20 @@ def get_plan(db: Reader | Tx, name: str) -> Plan:
     return to_plan(row)
 
 
+def nesting_of_plan(db: Reader | Tx, name: str) -> bool | None:
+    """Return the choice of a plan about nested virtualization, or None if it makes none or does not exist."""
+    row = db.one("SELECT * FROM plan WHERE name = ?", (name,))
+    return to_plan(row).nesting if row else None
+
+
+@since(level=5)
+def store_nesting(tx: Tx, name: str, nested: bool | None) -> None:
+    """Store the choice of a plan about nested virtualization."""
+    tx.execute("UPDATE plan SET nested = ? WHERE name = ?", (None if nested is None else int(nested), name))
+
+
 def insert_missing_plan(tx: Tx, plan: Plan) -> None:
     """Add a plan that a host has brought, unless there is one of its name."""
     if not tx.one("SELECT 1 FROM plan WHERE name = ?", (plan.name,)):
         tx.insert("plan", created_index=tx.index, **{name: getattr(plan, name) for name in _COLUMNS})
+        store_nesting(tx, plan.name, plan.nesting)

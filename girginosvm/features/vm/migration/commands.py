@@ -3,11 +3,12 @@
 from typing import Annotated
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, NotFound
+from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.responses import OperationStarted
+from girginosvm.features.cluster.processor.ignored_features import require_administrator
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.migration.planning.companions import taken_along
@@ -30,7 +31,7 @@ Bandwidth = Annotated[
     audit="migrate VM {vm}",
     response=OperationStarted,
     status=202,
-    levels=(2,),
+    levels=(2, 5),
     examples=("girginosvm vm migrate web01 --target node2",),
 )
 class MigrateVm(Command, frozen=True, kw_only=True):
@@ -57,8 +58,24 @@ class MigrateVm(Command, frozen=True, kw_only=True):
     ] = ""
     detect_zeroes: Annotated[bool, field("Don't write blocks of zeros, so that the new disks stay small.")] = False
     bandwidth_mib_s: Bandwidth = 0
+    ignore_cpu_features: Annotated[
+        bool,
+        field(
+            "Move it even if the target lacks CPU features of the guest, which crashes if it uses them. For "
+            "administrators.",
+            since=2,
+        ),
+    ] = False
+
+    def validate(self) -> None:
+        if self.ignore_cpu_features and not self.target:
+            detail = phrase("name the node that may lack CPU features of the guest")
+            hint = phrase("add --target NODE")
+            raise Invalid("body-invalid", detail, hint=hint, errors=(field_error("/target", detail),))
 
     def apply(self, tx: Tx) -> OperationStarted:
+        if self.ignore_cpu_features:
+            require_administrator(tx)
         if self.pool and not self.target:
             return self._move_disks(tx)
         if not self.pool and (started := taken_along(tx, self.vm)):
@@ -72,6 +89,7 @@ class MigrateVm(Command, frozen=True, kw_only=True):
             pool=self.pool,
             detect_zeroes=self.detect_zeroes,
             bandwidth_mib_s=self.bandwidth_mib_s,
+            ignores_features=self.ignore_cpu_features,
         )
 
     def _move_disks(self, tx: Tx) -> OperationStarted:

@@ -14,6 +14,7 @@ from girginosvm.features.cluster.node.placement_types import PlacementResult
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import pinning_service as pinnings
+from girginosvm.features.cluster.processor.ignored_features import record_missing_features
 from girginosvm.features.replication.protection import service as protections
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.replication.replica.disks import request_iso
@@ -64,17 +65,25 @@ def start_migration(
     detect_zeroes: bool = False,
     bandwidth_mib_s: int = 0,
     uses_reserve: bool = False,
+    ignores_features: bool = False,
 ) -> OperationStarted:
     """Start the migration of a VM, or the handover of a replicated one that is off, after all checks.
 
     Without ``target`` the cluster chooses the node. Memory and space are reserved there. ``uses_reserve`` is for a
     move in place of a failover: a replicated VM may then take all memory that its standby node keeps for failovers,
     and may go there although one of its networks has no link, since it cannot stay. Any other move takes the VMs along
-    that a hard rule keeps together with this one.
+    that a hard rule keeps together with this one. With ``ignores_features`` the target may lack CPU features of their
+    guests.
     """
     row = get_vm(tx, vm, allow_deleting=False)
     companions = [] if uses_reserve else companions_of(tx, row)
-    start = partial(_start_one, detect_zeroes=detect_zeroes, bandwidth_mib_s=bandwidth_mib_s, uses_reserve=uses_reserve)
+    start = partial(
+        _start_one,
+        detect_zeroes=detect_zeroes,
+        bandwidth_mib_s=bandwidth_mib_s,
+        uses_reserve=uses_reserve,
+        ignores_features=ignores_features,
+    )
     started = start(tx, row, target, pool)
     for other in companions:
         with taking_along(row, other):
@@ -83,7 +92,15 @@ def start_migration(
 
 
 def _start_one(
-    tx: Tx, row: Vm, target: str, pool: str, *, detect_zeroes: bool, bandwidth_mib_s: int, uses_reserve: bool
+    tx: Tx,
+    row: Vm,
+    target: str,
+    pool: str,
+    *,
+    detect_zeroes: bool,
+    bandwidth_mib_s: int,
+    uses_reserve: bool,
+    ignores_features: bool,
 ) -> OperationStarted:
     vm = row.id
     require_not_migrating(tx, row)
@@ -99,8 +116,12 @@ def _start_one(
     require_other_node(tx, row, target)
     standby = only_target(tx, row, target=target, pool=pool)
     is_live = not (is_handover or is_offline)
-    placement = _book_target(tx, row, standby or target, pool, live=is_live, uses_reserve=uses_reserve)
+    placement = _book_target(
+        tx, row, standby or target, pool, live=is_live, uses_reserve=uses_reserve, ignores_features=ignores_features
+    )
     target = placement.node
+    if is_live:
+        record_missing_features(tx, row, target)
     if is_handover:
         row = begin_handover(tx, row)
     save_placement(tx, vm, row.node, row.generation + 1, placement.candidates)
@@ -126,12 +147,22 @@ def _start_one(
     return _announce(tx, row, target, is_handover=is_handover)
 
 
-def _book_target(tx: Tx, row: Vm, named: str, pool: str, *, live: bool, uses_reserve: bool) -> PlacementResult:
+def _book_target(
+    tx: Tx, row: Vm, named: str, pool: str, *, live: bool, uses_reserve: bool, ignores_features: bool
+) -> PlacementResult:
     """Choose the target unless it is named, and book the VM's dedicated cores there. Raises the reason against it."""
     named = named or urgent_target(tx, row, uses_reserve=uses_reserve)
     reserved, members = reserved_memory(tx, row, named, uses_reserve=uses_reserve), group_members(tx, row)
     placement = place(
-        tx, row, members, "failover" if uses_reserve else "move", reserved=reserved, target=named, pool=pool, live=live
+        tx,
+        row,
+        members,
+        "failover" if uses_reserve else "move",
+        reserved=reserved,
+        target=named,
+        pool=pool,
+        live=live,
+        ignores_features=ignores_features,
     )
     pinnings.book(tx, row.id, placement.node, pinnings.demand_of(tx, row))
     require_no_leftover(tx, row, row.node, placement.node)

@@ -14,6 +14,8 @@ from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.compatibility import lacks_to_continue
+from girginosvm.features.cluster.processor.ignored_features import to_compare
+from girginosvm.features.cluster.processor.nesting import has_withdrawn_nesting
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
 from girginosvm.features.replication.protection import fences
 from girginosvm.features.replication.protection import service as protections
@@ -84,10 +86,18 @@ def _hardware(tx: Tx, vm: Vm) -> str:
 def _require_processor(tx: Tx, vm: Vm, snapshot: StoredSnapshot) -> None:
     """Raise Conflict ``cpu-incompatible`` if the guest in a snapshot's memory cannot continue on the VM's node.
 
-    That can happen because saved memory moves with its VM to any node.
+    That can happen because saved memory moves with its VM to any node. Saved memory must not bring nested
+    virtualization back either.
     """
     guest, host = processors.decode_guest(snapshot.processor), host_processor(tx, vm.node)
-    if guest and host and (reason := lacks_to_continue(host, guest)):
+    if guest and has_withdrawn_nesting(tx, vm.id, guest):
+        detail = phrase(
+            "the guest in snapshot {snapshot} has nested virtualization, which VM {name} may no longer use",
+            snapshot=snapshot.name,
+            name=vm.name,
+        )
+        raise Conflict("cpu-incompatible", detail, hint=phrase("use --no-memory, which boots from the reverted disks"))
+    if guest and host and (reason := lacks_to_continue(host, to_compare(tx, guest, vm.node))):
         node = nodes.node_name(tx, vm.node)
         raise Conflict(
             "cpu-incompatible",

@@ -54,7 +54,7 @@ _MAX_USER_DATA_CHARS_V1 = 96 * 1024
     audit="create VM {name}",
     response=OperationStarted,
     status=202,
-    levels=(1, 2, 3, 4),
+    levels=(1, 2, 3, 4, 5),
     positionals=("name",),
     examples=("girginosvm vm create web01 --image almalinux-10 --vcpu 4 --memory 8192 --disk 80 --network br-vsw",),
 )

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.host.host_types import SEED_SERIAL, disk_target
-from girginosvm.core.host.processor_types import GuestProcessor
+from girginosvm.core.host.processor_types import GuestProcessor, HostProcessor
 from girginosvm.core.host.tuning_types import Tuning
 from girginosvm.core.storage.disks import DiskAbilities
 from girginosvm.core.texts.messages import Message
@@ -137,6 +137,7 @@ class DesiredVm(msgspec.Struct, frozen=True, kw_only=True):
     reported_guest: RunningGuest | None = None
     booked: VmSize | None = None  # None if the size of the guest is not reported: below level 3, or if it was adopted
     reported_processor: GuestProcessor | None = None
+    reported_host: HostProcessor | None = None  # its node's, while the cluster knows no features of machine types
 
     def disk(self, number: int) -> DesiredDisk:
         """The disk with this number."""

@@ -153,6 +153,14 @@ class NewVmFields(Command, frozen=True, kw_only=True):
             form={"group": "size"},
         ),
     ] = ""
+    nested: Annotated[
+        bool | None,
+        field(
+            "Nested virtualization: the guest can run VMs of its own. Default: as the plan, else off in a new cluster.",
+            since=5,
+            form={"group": "size"},
+        ),
+    ] = None
     ssh_keys: Annotated[
         tuple[SshKey, ...],
         field(
@@ -283,6 +291,7 @@ def new_hardware(db: Reader | Tx, request: NewVmFields, image: Image) -> NewHard
         secure_boot=request.secure_boot,
         tpm=request.tpm,
         second_iso=request.second_iso or "",
+        nested=plan.nesting if plan and request.nested is None else request.nested,
         **platform_of(image) | platform_of(request),
     )
     if options.os == "windows" and request.second_iso is None:

@@ -72,6 +72,7 @@ OPTIONS: Final = (
     Option("smbios_uuid", "identity", since=4, in_memory="{}", guest_lacks="devices"),
     Option("disconnected", "vm", since=4, in_memory="disconnected-{}", guest_lacks="devices"),
     Option("trunks", "identity", since=4),
+    Option("nested", "vm", since=5, guest_lacks="size"),
 )
 
 
@@ -123,6 +124,7 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     smbios_uuid: str = ""
     disconnected: tuple[int, ...] = ()  # numbers of interfaces
     trunks: tuple[tuple[int, str], ...] = ()  # the number of an interface, and its VLANs
+    nested: bool | None = None  # nested virtualization; None: the safeguard nested-vms decides
 
     def link(self, nic: int) -> Link:
         """Return the link of the interface with this number."""

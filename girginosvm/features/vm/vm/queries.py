@@ -17,6 +17,7 @@ from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import shown_text
 from girginosvm.features.cluster.operation.queries import recent_operations
 from girginosvm.features.cluster.processor import service as processors
+from girginosvm.features.cluster.processor.nesting import nesting_among
 from girginosvm.features.cluster.processor.pinning_service import find_pinning
 from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.shared.timestamps import rfc3339
@@ -133,13 +134,14 @@ class _NamedNic(records.Nic, frozen=True, kw_only=True):
 class _Overlay(msgspec.Struct, frozen=True):
     """What changes the view of VMs beyond their own rows: nodes whose data is old, errors of VMs that run on a
     second node, VMs of which this node's host says something else than the database, and VMs that wait for others
-    or for their storage. All but the first are by VM id."""
+    or for their storage, and which VMs have nested virtualization. All but the first are by VM id."""
 
     stale_nodes: frozenset[str]
     duplicates: dict[str, ErrorInfo]
     on_host: dict[str, VmOnHost]
     waits: dict[str, StartWait]
     storage_waits: frozenset[str]
+    nested: dict[str, bool]
 
 
 def _overlay(reader: Reader, stale_nodes: frozenset[str], vms: list[str]) -> _Overlay:
@@ -158,7 +160,8 @@ def _overlay(reader: Reader, stale_nodes: frozenset[str], vms: list[str]) -> _Ov
         for row in rows
     }
     waits = shown_waits(reader, vms, stale_nodes)
-    return _Overlay(stale_nodes, duplicates, reader.viewpoint.host.changed, waits, waiting_among(reader, vms))
+    nested = nesting_among(reader, vms)
+    return _Overlay(stale_nodes, duplicates, reader.viewpoint.host.changed, waits, waiting_among(reader, vms), nested)
 
 
 def _restart_fields(reader: Reader, row: _ListedVm) -> dict[str, Any]:
@@ -203,6 +206,7 @@ def _vm_fields(reader: Reader, row: _ListedVm, overlay: _Overlay) -> dict[str, A
         "image": row.image,
         "firmware": row.firmware,
         "plan": row.plan,
+        "nested": overlay.nested.get(row.id),
         "acceleration": row.acceleration,
         "agent": row.agent,
         "ours": row.ours,

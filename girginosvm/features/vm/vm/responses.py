@@ -61,7 +61,8 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
 
     ``restart_needed``: the guest gets a change only with a reboot by girginosvm, or at its next start.
     ``restart_changes`` names these changes: vcpu, memory, firmware, processor, disks, iso (also the boot order), nics,
-    second_iso, os, disk_bus, nic_model, boot_disks, smbios_uuid.
+    second_iso, os, disk_bus, nic_model, boot_disks, smbios_uuid, nested.
+    ``nested``: whether it gets nested virtualization at its next start; null for an adopted or unmanaged VM.
     ``running_vcpu`` and ``running_memory_mb``: what the guest has until then; null if that is ``vcpu`` or
     ``memory_mb``. ``networks``: those of all its interfaces; only in lists, since a single VM has ``nics``."""
 
@@ -91,6 +92,7 @@ class Vm(msgspec.Struct, frozen=True, kw_only=True):
     image: str
     firmware: str
     plan: str = ""
+    nested: bool | None = None
     acceleration: str
     agent: bool
     ours: bool

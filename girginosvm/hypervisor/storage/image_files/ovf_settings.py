@@ -16,7 +16,7 @@ from girginosvm.hypervisor.storage.image_files.ovf import number
 _KNOWN_KINDS: Final = (3, 4, 10, 17, 31, 14, 15, 16, 5, 6, 20, 23, 24)
 _KNOWN_SUBTYPES: Final = ("vmware.vtpm", "vmware.vmci", "vmware.nvdimm.controller")
 _KNOWN_KEYS: Final = one_of(
-    r"firmware nvram bootOptions\.efiSecureBootEnabled uefi\.secureBoot\.enabled \S+=false",
+    r"firmware nvram bootOptions\.efiSecureBootEnabled uefi\.secureBoot\.enabled nestedHVEnabled \S+=false",
     # These are about the virtual board, or the work of VMware itself.
     r"(tools|powerOpInfo|slotInfo|svga|connectable|vmotion|migrate|pciBridge\d+|hpet0)\.\S+ \S+\.pciSlotNumber",
     r"(cpu|memory)Hot(Add|Remove)Enabled wakeOnLanEnabled uptCompatibilityEnabled videoRamSizeInKB numDisplays",
@@ -41,6 +41,8 @@ def read_settings(system: Element, connected: Sequence[bool]) -> Settings:
     for each in system.iter():
         if each.tag in ("config", "extraconfig"):
             settings.lose_unknown({each.get("key", ""): each.get("value", "")}, _KNOWN_KEYS)
+            if each.get("key", "").lower() == "nestedhvenabled":
+                settings.keep_nesting(each.get("value", "").lower() == "true")
         elif each.tag == "property" and "key" in each.attrib:  # an appliance asks its hypervisor for these
             settings.lose(f"Property {each.attrib['key']}")
     for is_connected in connected:

@@ -1,11 +1,15 @@
 """A setting of a source is either kept within the bounds of `vm set`, or named."""
 
+from xml.etree.ElementTree import fromstring
+
 import msgspec
 import pytest
 
 from girginosvm.core.converter.settings import Settings, one_of
 from girginosvm.core.host.host_types import Link
+from girginosvm.daemon.converter import esxi_settings, libvirt_settings, proxmox_settings
 from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.hypervisor.storage.image_files import ovf_settings
 
 
 def said(settings):
@@ -48,3 +52,17 @@ def test_chosen_first_disk_stays_first_in_the_boot_order_and_wrong_vlans_are_nam
     settings.keep_link(is_connected=False, vlans="1-4095", name="net0.trunks")
     assert (settings.kept.boot_disks, settings.kept.links) == ((0, 2, 1), (Link(is_connected=False),))
     assert said(settings).endswith(": net0.trunks")
+
+
+@pytest.mark.parametrize("is_asked_for", [True, False])
+def test_nested_virtualization_is_kept_only_if_the_source_asks_for_it(is_asked_for):
+    word, policy, sign = ("TRUE", "require", "+") if is_asked_for else ("FALSE", "disable", "-")
+    domain = f"<domain><cpu mode='host-passthrough'><feature policy='{policy}' name='vmx'/></cpu></domain>"
+    sources = (
+        esxi_settings.read_settings({"vhv.enable": word}, (), ()),
+        ovf_settings.read_settings(fromstring(f"<system><config key='nestedHVEnabled' value='{word}'/></system>"), ()),
+        libvirt_settings.read_settings(fromstring(domain), {}, ()),
+        proxmox_settings.read_settings({"cpu": f"host,flags=+aes;{sign}nested-virt"}, {}, {}),
+    )
+    assert [settings.kept.nested for settings in sources] == [is_asked_for] * 4
+    assert [said(settings) for settings in sources[:2]] == ["", ""]

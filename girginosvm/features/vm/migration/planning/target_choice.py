@@ -15,6 +15,7 @@ from girginosvm.features.cluster.node.records import cordons_of
 from girginosvm.features.cluster.node.reserved_memory import reserved_by_node
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
+from girginosvm.features.cluster.processor.ignored_features import needed_processor
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.records import interfaces_of
 from girginosvm.features.replication.protection import service as protections
@@ -56,12 +57,14 @@ def placement_request(
     live: bool = True,
     planned: Mapping[str, str] | None = None,
     vacated: str = "",
+    ignores_features: bool = False,
 ) -> PlacementRequest:
     """Return what a VM needs on another node.
 
     Raises Conflict ``migration-unsupported`` if it cannot move. ``live`` says that its guest has to continue there, and
     does not only boot. ``with_space`` divides its disks among their pools. ``planned`` has the nodes to which other
     VMs move before it, and ``vacated`` a node that counts as being evacuated.
+    With ``ignores_features`` the node may lack CPU features of the guest.
     """
     require_movable(db, row, pool)
     disks = disks_of(db, row.id)
@@ -82,7 +85,7 @@ def placement_request(
     if must_leave:
         request = _sparing_group_copies(db, row, request)
     request = with_requirements(db, request, get_options(db, row.id), pinnings.demand_of(db, row), row.id)
-    guest = processors.guest_processor(db, row) if live else None
+    guest = needed_processor(db, row, ignores_features=ignores_features) if live else None
     return with_processor(db, request, processors.get_settings(db, row.id), guest)
 
 
@@ -230,9 +233,12 @@ def place(
     target: str = "",
     pool: str = "",
     live: bool = True,
+    ignores_features: bool = False,
 ) -> PlacementResult:
     """Find the other nodes that can take the VM with its disks. Raises the reason when there is none."""
-    request = placement_request(tx, row, purpose, target=target, pool=pool, live=live)
+    request = placement_request(
+        tx, row, purpose, target=target, pool=pool, live=live, ignores_features=ignores_features
+    )
     if purpose == "move":
         request = _with_free_addresses(tx, row, _with_uplinks(tx, row, request))
         if not target:  # on a named node, the start of each companion checks its own needs

@@ -12,7 +12,9 @@ import msgspec
 
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.messages import Message, message
+from girginosvm.features.cluster.node.processors import host_processor
 from girginosvm.features.cluster.processor import service as processors
+from girginosvm.features.cluster.processor.nesting import default_nesting
 from girginosvm.features.cluster.processor.pinning_service import tunings_on
 from girginosvm.features.network.firewall import service as firewalls
 from girginosvm.features.network.network.definition import guest_gateway, guest_prefix
@@ -146,6 +148,8 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
         rows, unmeasured = [msgspec.structs.replace(row, asked_ms=0) for row in rows], {}
     extras = _extras(reader, context, condition, value)
     reports_guests = reader.level >= processors.LEVEL
+    host = None if processors.knows_machine_features(reader) else host_processor(reader, context.node)
+    defaults = {"nested": default_nesting(reader), "reported_host": host}
     return tuple(
         msgspec.structs.replace(
             _desired_vm(row, disks.get(row.id, []), nics.get(row.id, []), context, image_directory),
@@ -154,7 +158,7 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
             is_changeable=reader.level > 1,
             reports_processor=reports_guests and not row.adopted,
             booked=VmSize(row.booked_vcpu, row.booked_bytes) if reports_guests and not row.adopted else None,
-            **extras.get(row.id, {}),
+            **defaults | extras.get(row.id, {}),
         )
         for row in rows
     )
@@ -178,6 +182,8 @@ def _extras(reader: Reader, context: NodeContext, condition: str, value: str) ->
         extras[row["vm"]]["password_hash"] = row["password_hash"]
     for row in rows_of("vm_option"):
         options = extras[row["vm"]]["options"] = decode_options(row["options"])
+        if options.nested is not None:
+            extras[row["vm"]]["nested"] = options.nested
         for iso in options.isos:
             if not images.local_file(reader, iso, context.node):
                 name = images.get_image(reader, iso).name

@@ -13,6 +13,7 @@ import msgspec
 from girginosvm.core.guests.pauses import may_resume, pause_kind
 from girginosvm.core.host.host_types import SECOND_ISO_SERIAL, Acceleration, ObservedDomain, PowerState, drive_serial
 from girginosvm.core.host.hung_domains import is_hung
+from girginosvm.core.host.processor_types import has_nesting
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.storage.write_gate import AWAITS_RECORD
 from girginosvm.core.texts.messages import Message, message
@@ -344,6 +345,8 @@ def _plan_definition(desired: DesiredVm, domain: ObservedDomain | None) -> tuple
         return (Define(f"generation {domain.generation} is defined"),)
     if domain.host_devices and not has_guest(domain) and not (desired.host_devices and desired.power == "on"):
         return (Define("it still has devices of the host"),)
+    if domain.nested != desired.nested and not has_guest(domain):  # a safeguard raises no generation
+        return (Define("its nested virtualization has changed"),)
     return ()
 
 
@@ -378,6 +381,10 @@ def guest_lacks(desired: DesiredVm, domain: ObservedDomain | None) -> str:
     return "size" if _DEVICES.isdisjoint(changes) else "devices"
 
 
+def _differs_in_nesting(desired: DesiredVm, model: str, nested: bool | None) -> bool:
+    return has_nesting(model, nested) != has_nesting(model, desired.nested)
+
+
 def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tuple[str, ...]:
     """Name the settings that a running guest gets only at its next start. ``iso`` is the drive and the boot order."""
     if desired.adopted or domain is None or not has_guest(domain):
@@ -390,6 +397,7 @@ def changes_at_restart(desired: DesiredVm, domain: ObservedDomain | None) -> tup
         "memory": desired.memory_bytes != domain.memory_bytes,
         "firmware": desired.firmware != domain.firmware,
         "processor": domain.processor and desired.processor.differ_from(domain.processor),
+        "nested": domain.processor and _differs_in_nesting(desired, domain.processor.model, domain.nested),
         "disks": {desired.seed_serial, *wanted.values()} - serials or is_swapped,
         "iso": options.iso and drive_serial(boots_iso=options.boots_iso) not in serials,
         "nics": {(nic.mac, nic.number in options.disconnected) for nic in desired.nics}

@@ -79,6 +79,7 @@ class VmReconciler:
         "network",
         "pool",
         "image_copy",
+        "safeguard",
         *own_vms("vm", "vm_disk", "vm_nic", "vm_migration", "vm_leftover", "vm_task", "disk_client"),
         *own_vms("vm_device", "device_booking"),
     )

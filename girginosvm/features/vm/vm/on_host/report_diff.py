@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.hung_domains import is_hung, not_responding
+from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.texts.messages import Message, message
 from girginosvm.core.texts.stored_messages import as_value, shorten
 from girginosvm.core.texts.stored_texts import as_sentence
@@ -37,7 +38,7 @@ def build_report(
     is_transient = problem is not None and problem.code in TRANSIENT_ERRORS
     if problem is not None and is_transient:
         step = message("step.again", why=as_value(problem.detail, problem.detail_message))
-    processor = domain.processor if domain and domain.managed and vm.reports_processor else None
+    processor = _processor(vm, domain)
     return ReportVm(
         vm=vm.id,
         node=node,
@@ -62,6 +63,17 @@ def build_report(
             vm, domain, is_current=max(observed_generation, vm.reported_generation) >= vm.generation
         ),
     )
+
+
+def _processor(vm: DesiredVm, domain: ObservedDomain | None) -> GuestProcessor | None:
+    """Return the processor to report, or None.
+
+    Below feature level 5 no node reports the features that only some machine types get. They are left out of the
+    guest's, too, since the guest could otherwise not even move to an equal host."""
+    guest, host = domain.processor if domain and domain.managed and vm.reports_processor else None, vm.reported_host
+    if guest and host and host.features and host.acceleration == guest.acceleration:
+        return guest.without(set(guest.features.split()).difference(host.features))
+    return guest
 
 
 def _running_guest(vm: DesiredVm, domain: ObservedDomain | None) -> RunningGuest | None:

@@ -1,0 +1,34 @@
+"""Nested virtualization reaches tenants only through a plan, or by the choice of an operator."""
+
+from __future__ import annotations
+
+import pytest
+
+from girginosvm.core.errors import Forbidden
+from girginosvm.features.backup.vm_restore.commands import RestoreBackup
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.hardware.plan_commands import ChangePlan
+from tests.support.self_service import BILLING, Hosting
+from tests.unit.features.cluster.processor.test_nesting import is_nested
+from tests.unit.features.tenants.self_service.test_admission import change, hosting, order, restore_as_new
+
+__all__ = ["hosting"]
+
+
+async def test_tenant_and_billing_get_it_only_through_a_plan(hosting: Hosting) -> None:
+    vm = order(hosting, "shop")
+    for actor in (hosting.actor_of(hosting.ada, hosting.acme), BILLING):
+        with pytest.raises(Forbidden):
+            hosting.engine.run(ChangeVm(vm=vm, nested=True), actor=actor)
+    hosting.run(ChangePlan(plan="acme-plan", nested=True))
+    assert (is_nested(hosting.engine, vm), is_nested(hosting.engine, order(hosting, "lab"))) == (False, True)
+
+
+async def test_backup_brings_it_back_for_an_operator_but_not_for_a_tenant(hosting: Hosting) -> None:
+    vm = order(hosting, "shop")
+    change(hosting, ChangeVm(vm=vm, nested=True))
+    backup = hosting.back_up(vm)
+    change(hosting, ChangeVm(vm=vm, nested=False))
+    by_tenant = (await restore_as_new(hosting, backup, "first")).json["vm"]
+    by_operator = hosting.run(RestoreBackup(backup=backup, name="second"))["vm"]
+    assert [is_nested(hosting.engine, each) for each in (by_tenant, by_operator, vm)] == [False, True, False]

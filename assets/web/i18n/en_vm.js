@@ -78,6 +78,7 @@ export default {
   "migrate.shared": "Its disks are on shared storage, and are not copied.",
   "migrate.bandwidth": "Bandwidth in MiB/s",
   "migrate.zeroes": "Skip blocks of zeros, so that the new disks stay small",
+  "migrate.ignore-features": "Ignore missing CPU features. The guest crashes if it uses one of them.",
   "migrate.no-limit": "No limit",
   "migrate.bandwidth.range": "Enter the bandwidth as a whole number from 1 to {max}, or leave the field empty.",
   "fate.keys.iso": "An installer on an ISO image usually ignores these keys.",

@@ -78,6 +78,7 @@ export default {
   "migrate.shared": "Diskleri paylaşımlı depolamada olduğu için kopyalanmaz.",
   "migrate.bandwidth": "Bant genişliği (MiB/s)",
   "migrate.zeroes": "Yeni diskler küçük kalsın diye sıfır bloklarını atla",
+  "migrate.ignore-features": "Eksik işlemci özelliklerini yok say. Konuk bunlardan birini kullanırsa çöker.",
   "migrate.no-limit": "Sınırsız",
   "migrate.bandwidth.range": "Bant genişliğini 1 ile {max} arasında bir tam sayı olarak girin veya alanı boş bırakın.",
   "fate.keys.iso": "ISO imajındaki kurulum programı bu anahtarları genellikle kullanmaz.",

@@ -23,6 +23,7 @@ LEFT_OUT = {
     "test_returning_host.py has the nodes with databases of their own that this needs": {"former_host"},
     "it needs a node without a quorum; see test_boots_without_quorum.py": {"boot_wait"},
     "passkeys concern no VM": {"passkey"},
+    "the hosts of the walk have equal processors; see test_qemu_update.py": {"IgnoreCpuFeatures"},
     "identity providers concern no VM": {"identity_provider"},
     "users, tokens, centers and the installation of hosts concern no VM": {"auth", "center", "installation"},
     "keys, votes and releases of the cluster concern no VM": {

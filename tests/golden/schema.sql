@@ -560,6 +560,7 @@ CREATE TABLE identity_provider (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, sealed_secret TEXT NOT NULL, revision INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE ignored_cpu_feature (name TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TRIGGER customer_end_image_reserved AFTER UPDATE OF customer ON image WHEN new.customer <> old.customer BEGIN
   INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = new.customer ON CONFLICT DO NOTHING;
 END;
@@ -957,7 +958,7 @@ END;
 CREATE TABLE plan (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, vcpu INTEGER NOT NULL, memory_mb INTEGER NOT NULL,
   disk_gb INTEGER NOT NULL, disk_iops INTEGER NOT NULL, disk_mib_s INTEGER NOT NULL, network_mbit_s INTEGER NOT NULL
-) STRICT, WITHOUT ROWID;
+, nested INTEGER) STRICT, WITHOUT ROWID;
 CREATE TABLE plan_content (
   plan TEXT PRIMARY KEY, snapshots INTEGER, backups INTEGER, addresses INTEGER NOT NULL, locations TEXT NOT NULL
 , devices TEXT NOT NULL DEFAULT '[]') STRICT, WITHOUT ROWID;

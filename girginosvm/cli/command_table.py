@@ -1470,7 +1470,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist dismiss alerts --why "Prometheus alerts us"',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1486,7 +1486,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist restore alerts',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1656,6 +1656,23 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'fields': [
             {'name': 'brief', 'help': 'Leave the steps out.', 'flag': 'brief', 'type': 'bool', 'default': False},
         ],
+    },
+    {
+        'name': 'cpu-model ignore',
+        'method': 'POST',
+        'path': '/v1/cpu-models/ignored-features',
+        'kind': 'command',
+        'summary': 'Let guests move to nodes that lack some of their CPU features',
+        'doc': 'It holds for each migration, also in a maintenance or an upgrade of hosts, and for saved memory. A guest that uses such a feature crashes on a node that lacks it. `vm migrate --ignore-cpu-features` is for a single VM.',
+        'positionals': [],
+        'examples': [
+            'girginosvm cpu-model ignore --feature mpx,pku',
+            'girginosvm cpu-model ignore --feature ""',
+        ],
+        'fields': [
+            {'name': 'features', 'help': 'Features as a refusal names them, instead of the present ones; "": none.', 'flag': 'feature', 'type': 'list', 'item': 'str', 'separated': True, 'required': True},
+        ],
+        'idempotent': True,
     },
     {
         'name': 'cpu-model list',
@@ -5002,6 +5019,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'disk_iops', 'help': 'Operations per second for each disk; 0: no limit.', 'flag': 'disk-iops', 'type': 'int', 'default': 0},
             {'name': 'disk_mib_s', 'help': 'MiB per second for each disk; 0: no limit.', 'flag': 'disk-mib-s', 'type': 'int', 'default': 0},
             {'name': 'network_mbit_s', 'help': 'Mbit per second for each interface and direction; 0: no limit.', 'flag': 'network-mbit-s', 'type': 'int', 'default': 0},
+            {'name': 'nested', 'help': 'Nested virtualization: its guests can run VMs of their own.', 'flag': 'nested', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,
     },
@@ -5065,7 +5083,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/plans/{plan}/settings',
         'kind': 'command',
         'summary': 'Change the size or the limits of a plan',
-        'doc': 'What you leave out stays. Its VMs keep their size and limits until `vm set --plan` gives them the plan again.',
+        'doc': 'What you leave out stays. Its VMs keep their settings until `vm set --plan` gives them the plan again.',
         'positionals': ['plan'],
         'examples': [
             'girginosvm plan set small --memory 4GiB',
@@ -5078,6 +5096,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'disk_iops', 'help': 'Operations per second for each disk; 0: no limit.', 'flag': 'disk-iops', 'type': 'int', 'optional': True},
             {'name': 'disk_mib_s', 'help': 'MiB per second for each disk; 0: no limit.', 'flag': 'disk-mib-s', 'type': 'int', 'optional': True},
             {'name': 'network_mbit_s', 'help': 'Mbit per second for each interface and direction; 0: no limit.', 'flag': 'network-mbit-s', 'type': 'int', 'optional': True},
+            {'name': 'nested', 'help': 'Nested virtualization: its guests can run VMs of their own.', 'flag': 'nested', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,
     },
@@ -5726,7 +5745,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm safeguard set join-level --no-enabled',
         ],
         'fields': [
-            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'device-driver', 'join-level', 'last-write', 'nfs-qemu', 'vlan-trunk'], 'required': True},
+            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'vlan-trunk'], 'required': True},
             {'name': 'enabled', 'help': 'Whether the rule holds.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,
@@ -7115,6 +7134,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'nic_model', 'help': 'Interface model; e1000e needs no virtio driver; auto: as the image.', 'flag': 'nic-model', 'type': 'str', 'choices': ['auto', 'e1000e', 'virtio'], 'default': 'auto'},
             {'name': 'second_iso', 'help': 'ISO image in a second drive; "": none. Windows gets virtio-win by default, if that exists.', 'flag': 'second-iso', 'type': 'str', 'optional': True, 'ref': 'image'},
             {'name': 'cpu_model', 'help': "Processor of the guest: host, or a model of `cpu-model list`; empty: the cluster's default.", 'flag': 'cpu-model', 'type': 'str', 'default': ''},
+            {'name': 'nested', 'help': 'Nested virtualization: the guest can run VMs of its own. Default: as the plan, else off in a new cluster.', 'flag': 'nested', 'type': 'bool', 'optional': True},
             {'name': 'ssh_keys', 'help': 'SSH public keys for logging in to the guest, in the format of an authorized_keys file.', 'flag': 'ssh-key', 'type': 'list', 'item': 'str'},
             {'name': 'password', 'help': 'Password of root or Administrator, for the console. Whether SSH accepts it is up to the guest.', 'flag': 'password', 'type': 'str', 'secret': 'seal', 'default': ''},
             {'name': 'user_data', 'help': 'cloud-init user-data: #cloud-config, a script, or another format of cloud-init.', 'flag': 'user-data', 'type': 'str', 'file': 'user-data', 'secret': 'seal', 'default': ''},
@@ -7718,6 +7738,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'pool', 'help': 'Storage pool for all disks; empty: each keeps its pool.', 'flag': 'to-pool', 'type': 'str', 'ref': 'pool', 'default': ''},
             {'name': 'detect_zeroes', 'help': "Don't write blocks of zeros, so that the new disks stay small.", 'flag': 'detect-zeroes', 'type': 'bool', 'default': False},
             {'name': 'bandwidth_mib_s', 'help': 'Limit for the transfer; 0: none.', 'flag': 'bandwidth', 'type': 'int', 'unit': 'MiB/s', 'default': 0},
+            {'name': 'ignore_cpu_features', 'help': 'Move it even if the target lacks CPU features of the guest, which crashes if it uses them. For administrators.', 'flag': 'ignore-cpu-features', 'type': 'bool', 'default': False},
         ],
         'idempotent': True,
     },
@@ -8014,7 +8035,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/settings',
         'kind': 'command',
         'summary': 'Change the size, name, devices or other settings of a VM',
-        'doc': 'What you leave out stays. A running guest grows at once, to at most four times the vCPUs and the memory that it was started with. It gets any other size, firmware, a CPU model, a machine type, a boot order, a new drive, another system, disk bus, interface model, UUID or serial number with `vm reboot`, or at its next start; everything else at once. For dedicated cores, Secure Boot and the TPM the VM has to be off.',
+        'doc': 'What you leave out stays. A running guest grows at once, to at most four times the vCPUs and the memory that it was started with. It gets any other size, firmware, a CPU model, a machine type, nested virtualization, a boot order, a new drive, another system, disk bus, interface model, UUID or serial number with `vm reboot`, or at its next start; everything else at once. For dedicated cores, Secure Boot and the TPM the VM has to be off.',
         'positionals': ['vm'],
         'examples': [
             'girginosvm vm set web01 --vcpu 4 --memory 8GiB',
@@ -8054,6 +8075,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'boot_disks', 'help': 'Numbers of the disks that the firmware tries, in order, such as 1,0; "": only disk 0.', 'flag': 'boot-disks', 'type': 'str', 'optional': True},
             {'name': 'disk_serials', 'help': 'NUMBER=SERIAL: serial numbers of disks, instead of the present ones; "": generated ones.', 'flag': 'disk-serial', 'type': 'list', 'item': 'str', 'optional': True, 'separated': True},
             {'name': 'smbios_uuid', 'help': 'UUID that the guest sees; "": the ID of the VM.', 'flag': 'smbios-uuid', 'type': 'str', 'optional': True},
+            {'name': 'nested', 'help': 'Nested virtualization: the guest can run VMs of its own.', 'flag': 'nested', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,
     },

@@ -811,6 +811,7 @@ export default {
   "says.event.image.problem": "{name} imajı {node} düğümüne kopyalanamadı: {why}",
   "says.event.vm.created": "{name} sanal makinesi {image} imajından oluşturuldu",
   "says.event.vm.destroying.purge": "{name} sanal makinesinin diskleriyle birlikte silinmesi istendi",
+  "says.event.vm.deletion-withdrawn": "{name} sanal makinesi silinmiyor, çünkü bir kullanıcı kurtarmadan önce silme isteğini geri almış olabilir",
   "says.event.vm.destroying.keep": "{name} sanal makinesinin silinmesi istendi; diskleri saklanıyor",
   "says.event.vm.recognized": "{name} sanal makinesini girginosvm oluşturmuştu; yeniden normal bir sanal makine oldu",
   "says.event.vm.adopted": "libvirt'teki {domain} sanal makinesi {name} adıyla yönetime alındı",

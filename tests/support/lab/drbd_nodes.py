@@ -137,6 +137,10 @@ class KvmNode(EmulatedNode):
     def variables(self) -> tuple[str, ...]:
         return (*super().variables(), "GIRGINOSVM_KVM_TEST_TIMEOUT=120")
 
+    def is_ready(self) -> bool:
+        """Until the node has tested KVM and examined its processor, it may answer other nodes too late."""
+        return super().is_ready() and any(node["cpu_vendor"] for node in self.call("GET", "/v1/nodes").get("items", ()))
+
 
 class SplitNode(DrbdNode):
     host: LabHost

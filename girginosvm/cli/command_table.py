@@ -4627,12 +4627,14 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'examples': [
             'girginosvm node upgrade --all --dry-run',
             'girginosvm node upgrade h2 h3 --security',
+            "girginosvm node upgrade --all --exclude 'kernel*' --exclude qemu-kvm-core",
             'girginosvm node upgrade --all --at 02:00',
         ],
         'fields': [
             {'name': 'nodes', 'help': 'Nodes.', 'flag': 'nodes', 'type': 'list', 'item': 'str', 'ref': 'member'},
             {'name': 'all', 'help': 'All nodes, witnesses included.', 'flag': 'all', 'type': 'bool', 'default': False},
             {'name': 'security', 'help': 'Only security updates.', 'flag': 'security', 'type': 'bool', 'default': False},
+            {'name': 'exclude', 'help': 'Leave these packages out: names or patterns, as for dnf.', 'flag': 'exclude', 'type': 'list', 'item': 'str', 'separated': True},
             {'name': 'reboot_only', 'help': 'Install nothing; reboot the hosts that need it.', 'flag': 'reboot-only', 'type': 'bool', 'default': False},
             {'name': 'at', 'help': 'Begin at this time, such as 02:00 or 2027-05-18T02:00+03:00; without a zone: UTC.', 'flag': 'at', 'type': 'str', 'default': ''},
             {'name': 'stop_unmovable', 'help': 'VMs that cannot move are shut down with their host, and start again after its boot.', 'flag': 'stop-unmovable', 'type': 'bool', 'default': False},

@@ -14,7 +14,7 @@ from girginosvm.hypervisor.packages.driver import HostPackages
 from girginosvm.hypervisor.packages.fake import FakePackages
 from tests.support.lab.namespaces import wait_until
 from tests.support.lab.package_host import PackageHost
-from tests.support.lab.package_repository import KERNELS, package
+from tests.support.lab.package_repository import INSTALLED, KERNELS, package, requirements
 
 KERNEL, MODULE, OPENSSL, TZDATA = map(package, ("kernel-core", "kmod-drbd9x", "openssl", "tzdata"))
 NEW_KERNEL = KERNELS[1]
@@ -34,6 +34,10 @@ class RealHost(PackageHost):
     def repair(self, damage: str) -> None:
         self.run(*damage.partition("Run on the host: ")[2].split())
 
+    def boot_by_hand(self, kernel: Package) -> None:
+        self.run("rpm", "--install", f"/srv/rpms/x86_64/{kernel.full_name}.rpm")
+        self.reset()
+
     def lose_repository(self) -> None:
         self.run("rm", "-r", "/srv/repository")
 
@@ -41,8 +45,20 @@ class RealHost(PackageHost):
 class FakeHost:
     def __init__(self, state: FakeHostState) -> None:
         self.driver = FakePackages(state)
-        self.publish, self.reset = self.driver.publish, self.driver.boot
-        self._set("kernels_without_drbd", [NEW_KERNEL])
+        self.reset = self.driver.boot
+        with self.driver.edit() as system:
+            system.installed = {name: package(name, 0).version for name in INSTALLED}
+            system.kernels, system.running_kernel, system.default_kernel = [KERNELS[0]], KERNELS[0], KERNELS[0]
+
+    def publish(self, *packages: Package) -> None:
+        for each in packages:
+            self.driver.publish(each, requires=requirements(each))
+
+    def boot_by_hand(self, kernel: Package) -> None:
+        with self.driver.edit() as system:
+            system.add(kernel)
+            system.default_kernel = system.kernels[-1]
+        self.reset()
 
     async def begin_installation(self, *packages: Package, hold_at: str) -> None:
         self._set("hold", "install")
@@ -85,8 +101,8 @@ async def end_of(host, job_id: str) -> JobResult:
     return result
 
 
-async def run(host, action, *packages: Package, expected: str = "done") -> JobResult:
-    await host.driver.request(job := PackageJob(str(uuid.uuid4()), action, packages))
+async def run(host, action, *packages: Package, expected: str = "done", exclude: tuple[str, ...] = ()) -> JobResult:
+    await host.driver.request(job := PackageJob(str(uuid.uuid4()), action, packages, exclude))
     result = await end_of(host, job.id)
     assert result.state == expected, f"{result.reason}\n{result.output}"
     return result
@@ -143,6 +159,7 @@ async def test_new_kernel_is_booted_once_until_it_is_kept(host):
         await driver.reboot(first.boot_id)  # a repeated call has no effect
         software = await driver.observe()
         assert (software.running_kernel, software.default_kernel) == (NEW_KERNEL, old)
+        assert software.tried_kernel == NEW_KERNEL
         if expected[0] == NEW_KERNEL:
             await driver.keep_running_kernel()
         host.reset()
@@ -260,13 +277,17 @@ async def test_bad_name_unsuitable_grub_and_missing_initramfs_are_refused(real):
     software = await real.driver.observe()
     assert software.default_kernel == KERNELS[0]
     (real.files / f"boot/initramfs-{NEW_KERNEL}.img").unlink()
-    with pytest.raises(HostError, match="Make room in /boot"):
+    with pytest.raises(HostError, match="Make room in /boot") as raised:
         await real.driver.reboot(software.boot_id, NEW_KERNEL)
+    real.run("sh", "-c", raised.value.detail.partition("and run: ")[2], stdin="y\n")
+    await real.driver.reboot(software.boot_id, NEW_KERNEL)
+    real.finish_reboot()
+    assert real.kernel == NEW_KERNEL
 
 
 @pytest.mark.host
 async def test_reboot_is_refused_while_an_administrator_runs_dnf(real):
-    real.publish(MODULE)
+    real.publish(KERNEL, MODULE)
     (real.files / "hold-posttrans-kmod-drbd9x").touch()
     real.run("systemd-run", "dnf", "-y", "upgrade")
     wait_until((real.files / "held").exists, 60, "the last script")

@@ -53,11 +53,24 @@ def result_warnings(command: str, result: Any) -> list[str]:
         ]
     if command in ("backup site status", *_WITH_WARNINGS) and isinstance(result, dict):
         return [f"Warning: {warning}" for warning in result.get("warnings", ())]
+    if command == "node upgrade status":
+        return left_out_lines(result)
     if command == "node packages":
         return _package_warnings(result.get("hosts", []))
     if command == "backup site list":
         return [f"Warning: {site['problem']}" for site in result.get("items", ()) if site.get("problem")]
     return []
+
+
+def describe_left_out(entry: dict[str, Any]) -> str:
+    """Return a line about packages that a host leaves out of an upgrade."""
+    return f"left out: {', '.join(entry['names'])} ({entry['why']})"
+
+
+def left_out_lines(run: dict[str, Any]) -> list[str]:
+    """Return what the hosts of a run have left out."""
+    hosts = run.get("hosts", ())
+    return [f"{host['name']}: {describe_left_out(entry)}" for host in hosts for entry in host.get("left_out", ())]
 
 
 def _package_warnings(hosts: list[dict[str, Any]]) -> list[str]:

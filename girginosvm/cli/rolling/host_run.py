@@ -11,6 +11,7 @@ from girginosvm.cli import remote
 from girginosvm.cli.client import Client
 from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import confirmation
+from girginosvm.cli.display.notes import describe_left_out, left_out_lines
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.errors import RESTARTING_FAMILIES, STILL_RUNNING, CliError
 
@@ -102,6 +103,8 @@ def _plan_lines(plan: dict[str, Any]) -> Iterator[str]:
         parts += [_RESTARTS.get(plan["kind"], "reboot")] * bool(host["restarts"])
         parts += [f"VMs that move: {host['moving_vms']}"] * bool(host["moving_vms"])
         yield f"{host['name']}: {', '.join(parts) or 'nothing to do'}"
+        for entry in host.get("left_out", ()):
+            yield f"  {describe_left_out(entry)}"
         for vm in host["unmovable"]:
             yield f"  {vm['name']} cannot move: {vm['detail']}"
         if names := host["unprotected"][:_MAX_NAMES]:
@@ -123,7 +126,7 @@ def _wait(run_id: str, invocation: Invocation, client: Client, console: Console)
         return STILL_RUNNING
     if not console.has_reader(invocation):
         console.print_result(status, invocation)
-    for line in _result_lines(status):
+    for line in (*left_out_lines(status), *_result_lines(status)):
         console.print_message(line)
     if status["state"] == "stopped":
         raise CliError("HostFault", status["code"], f"the run has stopped: {status['why']}", hint=status["advice"])

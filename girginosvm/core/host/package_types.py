@@ -9,11 +9,9 @@ from typing import Annotated, Final, Literal
 import msgspec
 
 OWN_PACKAGE: Final = "girginosvm"
-KERNEL_PACKAGE: Final = "kernel-core"
-# A running host keeps using the old code of these packages.
+KERNEL_PACKAGE: Final = "kernel-core"  # the usual one; ``HostSoftware`` has that of a host
+# A running host keeps using the old code of these packages, and of its kernel.
 _REBOOT_PACKAGES: Final = (
-    "kernel",
-    KERNEL_PACKAGE,
     "kmod-drbd*",
     "glibc",
     "systemd",
@@ -28,6 +26,9 @@ _QEMU_PACKAGES: Final = ("qemu-kvm*", "qemu-system-*")
 
 # These words become arguments of dnf, so none can be an option, a pattern or a path.
 _Word = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_][A-Za-z0-9_.+~^:-]{0,199}\Z")]
+# It follows `--exclude=`, where dnf would take a comma or a blank for the start of another pattern.
+EXCLUSION_PATTERN: Final = r"^[A-Za-z0-9_*?\[][A-Za-z0-9_.+~^:*?\[\]!-]*$"
+_Exclusion = Annotated[str, msgspec.Meta(pattern=EXCLUSION_PATTERN, max_length=500)]
 PackageAction = Literal["check", "download", "install"]
 # "interrupted": the job has ended without a result, as at a power failure.
 JobState = Literal["running", "done", "failed", "interrupted"]
@@ -47,17 +48,35 @@ class Package(msgspec.Struct, frozen=True):
         """The name by which dnf finds exactly this version."""
         return f"{self.name}-{self.version}.{self.arch}"
 
+    def matches(self, pattern: str) -> bool:
+        """Return whether a pattern of a shell names it: by its name, perhaps with version and architecture."""
+        epoch, _, plain = self.version.rpartition(":")
+        texts = [self.name, f"{self.name}.{self.arch}"]
+        for version in (plain, f"{epoch or 0}:{plain}"):
+            name = f"{self.name}-{version}"
+            texts += (name.rpartition("-")[0], name, f"{name}.{self.arch}")
+        return any(fnmatchcase(text, pattern) for text in texts)
+
+
+class Uninstallable(msgspec.Struct, frozen=True):
+    """A package whose requirements cannot be met now, and the reason in the words of the package manager."""
+
+    package: Package
+    reason: str
+
 
 class PackageJob(msgspec.Struct, frozen=True):
     """Work for dnf. ``check`` refreshes the repositories, and lists what waits.
 
     ``download`` and ``install`` take exactly the versions in ``packages``, with what these require. They leave out a
-    package that the host does not have, or has in that or a newer version. ``download`` also tests the transaction.
+    package that the host does not have, or has in that or a newer version. ``download`` also tests the transaction,
+    and leaves out what is uninstallable; ``install`` fails for that. Nothing in ``exclude`` meets a requirement.
     """
 
     id: Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9.-]{0,119}\Z")]  # another one for each attempt
     action: PackageAction
     packages: tuple[Package, ...] = ()
+    exclude: tuple[_Exclusion, ...] = ()
 
 
 class JobResult(msgspec.Struct, frozen=True):
@@ -67,6 +86,8 @@ class JobResult(msgspec.Struct, frozen=True):
     reason: str = ""  # why it has failed or was interrupted, in the host's words
     packages: tuple[Package, ...] = ()  # once it is done: what waits, was downloaded, or was installed; by name
     output: str = ""  # the last 64 KiB that dnf has written so far
+    uninstallable: tuple[Uninstallable, ...] = ()  # what a download has left out
+    software: HostSoftware | None = None  # the host at the moment at which the job was done
 
 
 class LastCheck(msgspec.Struct, frozen=True):
@@ -89,7 +110,10 @@ class HostSoftware(msgspec.Struct, frozen=True, kw_only=True):
     boot_id: str
     running_kernel: str
     default_kernel: str  # empty if the boot loader does not say
-    newest_kernel: str
+    newest_kernel: str  # of the kind that runs
+    kernel_package: str = KERNEL_PACKAGE  # the name of the package that brings newer kernels of that kind
+    tried_kernel: str = ""  # the last one that was booted once, in place of the default
+    drbd_module: str = ""  # the version of its package; empty without one
     reboot_reasons: tuple[str, ...] = ()  # names of packages that take effect only with a reboot
     vms_with_old_qemu: tuple[str, ...] = ()  # IDs of the domains whose QEMU has been replaced since it started
     damage: str = ""  # what an interrupted installation has left, and how to repair it
@@ -97,7 +121,7 @@ class HostSoftware(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def needs_reboot(names: Iterable[str]) -> bool:
-    """Return whether one of these packages takes effect only with a reboot."""
+    """Return whether one of these packages takes effect only with a reboot. It does not know the kernels."""
     return any(fnmatchcase(name, pattern) for name in names for pattern in _REBOOT_PACKAGES)
 
 

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import re
 import shutil
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
 from girginosvm.core.errors import HostError
+from girginosvm.hypervisor.packages.kernels import way_back
+from girginosvm.hypervisor.packages.versions import version_key
 from girginosvm.hypervisor.process import run
 
 _PROGRAMS: Final = ("drbdadm", "drbdsetup", "drbdmeta")
 _PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 _PACKAGES: Final = "dnf install drbd9x-utils kmod-drbd9x (from ELRepo)"
+_MODULES: Final = Path("/lib/modules")
 _STATUS: Final = Path("/proc/drbd")
 _TRANSPORT: Final = Path("/sys/module/drbd_transport_tcp")
 # The RPM has the same ones in girginosvm.modprobe, with their reasons. A module ignores an option that it lacks.
@@ -94,9 +98,7 @@ async def find_module_problem(kernel: str) -> str:
     """Return why DRBD cannot run with this version of the kernel and what to do, or an empty text."""
     files = await run("modinfo", "--set-version", kernel, "--field", "filename", "drbd")
     if files.code:
-        others = sorted({path.parts[3] for path in Path("/lib/modules").glob("*/**/drbd.ko*")})
-        found = f", only for {', '.join(others)}" if others else ""
-        return f"the DRBD module is not installed for the kernel {kernel}{found}. Run: {_PACKAGES}"
+        return describe_missing_module(kernel, _kernels_with_packaged_module())
     magic = await run("modinfo", "--set-version", kernel, "--field", "vermagic", "drbd")
     built_for = magic.out.split()[0] if magic.out.split() else ""
     # Enterprise Linux links modules of other versions there when all of their symbols fit.
@@ -106,6 +108,21 @@ async def find_module_problem(kernel: str) -> str:
             f"Run: {_PACKAGES}"
         )
     return ""
+
+
+def describe_missing_module(kernel: str, others: Collection[str]) -> str:
+    """Return what to do about a kernel without DRBD, if the module is installed for the kernels ``others``."""
+    oldest = min(others, key=version_key, default=kernel)
+    if version_key(oldest) > version_key(kernel):
+        return way_back(kernel, oldest)
+    found = f", only for {', '.join(sorted(others))}" if others else ""
+    return f"the DRBD module is not installed for the kernel {kernel}{found}. Run: {_PACKAGES}"
+
+
+def _kernels_with_packaged_module() -> set[str]:
+    """A module below ``kernel`` is the DRBD 8 that comes with some kernels."""
+    paths = (path.relative_to(_MODULES).parts for path in _MODULES.glob("*/**/drbd.ko*"))
+    return {parts[0] for parts in paths if parts[1] != "kernel"}
 
 
 async def find_next_boot_problem() -> str:

@@ -54,9 +54,9 @@ def default_kernel() -> str:
     return _default_entry().kernel if is_usable() else ""
 
 
-def has_entry(kernel: str) -> bool:
-    """Return whether GRUB offers this kernel."""
-    return any(entry.kernel == kernel for entry in _entries())
+def kernels() -> list[str]:
+    """Return the kernels that GRUB offers."""
+    return [entry.kernel for entry in _entries()]
 
 
 async def set_default(kernel: str) -> None:
@@ -116,9 +116,10 @@ def _bootable_entry(kernel: str) -> _Entry:
         raise HostError("program-failed", f"the kernel {kernel} has no boot entry")
     for file in entry.files:  # dnf also succeeds if there was no space for the initramfs
         if not file.is_file() or not file.stat().st_size:
+            build = kernel.partition("+")[0]
             raise HostError(
                 "program-failed",
-                f"{file} is missing or empty. Make room in /boot, and run: dnf reinstall kernel-core-{kernel}",
+                f"{file} is missing or empty. Make room in /boot, and run: dnf reinstall 'kernel*-{build}'",
             )
     return entry
 

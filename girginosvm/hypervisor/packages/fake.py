@@ -24,8 +24,10 @@ from girginosvm.core.host.package_types import (
     needs_reboot,
     replaces_qemu,
 )
+from girginosvm.hypervisor.drbd.kernel_module import describe_missing_module
 from girginosvm.hypervisor.fake.state import FakeHostState
-from girginosvm.hypervisor.packages import fake_boot
+from girginosvm.hypervisor.packages import fake_boot, kernels
+from girginosvm.hypervisor.packages.fake_solver import DRBD_MODULE, Solver
 from girginosvm.hypervisor.packages.versions import version_key
 
 FIRST_KERNEL: Final = "6.1.0-fake"
@@ -41,9 +43,12 @@ class FakeSystem(msgspec.Struct):
 
     installed: dict[str, str] = msgspec.field(default_factory=_FIRST_PACKAGES.copy)
     repository: list[Package] = []
+    requirements: dict[str, dict[str, str]] = {}  # by the full name of a package, the least versions of others
     kernels: list[str] = msgspec.field(default_factory=lambda: [FIRST_KERNEL])
     running_kernel: str = FIRST_KERNEL
     default_kernel: str = FIRST_KERNEL
+    tried_kernel: str = ""
+    kernel_packages: dict[str, str] = {}  # by kernel, the name of its package, once a newer one is installed
     boots: int = 1
     is_off: bool = False
     installed_since_boot: list[str] = []
@@ -57,6 +62,32 @@ class FakeSystem(msgspec.Struct):
     failures: dict[str, str] = {}  # by action, the reason for which its jobs fail
     kernels_without_drbd: list[str] = []  # until a package kmod-drbd9x is installed
     unbootable_kernels: list[str] = []  # the host comes back with the default kernel
+
+    def find_newest_kernel(self) -> tuple[str, str]:
+        """Return the newest kernel of the kind that runs, and the name of its package."""
+        builds = [(self._package_of(kernel), kernel) for kernel in self.kernels]
+        return kernels.find_newest(self.running_kernel, self.kernels, builds)
+
+    def _package_of(self, kernel: str) -> str:
+        builds = [(name, f"{version}.x86_64") for name, version in self.installed.items()]
+        return self.kernel_packages.get(kernel) or kernels.package_of(kernel, builds) or KERNEL_PACKAGE
+
+    def kernels_with_drbd(self) -> list[str]:
+        """Return the kernels that the DRBD module fits: those of its minor release."""
+        release = kernels.minor_release(self.installed[DRBD_MODULE]) if DRBD_MODULE in self.installed else None
+        fitting = (kernel for kernel in self.kernels if kernels.minor_release(kernel) == release)
+        return [kernel for kernel in fitting if kernel not in self.kernels_without_drbd]
+
+    def add(self, package: Package) -> None:
+        """Record a package as installed. A kernel leaves the older ones in place."""
+        if kernels.is_kernel_part(package.name) and package.name.endswith("-core"):
+            self.kernel_packages = {kernel: self._package_of(kernel) for kernel in self.kernels}
+            self.kernel_packages.setdefault(kernel := f"{package.version}.{package.arch}", package.name)
+            self.kernels = list(dict.fromkeys((*self.kernels, kernel)))
+        self.installed[package.name] = package.version
+        self.installed_since_boot.append(package.name)
+        if package.name == DRBD_MODULE:
+            self.kernels_without_drbd = []
 
     def newer(self, packages: list[Package]) -> list[Package]:
         """Return those of the packages that would replace an installed one, oldest first."""
@@ -81,8 +112,10 @@ class FakePackages:
     async def observe(self) -> HostSoftware:
         """See ``Packages``."""
         await self._state.apply_faults("packages.observe")
-        system = self.system()
-        newest = max(system.kernels, key=version_key)
+        return self._software(self.system())
+
+    def _software(self, system: FakeSystem) -> HostSoftware:
+        newest, kernel_package = system.find_newest_kernel()
         reasons = {name for name in system.installed_since_boot if needs_reboot([name])}
         events = self._state.section("happened").get("events", ())
         stops = {vm: number for number, vm, what in events if what in ("stopped", "undefined")}
@@ -91,7 +124,10 @@ class FakePackages:
             running_kernel=system.running_kernel,
             default_kernel=system.default_kernel,
             newest_kernel=newest,
-            reboot_reasons=tuple(sorted(reasons | ({KERNEL_PACKAGE} if newest != system.running_kernel else set()))),
+            kernel_package=kernel_package,
+            tried_kernel=system.tried_kernel,
+            drbd_module=system.installed.get(DRBD_MODULE, ""),
+            reboot_reasons=tuple(sorted(reasons | ({kernel_package} if newest != system.running_kernel else set()))),
             vms_with_old_qemu=tuple(vm for vm in self._guests() if stops.get(vm, 0) <= system.old_qemus.get(vm, -1)),
             damage=system.damage,
             check=replace(system.check, waiting=tuple(system.newer(list(system.check.waiting)))),
@@ -113,21 +149,18 @@ class FakePackages:
                 if not system.results[job.id].output:
                     system.results[job.id] = JobResult("running", output="Dependencies resolved.\n")
                 elif job.action != system.hold:
-                    system.results[job.id] = self._finish(system, system.queue.pop(0))
+                    result = self._finish(system, system.queue.pop(0))
                     if job.action == "check":
-                        system.check = system.check.after(system.results[job.id], int(self._state.now_s() * 1000))
+                        system.check = system.check.after(result, int(self._state.now_s() * 1000))
+                    software = self._software(system) if result.state == "done" else None
+                    system.results[job.id] = replace(result, software=software)
             return system.results.get(job_id)
 
     async def drbd_problem(self, kernel: str) -> str:
         """See ``Packages``."""
         await self._state.apply_faults("packages.drbd_problem")
-        system = self.system()
-        if kernel in system.kernels and kernel not in system.kernels_without_drbd:
-            return ""
-        return (
-            f"the DRBD module is not installed for the kernel {kernel}. "
-            "Run: dnf install drbd9x-utils kmod-drbd9x (from ELRepo)"
-        )
+        fitting = self.system().kernels_with_drbd()
+        return "" if kernel in fitting else describe_missing_module(kernel, fitting)
 
     async def reboot(self, boot_id: str, kernel: str = "") -> None:
         """See ``Packages``."""
@@ -174,10 +207,11 @@ class FakePackages:
             yield system
             section.update(msgspec.to_builtins(system))
 
-    def publish(self, *packages: Package) -> None:
-        """Add packages to the host's repository."""
+    def publish(self, *packages: Package, requires: dict[str, str] | None = None) -> None:
+        """Add packages to the host's repository. Each ``requires`` these others in at least these versions."""
         with self.edit() as system:
             system.repository += packages
+            system.requirements |= {package.full_name: requires for package in packages if requires}
 
     def boot(self, kernel: str = "") -> None:
         """Boot, also as after a power failure. An installation that has begun leaves ``damage``."""
@@ -189,6 +223,8 @@ class FakePackages:
                 if job.action == "install" and output:
                     names = " ".join(package.name for package in job.packages)
                     system.damage = f"an unfinished installation has left these packages incomplete: {names}"
+            if kernel not in ("", system.default_kernel):
+                system.tried_kernel = kernel
             is_usable = kernel and kernel not in system.unbootable_kernels
             system.running_kernel = kernel if is_usable else system.default_kernel
             system.boots += 1
@@ -197,7 +233,8 @@ class FakePackages:
             facts["kernel"] = system.running_kernel
 
     def _finish(self, system: FakeSystem, job: PackageJob) -> JobResult:
-        offered, wanted = system.newer(system.repository), system.newer(list(job.packages))
+        solver = Solver(system.installed, system.repository, system.requirements, job.exclude)
+        offered, wanted = system.newer(solver.offered), system.newer(list(job.packages))
         missing = {each.full_name for each in wanted} - {each.full_name for each in offered}
         reason = system.failures.get(job.action) or (system.damage if job.action == "install" else "")
         if reason := reason or (f"no repository of this host has {', '.join(sorted(missing))}" if missing else ""):
@@ -205,20 +242,20 @@ class FakePackages:
         if job.action == "check":
             vulnerable = {each.name for each in offered if each.is_security}
             wanted = list({each.name: replace(each, is_security=each.name in vulnerable) for each in offered}.values())
+        problems = [] if job.action == "check" else solver.find_uninstallable(wanted)
         if job.action == "install":
-            for package in wanted:
+            if problems:
+                return JobResult("failed", problems[0].reason, output=f"Error: {problems[0].reason}\n")
+            for package in solver.with_requirements(wanted):
                 self._install(system, package)
+        wanted = [package for package in wanted if package not in (each.package for each in problems)]
         lines = "".join(f"  {package.full_name}\n" for package in wanted)
-        return JobResult("done", packages=tuple(wanted), output=f"Dependencies resolved.\n{lines}Complete!\n")
+        output = f"Dependencies resolved.\n{lines}Complete!\n"
+        return JobResult("done", packages=tuple(wanted), output=output, uninstallable=tuple(problems))
 
     def _install(self, system: FakeSystem, package: Package) -> None:
-        system.installed[package.name] = package.version
+        system.add(package)
         system.default_kernel = min(system.default_kernel, system.running_kernel, key=version_key)
-        system.installed_since_boot.append(package.name)
-        if package.name == KERNEL_PACKAGE:
-            system.kernels.append(f"{package.version}.{package.arch}")
-        if package.name == "kmod-drbd9x":
-            system.kernels_without_drbd = []
         if replaces_qemu([package.name]):
             last_event: int = self._state.section("happened").get("last", 0)
             system.old_qemus = dict.fromkeys(self._guests(), last_event)

@@ -15,9 +15,9 @@ from typing import Final
 import msgspec
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.package_types import KERNEL_PACKAGE, Package
+from girginosvm.core.host.package_types import Package
 from girginosvm.core.system.durable_files import fsync_path, replace_file
-from girginosvm.hypervisor.packages import boot_loader, rpm_database, running_system
+from girginosvm.hypervisor.packages import boot_loader, kernels, rpm_database, running_system
 from girginosvm.hypervisor.packages.dnf import Dnf
 from girginosvm.hypervisor.packages.job_files import read_record, write_record
 from girginosvm.hypervisor.packages.rpm_database import InstalledPackage
@@ -25,6 +25,7 @@ from girginosvm.hypervisor.packages.versions import version_key
 from girginosvm.hypervisor.process import run_checked
 
 _NAMED_PACKAGES: Final = 5
+_DNF: Final = "dnf -y --setopt=assumeno=0"
 
 
 class _Unfinished(msgspec.Struct):
@@ -34,9 +35,15 @@ class _Unfinished(msgspec.Struct):
     ended_s: int = 0  # a package that was installed later belongs to the repair
 
 
-def require_boot_loader(packages: Sequence[Package]) -> None:
+def find_newest_kernel(installed: Sequence[InstalledPackage]) -> tuple[str, str]:
+    """Return the newest kernel of the kind that runs, and the name of its package."""
+    return kernels.find_newest(running_system.kernel(), boot_loader.kernels(), rpm_database.builds(installed))
+
+
+def require_boot_loader(packages: Sequence[Package], installed: Sequence[InstalledPackage]) -> None:
     """Raise HostError if the packages have a kernel that this host could not boot once."""
-    if any(package.name == KERNEL_PACKAGE for package in packages):
+    _, name = find_newest_kernel(installed)
+    if any(package.name == name for package in packages):
         boot_loader.require_usable()
 
 
@@ -47,13 +54,12 @@ class Installations:
         self._record = directory / "unfinished.json"
         self._repair_script = directory / "repair.sh"
 
-    async def install(self, dnf: Dnf, packages: Sequence[Package]) -> None:
-        """Install the packages, and flush them to the disk. Raises HostError."""
-        require_boot_loader(packages)
+    async def install(self, dnf: Dnf, packages: Sequence[Package], before: Sequence[InstalledPackage]) -> None:
+        """Install the packages on a host that has ``before``, and flush them to the disk. Raises HostError."""
+        require_boot_loader(packages, before)
         default = boot_loader.default_kernel()
         await _keep_proven_kernel(default)
-        before = tuple(await rpm_database.installed_packages())
-        write_record(self._record, _Unfinished(tuple(packages), before, running_system.boot_id()))
+        write_record(self._record, _Unfinished(tuple(packages), tuple(before), running_system.boot_id()))
         try:
             boot_loader.hold_default()
             await dnf.install(packages)
@@ -96,11 +102,21 @@ class Installations:
         fsync_path(self._record.parent)
 
 
+def require_installed(packages: Sequence[Package], installed: list[InstalledPackage]) -> None:
+    """Raise HostError if one of the packages still has its old version. A setting or a plugin can cause that."""
+    if old := [package.name for package in rpm_database.not_installed(packages, installed) if package.installed]:
+        names = ", ".join(old[:_NAMED_PACKAGES])
+        raise HostError(
+            "program-failed",
+            f"dnf has reported success, but has not installed {names}. Look for tsflags in /etc/dnf/dnf.conf",
+        )
+
+
 async def _keep_proven_kernel(default: str) -> None:
     """Make the older of this kernel and the running one the default. A newer one has not proved to work yet."""
-    kernels = [kernel for kernel in (default, running_system.kernel()) if boot_loader.has_entry(kernel)]
-    if default and kernels:
-        await boot_loader.set_default(min(kernels, key=version_key))
+    bootable = {default, running_system.kernel()}.intersection(boot_loader.kernels())
+    if default and bootable:
+        await boot_loader.set_default(min(bootable, key=version_key))
 
 
 async def _plan_repair(record: _Unfinished) -> tuple[list[str], list[str]]:
@@ -111,7 +127,7 @@ async def _plan_repair(record: _Unfinished) -> tuple[list[str], list[str]]:
     unfinished = [package for package in added if package.installed_at_s <= record.ended_s]
     # It removes the old versions after it has added all new ones. Kernels are installed side by side.
     versions = Counter((package.name, package.arch) for package in installed)
-    doubled = [each for each in added if versions[each.name, each.arch] > 1 and not each.name.startswith("kernel")]
+    doubled = [each for each in added if versions[each.name, each.arch] > 1 and not kernels.is_kernel_part(each.name)]
     # It records a package after it has replaced its files.
     half_written = [
         package
@@ -121,8 +137,8 @@ async def _plan_repair(record: _Unfinished) -> tuple[list[str], list[str]]:
     names = {package.name for package in unfinished + doubled} | {package.name for package in half_written}
     rest = [package.full_name for package in rpm_database.not_installed(record.packages, installed)]
     # The old versions go last: packages that are not upgraded yet may require them.
-    commands = [f"dnf -y install {' '.join(rest)}"] if rest else []
-    commands.append('if [ -n "$(dnf -q repoquery --duplicates)" ]; then dnf -y remove --duplicates; fi')
+    commands = [f"{_DNF} install {' '.join(rest)}"] if rest else []
+    commands.append(f'if [ -n "$(dnf -q repoquery --duplicates)" ]; then {_DNF} remove --duplicates; fi')
     if unfinished:
-        commands.append(f"dnf -y reinstall {' '.join(package.full_name for package in unfinished)}")
+        commands.append(f"{_DNF} reinstall {' '.join(package.full_name for package in unfinished)}")
     return sorted(names), commands

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from girginosvm.core.host.package_types import OWN_PACKAGE, Package
+from girginosvm.hypervisor.packages.kernels import Build, is_kernel_part
 from girginosvm.hypervisor.packages.versions import version_key
 from girginosvm.hypervisor.process import run, run_checked
 
@@ -39,6 +40,12 @@ async def installed_packages() -> list[InstalledPackage]:
     rows = (line.split() for line in text.splitlines() if not line.startswith("gpg-pubkey "))
     packages = (InstalledPackage(name, version, arch, int(time)) for name, version, arch, time in rows)
     return sorted(packages, key=lambda package: (package.name, version_key(package.version)))
+
+
+def builds(installed: Iterable[InstalledPackage]) -> list[Build]:
+    """Return the packages that belong to kernels, in the form in which a kernel names its version."""
+    parts = (each for each in installed if is_kernel_part(each.name))
+    return [(each.name, f"{each.version.rpartition(':')[2]}.{each.arch}") for each in parts]
 
 
 def not_installed(packages: Iterable[Package], installed: list[InstalledPackage]) -> list[Package]:

@@ -11,32 +11,35 @@ import fcntl
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
 
 import msgspec
+from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.failpoints import enable_failpoints
-from girginosvm.core.host.package_types import (
-    KERNEL_PACKAGE,
-    HostSoftware,
-    JobResult,
-    LastCheck,
-    Package,
-    PackageJob,
-    needs_reboot,
-)
+from girginosvm.core.host.package_types import HostSoftware, JobResult, LastCheck, Package, PackageJob, needs_reboot
 from girginosvm.hypervisor import systemd_units
 from girginosvm.hypervisor.drbd.kernel_module import find_module_problem
 from girginosvm.hypervisor.packages import boot_loader, rpm_database, running_system
 from girginosvm.hypervisor.packages.dnf import Dnf
-from girginosvm.hypervisor.packages.installation import Installations, require_boot_loader
+from girginosvm.hypervisor.packages.installation import (
+    Installations,
+    find_newest_kernel,
+    require_boot_loader,
+    require_installed,
+)
 from girginosvm.hypervisor.packages.job_files import JobFiles, read_record, write_record
+from girginosvm.hypervisor.packages.kernels import is_drbd_module
 from girginosvm.hypervisor.packages.protocol import Answer, Order
-from girginosvm.hypervisor.packages.versions import version_key
+from girginosvm.hypervisor.packages.rpm_database import InstalledPackage
 from girginosvm.hypervisor.process import run_checked
+
+
+class _Trial(msgspec.Struct):
+    kernel: str = ""
 
 
 def main(words: list[str]) -> int:
@@ -65,11 +68,23 @@ def _delay_shutdown() -> None:
     signal.signal(signal.SIGTERM, lambda *_: None)
 
 
+async def _download(dnf: Dnf, wanted: Sequence[Package]) -> JobResult:
+    installed = await rpm_database.installed_packages()
+    if not (packages := await dnf.select(wanted, installed)):
+        return JobResult("done")
+    require_boot_loader(packages, installed)
+    uninstallable = await dnf.download(packages)
+    skipped = {each.package for each in uninstallable}
+    fetched = tuple(package for package in packages if package not in skipped)
+    return JobResult("done", packages=fetched, uninstallable=tuple(uninstallable))
+
+
 class _Service:
     def __init__(self, directory: Path) -> None:
         directory.mkdir(mode=0o700, exist_ok=True)
         self._directory = directory
         self._check_file = directory / "check.json"
+        self._trial_file = directory / "trial.json"
         self._jobs = JobFiles(directory)
         self._installations = Installations(directory)
 
@@ -77,17 +92,16 @@ class _Service:
         if order.job is not None:
             await self._run_job(order.job)
         elif order.method == "observe":
-            _send(Answer(software=await self._observe()))
+            _send(Answer(software=await self._observe(await rpm_database.installed_packages())))
         elif order.method == "drbd_problem":
             _send(Answer(text=await find_module_problem(order.kernel)))
         else:
             await (self._keep_running_kernel() if order.method == "keep_running_kernel" else self._go_off(order))
             _send(Answer())
 
-    async def _observe(self) -> HostSoftware:
-        installed, running = await rpm_database.installed_packages(), running_system.kernel()
-        kernels = (f"{package.version}.{package.arch}" for package in installed if package.name == KERNEL_PACKAGE)
-        newest, booted_at_s = max((running, *kernels), key=version_key), running_system.booted_at_s()
+    async def _observe(self, installed: list[InstalledPackage]) -> HostSoftware:
+        running, booted_at_s = running_system.kernel(), running_system.booted_at_s()
+        newest, kernel_package = find_newest_kernel(installed)
         reasons = {each.name for each in installed if each.installed_at_s > booted_at_s and needs_reboot([each.name])}
         check = self._last_check()
         return HostSoftware(
@@ -95,10 +109,13 @@ class _Service:
             running_kernel=running,
             default_kernel=boot_loader.default_kernel(),
             newest_kernel=newest,
-            reboot_reasons=tuple(sorted(reasons | ({KERNEL_PACKAGE} if newest != running else set()))),
+            kernel_package=kernel_package,
+            tried_kernel=(read_record(self._trial_file, _Trial) or _Trial()).kernel,
+            drbd_module=next((each.version for each in installed if is_drbd_module(each.name)), ""),
+            reboot_reasons=tuple(sorted(reasons | ({kernel_package} if newest != running else set()))),
             vms_with_old_qemu=running_system.vms_with_old_qemu(),
             damage=await self._find_damage(),
-            check=msgspec.structs.replace(check, waiting=tuple(rpm_database.not_installed(check.waiting, installed))),
+            check=replace(check, waiting=tuple(rpm_database.not_installed(check.waiting, installed))),
         )
 
     async def _find_damage(self) -> str:
@@ -116,29 +133,38 @@ class _Service:
                 return
             with self._lock("jobs"):
                 try:
-                    result = JobResult("done", packages=tuple(await self._run_dnf(job)))
+                    result = await self._carry_out(job)
                 except (HostError, OSError) as error:
                     result = JobResult("failed", error.detail if isinstance(error, HostError) else str(error))
-                if job.action == "check":
-                    write_record(self._check_file, self._last_check().after(result, int(time.time() * 1000)))
+                    self._note_check(job, result)
                 self._jobs.finish(job, result)
 
-    async def _run_dnf(self, job: PackageJob) -> list[Package]:
-        dnf = Dnf(self._directory, partial(self._jobs.add_output, job))
+    async def _carry_out(self, job: PackageJob) -> JobResult:
+        """The result describes the host, too, which saves the agent the start of another process."""
+        dnf = Dnf(self._directory, partial(self._jobs.add_output, job), job.exclude)
         if job.action == "check":
-            return await dnf.check()
-        if job.action == "download":
-            if packages := await dnf.select(job.packages):
-                require_boot_loader(packages)
-                await dnf.download(packages)
-            return packages
+            result = JobResult("done", packages=tuple(await dnf.check()))
+        else:
+            result = await (_download if job.action == "download" else self._install)(dnf, job.packages)
+        installed = await rpm_database.installed_packages()
+        if job.action == "install":
+            require_installed(result.packages, installed)
+        self._note_check(job, result)
+        return replace(result, software=await self._observe(installed))
+
+    def _note_check(self, job: PackageJob, result: JobResult) -> None:
+        if job.action == "check":
+            write_record(self._check_file, self._last_check().after(result, int(time.time() * 1000)))
+
+    async def _install(self, dnf: Dnf, wanted: Sequence[Package]) -> JobResult:
         with self._lock("installation"):
             if damage := await self._installations.find_damage():
                 raise HostError("program-failed", damage)
-            if packages := await dnf.select(job.packages):
+            installed = await rpm_database.installed_packages()
+            if packages := await dnf.select(wanted, installed):
                 _delay_shutdown()
-                await self._installations.install(dnf, packages)
-            return packages
+                await self._installations.install(dnf, packages, installed)
+            return JobResult("done", packages=tuple(packages))
 
     async def _go_off(self, order: Order) -> None:
         if order.boot_id != running_system.boot_id():
@@ -148,6 +174,8 @@ class _Service:
         _delay_shutdown()
         if boot_loader.is_usable() or order.kernel != running_system.kernel():
             await boot_loader.set_next(order.kernel)
+        if order.kernel not in ("", boot_loader.default_kernel()):
+            write_record(self._trial_file, _Trial(order.kernel))
         try:
             await run_checked("systemctl", "--no-block", "reboot" if order.method == "reboot" else "poweroff")
         except HostError:

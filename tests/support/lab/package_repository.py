@@ -1,7 +1,8 @@
 """Real RPMs in three generations, a repository for them, and the files of a host that has the first generation.
 
-The packages are small, and have the names of AlmaLinux. Each kernel is a copy of the target system's. The DRBD module
-of a generation fits the kernels up to that one. All of this needs the target system.
+The packages are small, and have the names of AlmaLinux. Each generation is a minor release, and each kernel is a copy
+of the target system's. As ELRepo's does, the DRBD module requires the kernel of its minor release, fits no other one,
+and replaces its predecessor. All of this needs the target system.
 """
 
 from __future__ import annotations
@@ -14,12 +15,17 @@ from girginosvm.core.host.package_types import Package
 from tests.support.lab import debian_packages
 from tests.support.lab.guest_image import build_cached, run
 
-KERNELS = ("6.1.0-1.x86_64", "6.2.0-1.x86_64", "6.3.0-1.x86_64")
-INSTALLED = ("girginosvm", "glibc", "kernel-core", "kmod-drbd9x", "openssl", "qemu-kvm-core", "tzdata")
+KERNELS = ("6.1.0-1.el10_0.x86_64", "6.2.0-1.el10_1.x86_64", "6.3.0-1.el10_2.x86_64")
+INSTALLED = ("girginosvm", "glibc", "htop", "kernel-core", "kmod-drbd9x", "openssl", "qemu-kvm-core", "tzdata")
+# Second builds within a minor release.
+CORRECTED_KERNEL = Package("kernel-core", "6.1.0-2.el10_0", is_security=True)
+CORRECTED_MODULE = Package("kmod-drbd9x", "1.1-2.el10_1.elrepo")
 _UNITS = Path(__file__).parents[3] / "packaging/rpm"
 _TAGS = {
     "glibc": "Provides: /bin/sh",
     "kernel-core": "Provides: installonlypkg(kernel)",
+    "kernel-ml-core": "Provides: installonlypkg(kernel)",
+    "hwloc-libs": "",
     "timezones": "Obsoletes: tzdata",
     "editor": "",
 }
@@ -52,6 +58,22 @@ boot
 """
 _GRUB_MODULES = ("biosdisk", "ext2", "normal", "configfile", "loadenv", "regexp", "test", "linux", "search", "serial")
 _FIND_DISK = "serial\nterminal_output serial\nsearch.file /boot/grub2/grub.cfg root\nset prefix=($root)/boot/grub2\n"
+# dnf protects the kernel that uname(2) names. A host without a kernel of its own has that name only in /proc.
+_UNAME = """#include <stdio.h>
+#include <sys/syscall.h>
+#include <sys/utsname.h>
+#include <unistd.h>
+int uname(struct utsname *names) {
+    int result = syscall(SYS_uname, names);
+    FILE *file = fopen("/proc/sys/kernel/osrelease", "r");
+    if (file) { fscanf(file, "%64s", names->release); fclose(file); }
+    return result;
+}
+"""
+_GRUBBY = """#!/bin/sh -e
+[ "$1" = --set-default ] && [ -e "$2" ] || exit 1
+grub2-editenv /boot/grub2/grubenv set "saved_entry=lab-${2#/boot/vmlinuz-}"
+"""
 _FILES = {
     "etc/rpm/macros": "%_dbpath /var/lib/rpm\n",
     "etc/dnf/dnf.conf": "[main]\ninstallonly_limit=3\nbest=True\nskip_if_unavailable=True\n",
@@ -60,17 +82,37 @@ _FILES = {
     "etc/sysconfig/kernel": "UPDATEDEFAULT=yes\nDEFAULTKERNEL=kernel-core\n",
     "boot/grub2/grub.cfg": _GRUB_SETTINGS,
     "usr/bin/add-kernel": _ADD_KERNEL,
+    "usr/local/bin/dnf": '#!/bin/sh\nLD_PRELOAD=/usr/local/lib/uname.so exec /usr/bin/dnf "$@"\n',
+    "usr/local/bin/grubby": _GRUBBY,
     "usr/bin/girginosvm": '#!/bin/sh\nPYTHONPATH=/opt/checkout exec /opt/venv/bin/python -m girginosvm "$@"\n',
 }
 _ADVISORY = """<update type="security" status="final"><id>LAB-{0.full_name}</id><severity>Important</severity>
-<pkglist><collection><package name="{0.name}" epoch="0" version="{1}" release="1" arch="x86_64"/></collection></pkglist>
+<pkglist><collection>
+<package name="{0.name}" epoch="0" version="{1}" release="{2}" arch="x86_64"/></collection></pkglist>
 </update>"""
 
 
 def package(name: str, generation: int = 1, *, is_security: bool = False) -> Package:
     """A package of the generation 0, 1 or 2."""
-    versions = {"kernel-core": f"6.{1 + generation}.0", "qemu-kvm-core": f"7.{2 + generation}.0"}
-    return Package(name, versions.get(name, f"1.{generation}") + "-1", is_security=is_security)
+    versions = {
+        "kernel-core": KERNELS[generation].removesuffix(".x86_64"),
+        "kernel-ml-core": f"6.17.{generation}-1.el10.elrepo",
+        "kmod-drbd9x": f"1.{generation}-1.el10_{generation}.elrepo",
+        "qemu-kvm-core": f"7.{2 + generation}.0-1",
+    }
+    return Package(name, versions.get(name, f"1.{generation}-1"), is_security=is_security)
+
+
+def kernel_of(each: Package) -> str:
+    """The kernel that a package brings."""
+    return f"{each.version}.{each.arch}"
+
+
+def requirements(each: Package) -> dict[str, str]:
+    """The least version of each package that one requires. A newer htop needs a library that no host has."""
+    if each.name == "kmod-drbd9x":
+        return {"kernel-core": _kernels_for(each)[0].removesuffix(".x86_64")}
+    return {"hwloc-libs": each.version} if each.name == "htop" and each.version != "1.0-1" else {}
 
 
 def write_system(root: Path) -> None:
@@ -91,7 +133,7 @@ def write_repository(root: Path, packages: Iterable[Package]) -> None:
     folder.mkdir()
     for each in packages:
         shutil.copy(root / f"srv/rpms/x86_64/{each.full_name}.rpm", folder)
-        advisories += _ADVISORY.format(each, each.version.removesuffix("-1")) if each.is_security else ""
+        advisories += _ADVISORY.format(each, *each.version.split("-")) if each.is_security else ""
     (folder / "updateinfo.xml").write_text(f"<updates>{advisories}</updates>")
     run("createrepo_c", ".", cwd=folder)
     run("modifyrepo_c", "updateinfo.xml", "repodata", cwd=folder)
@@ -106,16 +148,20 @@ def _build_system(work: Path) -> Path:
         (root / name).write_text(text)
         (root / name).chmod(0o755 if text.startswith("#!") else 0o644)
     _add_grub(work, root)
+    (work / "uname.c").write_text(_UNAME)
+    (root / "usr/local/lib").mkdir()
+    run("gcc", "-shared", "-fPIC", "-o", root / "usr/local/lib/uname.so", "uname.c", cwd=work)
     macros = (f"_topdir {work}", f"_rpmdir {root}/srv/rpms", "__os_install_post %{nil}", "_build_id_links none")
-    for generation in range(len(KERNELS)):
-        (work / "lab.spec").write_text(_specification(generation))
+    for packages in (*map(_generation, range(len(KERNELS))), (CORRECTED_KERNEL, CORRECTED_MODULE)):
+        (work / "lab.spec").write_text(_specification(packages))
         run("rpmbuild", "-bb", "--nodeps", *(f"--define={macro}" for macro in macros), "lab.spec", cwd=work)
     first = (root / f"srv/rpms/x86_64/{package(name, 0).full_name}.rpm" for name in INSTALLED)
     run("rpm", "--root", root, "--dbpath", "/var/lib/rpm", "--install", "--noscripts", *first, cwd=work)
     run(root / "usr/bin/add-kernel", KERNELS[0], root, cwd=work)
     (work / "lib").symlink_to(root / "usr/lib")
     (work / "usr").symlink_to(root / "usr")
-    run("depmod", "--basedir", work, KERNELS[0], cwd=work)
+    for kernel in _kernels_for(package("kmod-drbd9x", 0)):
+        run("depmod", "--basedir", work, kernel, cwd=work)
     run("tar", "-cf", work / "system.tar", ".", cwd=root)
     return work / "system.tar"
 
@@ -135,27 +181,43 @@ def _add_grub(work: Path, root: Path) -> None:
     )
 
 
-def _specification(generation: int) -> str:
-    kernels = KERNELS[: generation + 1]
-    (module,) = Path("/usr/lib/modules").glob("*/kernel/drivers/block/drbd/drbd.ko*")
-    links = [f"/usr/lib/modules/{kernel}/weak-updates/{module.name}" for kernel in kernels]
-    files = {
-        "kernel-core": [f"/usr/lib/modules/{kernels[-1]}/config"],
-        "kmod-drbd9x": links,
-        "qemu-kvm-core": ["/usr/libexec/qemu-kvm"],
-    }
-    last_steps = {
-        "kernel-core": f"add-kernel {kernels[-1]}",
-        "kmod-drbd9x": "\n".join(f"depmod {kernel} 2>/dev/null" for kernel in kernels),
-    }
-    creators = {"kmod-drbd9x": f"ln -s {module} ", "qemu-kvm-core": "cp /usr/bin/sleep "}
+def _generation(generation: int) -> list[Package]:
+    return [package(name, generation) for name in sorted({*INSTALLED, *_TAGS})]
+
+
+def _kernels_for(module: Package) -> list[str]:
+    kernels = (*KERNELS, kernel_of(CORRECTED_KERNEL))
+    return [kernel for kernel in kernels if f".{kernel.split('.')[-2]}." in module.version]
+
+
+def _contents(each: Package) -> tuple[list[str], str, dict[str, str]]:
+    """Return the files of a package, the command that makes each of them, and its scripts by their steps."""
+    if each.name.startswith("kernel"):
+        kernel = kernel_of(each)
+        remove = f"rm -f /boot/initramfs-{kernel}.img /boot/loader/entries/lab-{kernel}.conf"
+        scripts = {"posttrans": f"add-kernel {kernel}", "preun": remove}
+        return [f"/usr/lib/modules/{kernel}/config"], "echo settings >", scripts
+    if each.name == "kmod-drbd9x":
+        (module,) = Path("/usr/lib/modules").glob("*/kernel/drivers/block/drbd/drbd.ko*")
+        links = [f"/usr/lib/modules/{kernel}/weak-updates/{module.name}" for kernel in _kernels_for(each)]
+        depmod = "for kernel in /usr/lib/modules/*.el10*; do depmod $(basename $kernel) 2>/dev/null; done"
+        return links, f"ln -s {module} ", {"posttrans": depmod}
+    if each.name == "qemu-kvm-core":
+        return ["/usr/libexec/qemu-kvm"], "cp /usr/bin/sleep ", {}
+    return [f"/usr/share/lab/{each.name}"], f"echo {each.version.partition('-')[0]} >", {}
+
+
+def _specification(packages: Iterable[Package]) -> str:
     lines, install = ["Name: lab\nVersion: 1\nRelease: 1\nSummary: lab\nLicense: none\n%description"], ["%install"]
-    for name in sorted({*INSTALLED, *_TAGS}):
-        paths, version = files.get(name, [f"/usr/share/lab/{name}"]), package(name, generation).version[:-2]
-        lines += [f"%package -n {name}", f"Version: {version}", "Summary: lab", "AutoReqProv: no", _TAGS.get(name, "")]
+    for each in packages:
+        name, (version, release), (paths, creator, scripts) = each.name, each.version.split("-"), _contents(each)
+        lines += [f"%package -n {name}", f"Version: {version}", f"Release: {release}", "Summary: lab"]
+        lines += ["AutoReqProv: no", _TAGS.get(name, "")]
+        lines += [f"Requires: {other} >= {least}" for other, least in requirements(each).items()]
         lines += [f"%description -n {name}", f"%files -n {name}", *paths]
-        for step, script in (("pre", "echo flush=%%{?_flush_io}"), ("posttrans", last_steps.get(name, ""))):
+        lines += [f"%ghost /boot/vmlinuz-{kernel_of(each)}"] * name.startswith("kernel")
+        for step, script in ({"pre": "echo flush=%%{?_flush_io}", "posttrans": ""} | scripts).items():
             lines += [f"%{step} -e -n {name}", script, _HOLD.format(step=step, name=name)]
         for path in (Path(f"%{{buildroot}}{path}") for path in paths):
-            install += [f"mkdir -p {path.parent}", creators.get(name, f"echo {version} >") + str(path)]
+            install += [f"mkdir -p {path.parent}", creator + str(path)]
     return "\n".join([*lines, *install, ""])

@@ -13,7 +13,8 @@ PackageState = Literal["unknown", "damaged", "checking", "failed", "waiting", "n
 class NodePackages(msgspec.Struct, frozen=True, kw_only=True):
     """One host. ``waiting`` and ``security`` count packages as of ``checked_at``, and are null without a check.
     ``reboot_for``: installed packages that need a reboot. ``old_qemu``: VMs whose QEMU has been replaced since it
-    started. ``problem`` explains the states `unknown`, `damaged` and `failed`."""
+    started. ``problem`` explains the states `unknown`, `damaged` and `failed`. ``kernel_package`` brings the kernels
+    of the kind that runs. ``tried_kernel``: the last one that was booted once. ``drbd_module``: its version."""
 
     node: str
     state: PackageState
@@ -23,6 +24,9 @@ class NodePackages(msgspec.Struct, frozen=True, kw_only=True):
     kernel: str = ""
     default_kernel: str = ""
     newest_kernel: str = ""
+    kernel_package: str = ""
+    tried_kernel: str = ""
+    drbd_module: str = ""
     reboot_for: list[str] = []
     old_qemu: list[str] = []
     problem: str = ""

@@ -7,13 +7,13 @@ from typing import Any, Final
 import msgspec
 
 from girginosvm.core.access import Actor
-from girginosvm.core.errors import Invalid
-from girginosvm.core.host.package_types import Package
+from girginosvm.core.errors import Conflict, Invalid
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.host_packages.handlers import show_packages
-from girginosvm.features.administration.host_packages.requests import PackagesOfHosts, ShowPackages
-from girginosvm.features.administration.host_run.package_choice import UpgradeOptions, needs_of, select
-from girginosvm.features.administration.host_run.records import Needs, find_run, find_turn
+from girginosvm.features.administration.host_packages.requests import ShowPackages
+from girginosvm.features.administration.host_packages.upgrade_forecast import UpgradeForecast
+from girginosvm.features.administration.host_run.package_choice import UpgradeOptions
+from girginosvm.features.administration.host_run.records import find_run, find_turn
 from girginosvm.features.administration.host_run.reports import StartHostRun
 from girginosvm.features.administration.host_run.requests import (
     PowerOffHost,
@@ -24,9 +24,21 @@ from girginosvm.features.administration.host_run.requests import (
 from girginosvm.features.administration.host_run.responses import HostRunPlan, UpgradeOutput
 from girginosvm.features.administration.host_run.start import begin
 from girginosvm.features.administration.host_run.start_time import parse_start_ms
-from girginosvm.features.administration.host_run.upgrade import job_ids
+from girginosvm.features.administration.host_run.upgrade import JOBS, job_ids
 from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.shared.context import NodeContext
+from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
+
+
+def _refuse_exclusions(reader: Reader) -> None:
+    detail = phrase("packages can be excluded when all nodes have been upgraded")
+    raise Conflict("level-low", detail, hint="girginosvm membership status")
+
+
+@since(level=5, before=_refuse_exclusions)
+def _require_exclusions(reader: Reader) -> None:
+    """Raise Conflict while a host may have an earlier release, which would install what is excluded."""
 
 
 async def upgrade_hosts(context: NodeContext, request: UpgradeHosts, actor: Actor) -> HostRunPlan:
@@ -37,7 +49,9 @@ async def upgrade_hosts(context: NodeContext, request: UpgradeHosts, actor: Acto
         raise Invalid(
             "body-invalid", phrase("--reboot-only installs nothing, so it cannot be combined with --security")
         )
-    options = UpgradeOptions(security=request.security, reboot_only=request.reboot_only)
+    if request.exclude:
+        await context.read(_require_exclusions)
+    options = UpgradeOptions(security=request.security, reboot_only=request.reboot_only, exclude=request.exclude)
     now_ms = await context.read(lambda reader: context.log_clock.now_ms(reader.log_time_ms))
     start = StartHostRun(
         kind="upgrade",
@@ -46,21 +60,8 @@ async def upgrade_hosts(context: NodeContext, request: UpgradeHosts, actor: Acto
         leaves_vms=request.stop_unmovable,
         starts_at_ms=parse_start_ms(request.at, now_ms),
     )
-    expected = _expected_needs(await show_packages(context, ShowPackages(), actor), options)
-    return await begin(context, start, dry_run=request.dry_run, forecast=expected.get)
-
-
-def _expected_needs(found: PackagesOfHosts, options: UpgradeOptions) -> dict[str, Needs]:
-    """Return what the hosts need by their last checks, by their names. Those that do not know are left out."""
-    needs = {}
-    for host in found.hosts:
-        if host.state != "unknown" and (host.waiting is not None or options.reboot_only):
-            own = (each for each in found.packages if host.node in each.nodes)
-            waiting = [Package(each.name, each.version, each.arch, is_security=each.security) for each in own]
-            needs[host.node] = needs_of(
-                select(waiting, options), awaits_reboot=bool(host.reboot_for), has_old_qemu=bool(host.old_qemu)
-            )
-    return needs
+    forecast = UpgradeForecast(await show_packages(context, ShowPackages(), actor), options)
+    return forecast.add_to(await begin(context, start, dry_run=request.dry_run, forecast=forecast.needs))
 
 
 async def shut_host_down(context: NodeContext, request: RebootHost | PowerOffHost, _: Actor) -> HostRunPlan:
@@ -80,7 +81,7 @@ async def show_output(context: NodeContext, request: ShowUpgradeOutput, actor: A
     run, turn = await context.read(lambda reader: (find_run(reader), find_turn(reader, context.node)))
     lines: list[str] = []
     if run and turn:
-        for job in (*job_ids(run, turn, "download"), *job_ids(run, turn, "install"), *job_ids(run, turn, "check")):
+        for job in (job_id for name in JOBS for job_id in job_ids(run, turn, name)):
             if result := await context.packages.result(job):
                 lines += result.output.splitlines()
     return UpgradeOutput(node=context.node_name, lines=lines)

@@ -1,14 +1,26 @@
-"""Chooses the packages and versions that a host installs in an upgrade, and says what follows from them. Pure."""
+"""Chooses the packages and the kernel that a host gets in an upgrade, and says what follows from them. Pure.
+
+A run boots a kernel that it has installed, or one that an administrator has made the default. Another installed one is
+booted only with `--reboot-only`, or when its DRBD module arrives; never one that was booted once and given up.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
-from girginosvm.core.host.package_types import KERNEL_PACKAGE, Package, needs_reboot, replaces_qemu
+from girginosvm.core.host.package_types import HostSoftware, Package, Uninstallable, needs_reboot, replaces_qemu
+from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.host_packages.choice_records import Choice, left_out, write_choice
 from girginosvm.features.administration.host_run.records import Needs
+from girginosvm.hypervisor.packages.kernels import is_drbd_module, is_kernel_part, is_module, minor_release
 from girginosvm.hypervisor.packages.versions import version_key
+
+_MAX_REASONS: Final = 20  # of dnf, so that a turn has room for them
 
 
 class UpgradeOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -16,18 +28,57 @@ class UpgradeOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     security: bool = False
     reboot_only: bool = False
+    exclude: tuple[str, ...] = ()
 
 
 def select(waiting: Sequence[Package], options: UpgradeOptions) -> list[Package]:
-    """Return the waiting packages that the user has asked for. A kernel brings its separately packaged modules."""
+    """Return the waiting packages of the kind that the user has asked for. A kernel brings its separate modules."""
     if options.reboot_only:
         return []
-    has_kernel = any(package.name == KERNEL_PACKAGE and package.is_security for package in waiting)
-    return [
-        package
+    is_kernel_fixed = any(
+        is_kernel_part(package.name) and package.is_security and not _is_excluded(package, options.exclude)
         for package in waiting
-        if package.is_security or not options.security or (has_kernel and package.name.startswith("kmod-"))
+    )
+    return [
+        each
+        for each in waiting
+        if each.is_security or not options.security or (is_kernel_fixed and is_module(each.name))
     ]
+
+
+def choose(waiting: Sequence[Package], options: UpgradeOptions, host: HostSoftware, earlier: Choice) -> Choice:
+    """Return what a host is to install and boot. ``earlier`` is its choice before this run has stopped."""
+    choice = Choice(
+        packages=tuple(select(waiting, options)),
+        exclude=options.exclude,
+        kernel=earlier.kernel if earlier.kernel in (host.newest_kernel, host.default_kernel) else "",
+        newest_before=earlier.newest_before or host.newest_kernel,
+    )
+    excluded = [package for package in choice.packages if _is_excluded(package, options.exclude)]
+    choice = _hold_kernel(_leave_out(choice, excluded, phrase("excluded from this run")), excluded, host)
+    if _is_newer(host.default_kernel, host.running_kernel):
+        choice = _boot(choice, host.default_kernel)
+    if _wants_newest(choice, options, host):
+        choice = _boot(choice, host.newest_kernel)
+    return _keep_old_kernel(with_new_kernel(choice, host), host)
+
+
+def without_uninstallable(choice: Choice, uninstallable: Sequence[Uninstallable], host: HostSoftware) -> Choice:
+    """Return the choice without what dnf cannot install, and without a kernel that would then lack DRBD."""
+    had_kernel = has_kernel(choice, host)
+    reasons = list(dict.fromkeys(each.reason for each in uninstallable))[:_MAX_REASONS]
+    for reason in reasons:
+        packages = [each.package for each in uninstallable if each.reason == reason]
+        choice = _leave_out(choice, packages, phrase("not installable now: {reason}", reason=reason))
+    others = [each.package for each in uninstallable if each.reason not in reasons]
+    choice = _leave_out(choice, others, phrase("not installable now; the output of dnf says why"))
+    choice = _hold_kernel(choice, [each.package for each in uninstallable], host)
+    return _keep_old_kernel(choice, host) if had_kernel else choice
+
+
+def with_new_kernel(choice: Choice, host: HostSoftware) -> Choice:
+    """Return the choice with the kernel that the host has got since the run began, also as a requirement."""
+    return _boot(choice, host.newest_kernel) if _is_newer(host.newest_kernel, choice.newest_before) else choice
 
 
 def common_versions(own: Sequence[Package], of_all_hosts: Iterable[Package]) -> list[Package]:
@@ -37,18 +88,119 @@ def common_versions(own: Sequence[Package], of_all_hosts: Iterable[Package]) -> 
     return [oldest[package.name, package.arch] for package in own]
 
 
-def needs_of(packages: Sequence[Package], *, awaits_reboot: bool, has_old_qemu: bool) -> Needs:
-    """Return what a host needs that is to install these packages."""
-    names = [package.name for package in packages]
-    restarts = awaits_reboot or needs_reboot(names)
+def has_kernel(choice: Choice, host: HostSoftware) -> bool:
+    """Return whether the packages have a kernel of the kind that the host runs."""
+    return any(package.name == host.kernel_package for package in choice.packages)
+
+
+def awaits_reboot(choice: Choice, host: HostSoftware) -> bool:
+    """Return whether the host has to reboot for what it has installed by now."""
+    return needs_reboot(host.reboot_reasons) or choice.kernel not in ("", host.running_kernel)
+
+
+def needs_of(choice: Choice, host: HostSoftware) -> Needs:
+    """Return what a host needs that has yet to install the packages of its choice."""
+    ahead = module_without_kernel(choice, host)
+    names = [package.name for package in choice.packages if package != ahead]
+    restarts = awaits_reboot(choice, host) or needs_reboot(names) or has_kernel(choice, host)
     return Needs(
-        packages=len(packages),
-        drains=restarts or has_old_qemu or replaces_qemu(names),
+        packages=len(choice.packages),
+        drains=restarts or bool(host.vms_with_old_qemu) or replaces_qemu(names),
         restarts=restarts,
-        details="\n".join(f"{package.name} {package.version} {package.arch}" for package in packages),
+        details=write_choice(choice),
     )
 
 
-def packages_in(details: str) -> list[Package]:
-    """Return the packages in the ``details`` of a host."""
-    return [Package(name, version, arch) for name, version, arch in map(str.split, details.splitlines())]
+def kernel_for_other_module(packages: Iterable[Package], host: HostSoftware) -> Package | None:
+    """Return the new kernel among the packages, if it is of another minor release than the host's DRBD module."""
+    kernels = (package for package in packages if package.name == host.kernel_package)
+    return next((kernel for kernel in kernels if _is_of_other_release(kernel, host)), None)
+
+
+def module_for_other_kernel(packages: Iterable[Package], host: HostSoftware) -> Package | None:
+    """Return the DRBD module among the packages, if it is for another minor release than the one that it replaces."""
+    modules = (package for package in packages if is_drbd_module(package.name))
+    return next((module for module in modules if _is_of_other_release(module, host)), None)
+
+
+def module_without_kernel(choice: Choice, host: HostSoftware) -> Package | None:
+    """Return the DRBD module of the choice, if the host neither has nor gets a kernel of its minor release."""
+    module = module_for_other_kernel(choice.packages, host)
+    kernels = (host.newest_kernel, *(each.version for each in choice.packages if each.name == host.kernel_package))
+    return module if module and minor_release(module.version) not in map(minor_release, kernels) else None
+
+
+def loses_drbd(choice: Choice, host: HostSoftware) -> bool:
+    """Return whether the running kernel has no DRBD module once the packages are installed."""
+    module = module_for_other_kernel(choice.packages, host)
+    return module is not None and minor_release(module.version) != minor_release(host.running_kernel)
+
+
+def _is_of_other_release(package: Package, host: HostSoftware) -> bool:
+    return bool(host.drbd_module) and minor_release(package.version) not in ("", minor_release(host.drbd_module))
+
+
+def _is_excluded(package: Package, patterns: Iterable[str]) -> bool:
+    return any(package.matches(pattern) for pattern in patterns)
+
+
+def _is_newer(kernel: str, other: str) -> bool:
+    return version_key(kernel) > version_key(other)
+
+
+def _boot(choice: Choice, kernel: str) -> Choice:
+    return replace(choice, kernel=max(choice.kernel, kernel, key=version_key))
+
+
+def _leave_out(choice: Choice, packages: Sequence[Package], why: Message) -> Choice:
+    if not packages:
+        return choice
+    gone = {package.full_name for package in packages}
+    return replace(
+        choice,
+        packages=tuple(package for package in choice.packages if package.full_name not in gone),
+        left_out=(*choice.left_out, left_out([package.name for package in packages], why)),
+    )
+
+
+def _hold_kernel(choice: Choice, gone: Sequence[Package], host: HostSoftware) -> Choice:
+    """Leave out the kernel of a new minor release, if its DRBD module is among the packages that are ``gone``."""
+    module, kernel = module_for_other_kernel(gone, host), kernel_for_other_module(choice.packages, host)
+    if not (module and kernel):
+        return choice
+    build = f"-{kernel.version}."
+    parts = [each for each in choice.packages if is_kernel_part(each.name) and build in each.full_name]
+    choice = _leave_out(choice, parts, phrase("the new kernel would have no DRBD without {name}", name=module.name))
+    return replace(choice, exclude=(*choice.exclude, *(part.full_name for part in parts)))
+
+
+def _module_for_newest(choice: Choice, host: HostSoftware) -> Package | None:
+    """Return the new DRBD module, if it fits the newest installed kernel and not the running one."""
+    module = module_for_other_kernel(choice.packages, host)
+    release = minor_release(module.version) if module else None
+    return module if minor_release(host.running_kernel) != release == minor_release(host.newest_kernel) else None
+
+
+def _wants_newest(choice: Choice, options: UpgradeOptions, host: HostSoftware) -> bool:
+    """A kernel that was given up and still runs can be kept with `--reboot-only`, but is not booted again."""
+    version, _, arch = host.newest_kernel.partition("+")[0].rpartition(".")
+    if _is_excluded(Package(host.kernel_package, version, arch), options.exclude):
+        return False
+    if host.newest_kernel == host.running_kernel:
+        return options.reboot_only and not needs_reboot(host.reboot_reasons)
+    is_wanted = options.reboot_only or _module_for_newest(choice, host) is not None
+    return is_wanted and host.newest_kernel != host.tried_kernel
+
+
+def _keep_old_kernel(choice: Choice, host: HostSoftware) -> Choice:
+    """Name a newer kernel that is installed and not booted. Its module would take DRBD from the running one."""
+    newest = host.newest_kernel
+    if choice.kernel or newest == host.running_kernel or has_kernel(choice, host):
+        return choice
+    if module := _module_for_newest(choice, host):
+        why = phrase("built for the kernel {kernel}, which this run does not boot", kernel=newest)
+        choice = _leave_out(choice, [module], why)
+    why = phrase("this kernel is installed, but not by this run; --reboot-only boots it")
+    if newest == host.tried_kernel:
+        why = phrase("this kernel was booted once and given up, so no later run boots it")
+    return replace(choice, left_out=(*choice.left_out, left_out([newest], why)))

@@ -8,6 +8,7 @@ from typing import ClassVar
 from girginosvm.core.action import Query, action
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.host_packages.choice_records import read_choice
 from girginosvm.features.administration.host_run import service
 from girginosvm.features.administration.host_run.belongings.returns import staying_away
 from girginosvm.features.administration.host_run.belongings.stored import missing_of, remedy_for
@@ -63,6 +64,7 @@ class ShowHostRun(Query, frozen=True, kw_only=True):
                     packages=turn.packages,
                     drains=turn.drains,
                     restarts=turn.restarts,
+                    left_out=read_choice(turn.details).left_out if run.kind == "upgrade" else (),
                 )
                 for turn in turns
             ],

@@ -4,6 +4,7 @@ from typing import Annotated, ClassVar
 
 from girginosvm.core.action import AgentRequest, action
 from girginosvm.core.fields import NameOrId, field
+from girginosvm.core.host.package_types import EXCLUSION_PATTERN
 from girginosvm.features.administration.host_run.responses import HostRunPlan, UpgradeOutput
 
 Node = Annotated[NameOrId, field("Node.", resource="member")]
@@ -11,6 +12,15 @@ StopUnmovable = Annotated[
     bool, field("VMs that cannot move are shut down with their host, and start again after its boot.")
 ]
 DryRun = Annotated[bool, field("Show the plan; change nothing.")]
+Exclusion = Annotated[
+    str,
+    field(
+        "Name of a package, or a pattern.",
+        pattern=EXCLUSION_PATTERN,
+        pattern_help="the name of a package, or a pattern such as kernel*",
+        max_length=200,
+    ),
+]
 
 
 @action(
@@ -24,6 +34,7 @@ DryRun = Annotated[bool, field("Show the plan; change nothing.")]
     examples=(
         "girginosvm node upgrade --all --dry-run",
         "girginosvm node upgrade h2 h3 --security",
+        "girginosvm node upgrade --all --exclude 'kernel*' --exclude qemu-kvm-core",
         "girginosvm node upgrade --all --at 02:00",
     ),
 )
@@ -37,6 +48,10 @@ class UpgradeHosts(AgentRequest, frozen=True, kw_only=True):
     nodes: Annotated[tuple[NameOrId, ...], field("Nodes.", resource="member", max_length=1000)] = ()
     all: Annotated[bool, field("All nodes, witnesses included.")] = False
     security: Annotated[bool, field("Only security updates.")] = False
+    exclude: Annotated[
+        tuple[Exclusion, ...],
+        field("Leave these packages out: names or patterns, as for dnf.", separated=True, max_length=100),
+    ] = ()
     reboot_only: Annotated[bool, field("Install nothing; reboot the hosts that need it.")] = False
     at: Annotated[
         str, field("Begin at this time, such as 02:00 or 2027-05-18T02:00+03:00; without a zone: UTC.", max_length=64)

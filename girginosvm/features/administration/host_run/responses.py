@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.texts.messages import Message
+from girginosvm.features.administration.host_packages.choice_records import LeftOut
 from girginosvm.features.administration.host_run.belongings.stored import BelongingKind
 from girginosvm.features.administration.host_run.records import Kind, RunState, Step
 from girginosvm.features.vm.migration.evacuation_status import EvacuatedVm
@@ -27,6 +28,7 @@ class PlannedHost(msgspec.Struct, frozen=True, kw_only=True):
     unmovable: list[EvacuatedVm]
     unprotected: list[str]
     unprotected_count: int
+    left_out: tuple[LeftOut, ...] = ()
 
 
 class HostRunPlan(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,6 +58,7 @@ class HostInRun(msgspec.Struct, frozen=True, kw_only=True):
     packages: int
     drains: bool
     restarts: bool
+    left_out: tuple[LeftOut, ...] = ()
 
 
 class MissingThing(msgspec.Struct, frozen=True, kw_only=True):

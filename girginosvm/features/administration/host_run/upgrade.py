@@ -3,88 +3,107 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.host.package_types import HostSoftware, JobResult, Package, PackageAction, PackageJob
+from girginosvm.core.host.package_types import HostSoftware, JobResult, PackageAction, PackageJob
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.administration.host_packages.choice_records import Choice, read_choice, write_choice
 from girginosvm.features.administration.host_run import package_choice
 from girginosvm.features.administration.host_run.host_power import Reboot
-from girginosvm.features.administration.host_run.package_choice import UpgradeOptions, packages_in
+from girginosvm.features.administration.host_run.package_choice import UpgradeOptions
 from girginosvm.features.administration.host_run.records import Needs, Run, Turn, load_turns
+from girginosvm.hypervisor.packages.kernels import is_drbd_module
 
-_POLL_S: Final = 0.25
+_FIRST_POLL_S, _LAST_POLL_S = 0.05, 0.25
 _ATTEMPTS: Final = 3  # of a job that is interrupted without damage
+# The jobs of a turn, by the name in their IDs. A download is repeated if a kernel is left out for its module's sake.
+JOBS: Final[dict[str, PackageAction]] = {
+    "download": "download",
+    "download-rest": "download",
+    "install": "install",
+    "check": "check",
+}
 
 
-def job_ids(run: Run, turn: Turn, action: PackageAction) -> list[str]:
+def job_ids(run: Run, turn: Turn, job: str) -> list[str]:
     """Return the ID of each attempt. They follow from the rows, so an agent that restarts finds its job again."""
-    index = turn.step_index if action == "check" else turn.turn_index
-    return [f"{run.id}-{index}-{action}-{attempt}" for attempt in range(_ATTEMPTS)]
-
-
-def _needs(packages: Sequence[Package], software: HostSoftware) -> Needs:
-    return package_choice.needs_of(
-        packages, awaits_reboot=bool(software.reboot_reasons), has_old_qemu=bool(software.vms_with_old_qemu)
-    )
+    index = turn.step_index if job == "check" else turn.turn_index
+    return [f"{run.id}-{index}-{job}-{attempt}" for attempt in range(_ATTEMPTS)]
 
 
 class Upgrade(Reboot):
-    """Installs packages, and boots the newest kernel once. That becomes the default when the host is healthy."""
+    """Installs packages, and boots the chosen kernel once. That becomes the default when the host is healthy."""
 
     async def check(self) -> Needs:
         """See ``HostWork``."""
         options = msgspec.json.decode(self.run.options, type=UpgradeOptions)
-        waiting = () if options.reboot_only else (await self._run_job("check")).packages
-        software = await self.observe_intact()
-        needs = _needs(package_choice.select(waiting, options), software)
-        if needs.restarts and not needs.packages:
-            await self.require_drbd(software.newest_kernel, software)
+        result = JobResult("done") if options.reboot_only else await self._run_job("check", Choice())
+        software = await self._software_after(result)
+        choice = package_choice.choose(result.packages, options, software, read_choice(self.turn.details))
+        needs = package_choice.needs_of(choice, software)
+        has_module = any(is_drbd_module(package.name) for package in choice.packages)
+        if needs.restarts and not has_module and not package_choice.has_kernel(choice, software):
+            await self._require_drbd_at_boot(choice, software)
         return needs
 
     async def download(self) -> Needs:
         """See ``HostWork``. The versions that it reports bind the later hosts, also after another check."""
-        offered = {package for turn in await self.context.read(load_turns) for package in packages_in(turn.details)}
-        packages = package_choice.common_versions(packages_in(self.turn.details), offered)
-        await self._run_job("download", packages)
-        return _needs(packages, await self.observe_intact())
+        turns, choice = await self.context.read(load_turns), read_choice(self.turn.details)
+        offered = {package for turn in turns for package in read_choice(turn.details).packages}
+        choice = replace(choice, packages=tuple(package_choice.common_versions(choice.packages, offered)))
+        for job in ("download", "download-rest"):
+            result = await self._run_job(job, choice)
+            software = await self._software_after(result)
+            tested = len(choice.packages) - len(result.uninstallable)
+            choice = package_choice.without_uninstallable(choice, result.uninstallable, software)
+            if len(choice.packages) == tested:
+                break
+        return package_choice.needs_of(choice, software)
 
     async def install(self) -> Needs:
-        """See ``HostWork``. Dependencies may have brought a reason for a reboot, so the host is asked again."""
-        turn = self.turn
-        await self._run_job("install", packages_in(turn.details))
+        """See ``HostWork``. Requirements may have brought a reason for a reboot, so the host is asked again."""
+        turn, choice = self.turn, read_choice(self.turn.details)
+        software = await self._software_after(await self._run_job("install", choice))
         self.context.trigger("host_packages")
-        restarts = bool((await self.observe_intact()).reboot_reasons)
-        return Needs(packages=turn.packages, drains=turn.drains, restarts=restarts, details=turn.details)
+        choice = package_choice.with_new_kernel(choice, software)
+        restarts = package_choice.awaits_reboot(choice, software)
+        return Needs(packages=turn.packages, drains=turn.drains, restarts=restarts, details=write_choice(choice))
 
     async def restart(self) -> None:
         """See ``HostWork``."""
-        software = await self.observe_intact()
-        await self.require_drbd(software.newest_kernel, software)
-        await self.context.packages.reboot(self.turn.boot_id, software.newest_kernel)
+        choice = read_choice(self.turn.details)
+        await self._require_drbd_at_boot(choice, await self.observe_intact())
+        await self.context.packages.reboot(self.turn.boot_id, choice.kernel)
 
     async def verify(self) -> None:
         """See ``HostWork``."""
-        software = await self.observe_intact()
-        if self.turn.restarts and software.running_kernel != software.newest_kernel:
+        kernel, software = read_choice(self.turn.details).kernel, await self.observe_intact()
+        if self.turn.restarts and kernel not in ("", software.running_kernel):
             detail = phrase(
                 "it runs the kernel {running}: {new} has not booted, or the host was reset afterwards",
                 running=software.running_kernel,
-                new=software.newest_kernel,
+                new=kernel,
             )
             raise HostError("host-unhealthy", detail)
         await super().verify()
-        is_on_trial = software.default_kernel not in ("", software.running_kernel)
-        if is_on_trial and software.running_kernel == software.newest_kernel:
+        if kernel == software.running_kernel and software.default_kernel not in ("", kernel):
             await self.context.packages.keep_running_kernel()
             self.context.trigger("host_packages")
 
-    async def _run_job(self, action: PackageAction, packages: Sequence[Package] = ()) -> JobResult:
-        for job_id in job_ids(self.run, self.turn, action):
-            result = await self._wait_for(PackageJob(job_id, action, tuple(packages)))
+    async def _require_drbd_at_boot(self, choice: Choice, software: HostSoftware) -> None:
+        await self.require_drbd(choice.kernel or software.default_kernel or software.newest_kernel, software)
+
+    async def _software_after(self, result: JobResult) -> HostSoftware:
+        """Return the host as it is now, which the result of a job that has just ended describes."""
+        return result.software if result.software and not result.software.damage else await self.observe_intact()
+
+    async def _run_job(self, job: str, choice: Choice) -> JobResult:
+        for job_id in job_ids(self.run, self.turn, job):
+            result = await self._wait_for(PackageJob(job_id, JOBS[job], choice.packages, choice.exclude))
             if result.state == "done":
                 return result
             await self.observe_intact()
@@ -93,9 +112,11 @@ class Upgrade(Reboot):
         raise HostError("host-upgrade-failed", phrase("dnf has failed: {reason}", reason=result.reason))
 
     async def _wait_for(self, job: PackageJob) -> JobResult:
-        driver = self.context.packages
+        """A job that has ended before this call may be of an earlier boot, so its view of the host is dropped."""
+        driver, waited_s = self.context.packages, 0.0
         while (result := await driver.result(job.id)) is None or result.state == "running":
             if result is None:
                 await driver.request(job)
-            await asyncio.sleep(_POLL_S)
-        return result
+            await asyncio.sleep(pause_s := min(_LAST_POLL_S, max(_FIRST_POLL_S, waited_s / 20)))
+            waited_s += pause_s
+        return result if waited_s else replace(result, software=None)

@@ -53,6 +53,24 @@ async def test_module_must_fit_kernel(
     assert fits or f"built for the kernel {built_for} and does not fit {KERNEL}" in problem
 
 
+@pytest.mark.parametrize(
+    ("folder", "advice"),
+    [
+        ("6.12.0-211.7.3.el10_2.x86_64/extra/drbd9x", "dnf downgrade 'kmod-drbd9x-*-*.el10_1.*'"),
+        ("6.12.0-55.9.1.el10_0.x86_64/extra/drbd9x", "dnf install"),
+        ("6.17.1-1.el10.elrepo.x86_64/kernel/drivers/block/drbd", "dnf install"),
+    ],
+)
+async def test_only_a_module_for_a_later_release_is_to_be_downgraded(
+    answer: Callable[[dict[str, str]], None], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, folder: str, advice: str
+) -> None:
+    answer({})
+    (tmp_path / folder).mkdir(parents=True)
+    (tmp_path / folder / "drbd.ko").touch()
+    monkeypatch.setattr(kernel_module, "_MODULES", tmp_path)
+    assert advice in await kernel_module.find_module_problem("6.12.0-124.8.1.el10_1.x86_64")
+
+
 async def test_next_boot_is_checked_with_its_kernel(answer: Callable[[dict[str, str]], None]) -> None:
     answer({"--default-kernel": f"/boot/vmlinuz-{KERNEL}\n"})
     assert KERNEL in await kernel_module.find_next_boot_problem()

@@ -13,7 +13,7 @@ from girginosvm.core.host.package_types import Package
 from girginosvm.hypervisor.packages.fake import FakePackages
 from girginosvm.hypervisor.packages.fake_boot import keep_until_boot
 from tests.integration.test_host_turns import FUNCTIONS, cli, run_vm_with_device
-from tests.support.accessibility import LOOKS, check
+from tests.support.accessibility import LOOK_PARAMS, LOOKS, check
 from tests.support.node_cluster import StartNode, start_voters
 from tests.support.node_processes import Node, create_qcow2
 from tests.support.panel_sessions import MARKUP, OpenPanel, add_users, choose, panel_sessions, press, submit
@@ -232,3 +232,24 @@ def test_daily_check_alerts_and_a_lost_node_leaves_no_state_that_looks_current(
     expect(hosts_of(page)).to_have_count(0)
     expect(page.locator(".host-lists")).to_have_text("No answer from the server.")
     assert check(page, "hosts-away") == []
+
+
+@pytest.mark.parametrize("look", LOOK_PARAMS)
+def test_plan_and_result_name_the_packages_that_are_left_out(open_panel: OpenPanel, nodes: Nodes, look) -> None:
+    packages_of(nodes["n1"]).publish(Package("kmod-drbd9x", "2-1.el10_1.elrepo"))
+    nodes["n1"].call("POST", "/v1/packages/check", {})
+    page = open_panel(PAGE, look=look)
+    expect(page.locator(".package")).to_have_count(3)
+    page.locator(".host-lists .btn.primary").click()
+    page.fill("#f-exclude", "kernel*, vim")
+    expect(page.locator("dialog pre").first).to_contain_text("--exclude 'kernel*'")
+    expect(page.locator(".turns .left-out")).to_contain_text("kernel-core")
+    expect(page.locator("dialog .also").last).to_contain_text("vim")
+    faults = check(page, f"hosts-exclude-{look[0]}")
+    submit(page)
+    left_out = page.locator(".host-run .left-out")
+    expect(left_out).to_contain_text(["kernel-core", re.compile("kmod-drbd9x.*nothing provides")])
+    nodes["n1"].wait_for("/v1/host-run", lambda reply: reply["state"] == "done")
+    page.reload()
+    expect(left_out.first).to_be_visible()
+    assert faults + check(page, f"hosts-left-out-{look[0]}") == []

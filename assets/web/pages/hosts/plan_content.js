@@ -2,7 +2,7 @@
 import { h } from "../../components/dom.js";
 import { dotted } from "../../components/lists/entry_lines.js";
 import { serverText } from "../../components/server_text.js";
-import { dateTime, number, t } from "../../i18n.js";
+import { dateTime, number, t, translateMessage } from "../../i18n.js";
 import { whyNot } from "../node/evacuation_plan.js";
 import { someNames } from "./parts.js";
 
@@ -17,6 +17,12 @@ export function workTexts({ packages, drains, restarts }, kind) {
     restarts ? t(`hostplan.restarts.${kind}`) : t("hostplan.no-reboot"),
   ];
 }
+
+/** A paragraph for each reason for which a host leaves packages out. */
+export const leftOutTexts = ({ left_out: entries = [] }) =>
+  entries.map(({ names, why, why_said: said }) =>
+    h("p", { class: "left-out" }, t("hostplan.left-out", { names: someNames(names), why: translateMessage(said) ?? why })),
+  );
 
 /** What becomes of the VMs that cannot move: they stay, or keep the run from beginning. */
 function unmovableVms({ unmovable, restarts }, values) {
@@ -35,6 +41,7 @@ function hostLine(host, kind, values) {
     "li",
     {},
     h("p", {}, dotted(h("b", { class: "strong" }, host.name), ...workTexts(host, kind), moving)),
+    leftOutTexts(host),
     host.unprotected_count > 0 &&
       h("p", {}, t("hostplan.unprotected", { names: someNames(host.unprotected, host.unprotected_count) })),
     host.unmovable.length > 0 && unmovableVms(host, values),

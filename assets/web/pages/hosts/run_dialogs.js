@@ -15,10 +15,14 @@ export function upgradeHosts(chosen = undefined) {
   const nodes = nodeChoice(members().map((member) => member.name).sort(), chosen);
   const choices = SCOPES.map((scope) => [scope, t(`hostplan.scope.${scope}`)]);
   planDialog("UpgradeHosts", "host-upgrade", {
-    only: ["nodes", "scope", "at", "stop_unmovable"],
+    only: ["nodes", "scope", "exclude", "at", "stop_unmovable"],
     extraFields: { scope: named("run-scope", { choices, default: "all" }) },
-    overrides: { nodes: nodes.field, at: named("run-at", { control: timeControl }) },
-    adjust: ({ scope, ...others }) => ({ ...nodes.adjust(others), ...(scope && { [scope]: true }) }),
+    overrides: { nodes: nodes.field, exclude: named("run-exclude"), at: named("run-at", { control: timeControl }) },
+    adjust: ({ scope, exclude = [], ...others }) => ({
+      ...nodes.adjust(others),
+      ...(scope && { [scope]: true }),
+      ...(exclude.length > 0 && { exclude: exclude.flatMap((line) => line.split(/[\s,;]+/)).filter(Boolean) }),
+    }),
     isComplete: (values) => hasNodes(values) && values.at !== null,
     afterwards: showRun,
   });

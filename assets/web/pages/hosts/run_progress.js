@@ -18,7 +18,7 @@ import { stream, watchStream } from "../../store.js";
 import { changeButton } from "../vm/vm_dialog.js";
 import { showOutput } from "./dnf_output.js";
 import { nodeLink } from "./parts.js";
-import { workTexts } from "./plan_content.js";
+import { leftOutTexts, workTexts } from "./plan_content.js";
 
 const TABLES = ["host_run", "host_turn", "node_away", "node_cordon", "vm_home"];
 const SHAPES = { scheduled: "stop", paused: "attn", stopped: "fault", cancelled: "stop", done: "ok" };
@@ -103,7 +103,7 @@ function hostLine(host, run) {
   return line(
     nodeLink(host.name),
     [stateMark(state, text), isAway && stateMark("away"), host.in_maintenance && stateMark("maintenance")],
-    detail(...work, state === "working" && [t("hostrun.since"), " ", time(host.since)]),
+    [detail(...work, state === "working" && [t("hostrun.since"), " ", time(host.since)]), ...leftOutTexts(host)],
     run.kind === "upgrade" && state !== "waiting" && !isAway && isAllowed("host.manage")
       ? smallButton(t("hostrun.output"), () => showOutput(host), { "aria-label": label })
       : [],
@@ -128,7 +128,8 @@ export function runProgress(kinds, onHostChange) {
   }
 
   function show(answer) {
-    if (isOpen(answer) && answer.id !== run?.id) steps.open = true;
+    const hasLeftOut = answer.hosts.some((host) => host.left_out?.length);
+    if ((isOpen(answer) || hasLeftOut) && answer.id !== run?.id) steps.open = true;
     if (run && stage(run) !== stage(answer)) onHostChange();
     run = answer;
     error.clear();

@@ -55,6 +55,8 @@ SINGLE_NODE_FILES = (
     "firmware.py",
     "handlers.py",
     "host_power.py",
+    "early_download.py",
+    "comparison.py",
     "host_slots.py",
     "host_state.py",
     "inquiry.py",

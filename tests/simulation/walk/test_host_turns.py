@@ -208,3 +208,22 @@ def test_next_run_begins_with_the_host_that_a_cancelled_run_has_left_drained_and
         assert (run.find_vm("web").node, host_in(run, "h1").in_maintenance) == ("h1", False)
 
     run_with_hosts(sequence)
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_next_host_downloads_before_its_turn_and_repeats_only_a_download_that_has_failed(fails):
+    def downloads(hosts, name):
+        return [result.state for job, result in hosts.packages(name).system().results.items() if "download" in job]
+
+    async def sequence(run, hosts):
+        with hosts.packages("h3").edit() as system:
+            system.failures = {"download": "the mirror does not answer"} if fails else {}
+        await begin(run, hosts, KERNEL)
+        await until(run, lambda: hosts.shutdowns and host_in(run, "h2").step == "verify")
+        early = ["failed" if fails else "done"]
+        assert (downloads(hosts, "h3"), downloads(hosts, "h1"), status(run).state) == (early, [], "running")
+        with hosts.packages("h3").edit() as system:
+            system.failures = {}
+        assert (await rest(run), downloads(hosts, "h3")) == ("done", early + ["done"] * fails)
+
+    run_with_hosts(sequence)

@@ -11,6 +11,7 @@ from girginosvm.core.texts.phrases import clauses
 from girginosvm.core.texts.stored_messages import shorten
 from girginosvm.features.administration.host_run import plan
 from girginosvm.features.administration.host_run.belongings.comparison import find_belongings
+from girginosvm.features.administration.host_run.belongings.stored import Belonging
 from girginosvm.features.administration.host_run.early_download import EarlyDownload
 from girginosvm.features.administration.host_run.facts import load_facts
 from girginosvm.features.administration.host_run.kinds import KINDS
@@ -90,7 +91,7 @@ class HostStepReconciler:
             case "download":
                 return await self._early.download(work)
             case "install":
-                return await (await self._announce(work)).install()
+                return await (await self._announce(work, await find_belongings(work))).install()
             case "restart":
                 await self._restart(work)
             case _:
@@ -100,10 +101,11 @@ class HostStepReconciler:
     async def _restart(self, work: HostWork) -> None:
         if self._has_rebooted(work):
             return
+        has = await find_belongings(work)  # first, since it may take long, and the permission must be fresh
         while not await self._may_restart(work):
             await asyncio.sleep(_POLL_S)
             work = await self._reload(work)
-        work = await self._announce(work)
+        work = await self._announce(work, has)
         if not self._has_rebooted(work):
             await work.restart()
         while work.reboots and not self._has_rebooted(work):
@@ -126,11 +128,11 @@ class HostStepReconciler:
 
         return bool(view.leader) and await context.read(is_safe)
 
-    async def _announce(self, work: HostWork) -> HostWork:
+    async def _announce(self, work: HostWork, has: tuple[Belonging, ...]) -> HostWork:
         """Write an entry with all that the host has, before a change. The database is then current, and shows whether
         the step is still wanted."""
         context = self._context
-        boot_id, has = context.packages.boot_id(), await find_belongings(work)
+        boot_id = context.packages.boot_id()
         await context.propose(
             ReportHostStep(node=context.node, step_index=work.turn.step_index, result="begun", boot_id=boot_id, has=has)
         )

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
-from girginosvm.features.administration.host_run import leftovers, service
+from girginosvm.features.administration.host_run import left_maintenance, service
 from girginosvm.features.administration.host_run.belongings.stored import (
     MAX_MISSING,
     Belonging,
@@ -57,7 +57,7 @@ class StartHostRun(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> dict[str, str]:
         service.require_nothing_running(tx)
-        leftovers.remember_maintenances(tx)
+        left_maintenance.remember_maintenances(tx)
         tx.execute("DELETE FROM host_turn WHERE true")
         tx.execute("DELETE FROM host_run WHERE true")
         tx.insert(
@@ -77,7 +77,7 @@ class StartHostRun(Command, frozen=True, kw_only=True):
             tx.insert(
                 "host_turn", node=row.id, name=row.name, step="check", step_index=tx.index, step_at_ms=tx.log_time_ms
             )
-        leftovers.take_over_maintenances(tx)
+        left_maintenance.take_over_maintenances(tx)
         run = service.require_open_run(tx)
         service.record_event(tx, run, f"host_run.{self.kind}-asked", names=", ".join(sorted(r.name for r in chosen)))
         return {"run": run.id}

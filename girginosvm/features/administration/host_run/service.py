@@ -143,8 +143,11 @@ def advance(tx: Tx, run: Run, turn: Turn) -> None:
 @since(level=5)
 def _expect_vms(tx: Tx, turn: Turn) -> None:
     """Remember the VMs that are to return. One that never can loses its way back when the maintenance has ended."""
-    sql = "SELECT id, vm.node FROM vm_home h JOIN vm ON vm.id = h.vm WHERE h.node = ? AND power = 'on' ORDER BY id"
-    if vms := tx.mapping(sql, (turn.node,)):
+    vms = tx.mapping(
+        "SELECT id, node FROM vm WHERE id IN (SELECT vm FROM vm_home WHERE node = ?) AND power = 'on' ORDER BY id",
+        (turn.node,),
+    )
+    if vms:
         change_turn(tx, turn, away=msgspec.json.encode(vms_away(turn) | vms, order="sorted").decode())
 
 

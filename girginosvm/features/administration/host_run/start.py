@@ -12,7 +12,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.administration.host_run import plan, service
 from girginosvm.features.administration.host_run.facts import is_leaving, is_unmovable, load_facts, preview_evacuation
-from girginosvm.features.administration.host_run.leftovers import left_maintenances
+from girginosvm.features.administration.host_run.left_maintenance import left_maintenances
 from girginosvm.features.administration.host_run.records import ENDED, Needs, Run, Turn, find_run
 from girginosvm.features.administration.host_run.reports import StartHostRun
 from girginosvm.features.administration.host_run.responses import HostRunPlan, PlannedHost

@@ -114,6 +114,11 @@ def test_refused_return_is_awaited_only_while_reports_may_be_from_before_the_boo
     assert decide(RUN, turns(b="return"), facts(guests={"b": {"refused": ("web",)}}, now_ms=now_ms)).action == action
 
 
+@pytest.mark.parametrize(("restarts", "action"), [(True, "hand-over"), (False, "wait")])
+def test_leader_gives_its_role_away_while_dnf_works_only_if_it_will_restart(restarts, action):
+    assert decide(RUN, [replace(turns(a="download")[0], restarts=restarts)], facts()).action == action
+
+
 def test_unmovable_vm_of_the_last_host_stops_the_run_before_the_first_turn():
     seen = facts(guests={"a": {"unmovable": ("web",)}})
     assert decide(replace(RUN, state="checking"), turns(a="waiting", b="waiting"), seen).code == "vms-unmovable"

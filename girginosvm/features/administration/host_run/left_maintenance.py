@@ -7,15 +7,15 @@ from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
-_UNFINISHED = "SELECT node, cordon_at_ms FROM host_turn WHERE cordon_at_ms > 0 AND step <> 'done'"
-
 
 def left_maintenances(db: Database) -> dict[str, int]:
     """Return, by node, when each maintenance has begun that a run has left. Call it while no run is open."""
     if not db.has_table("host_left_in_maintenance"):
         return {}
     begun: dict[str, int] = db.mapping("SELECT node, cordon_at_ms FROM host_left_in_maintenance ORDER BY node")
-    begun |= db.mapping(f"{_UNFINISHED} ORDER BY node")
+    begun |= db.mapping(
+        "SELECT node, cordon_at_ms FROM host_turn WHERE cordon_at_ms > 0 AND step <> 'done' ORDER BY node"
+    )
     return {node: at_ms for node, at_ms in begun.items() if maintenance_since_ms(db, node) == at_ms}
 
 

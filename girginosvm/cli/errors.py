@@ -109,6 +109,8 @@ def exit_code_of(command: str, value: Any) -> int:
     match command:
         case "quorum":
             return 0 if value["quorum"] else EXIT_CODES["NoQuorum"]
+        case "node downtime":
+            return 0 if value["may_go_down"] else EXIT_CODES["Unsafe"]
         case "net test":
             return 0 if value["ok"] else 1
         case "doctor" | "storage health":

@@ -290,6 +290,10 @@ class CommandLine:
             self._console.stdout.writelines(f"{escape_control_characters(line)}\n" for line in value["lines"])
             self._print_note("" if value["lines"] else "dnf has written nothing in the last turn of this host.")
             return 0
+        if command["name"] == "node downtime" and invocation.is_table:
+            lines = table_additions.downtime_lines(value)
+            self._console.stdout.writelines(f"{escape_control_characters(line)}\n" for line in lines)
+            return exit_code_of(command["name"], value)
         if command["name"] == "rdns zone" and invocation.is_table:  # as a file, for a name server
             self._console.stdout.writelines(f"{record}\n" for record in value["records"])
             self._print_note(value.get("warning", ""))
@@ -319,7 +323,7 @@ class CommandLine:
             from girginosvm.cli.display.progress import evacuation_summary  # rarely needed
 
             self._print_note(evacuation_summary(value))
-            self._print_note(table_additions.quorum_warning(value["node"], client))
+            self._print_note(table_additions.downtime_note(value["node"], client))
         if next_cursor:
             self._console.stdout.flush()  # the hint belongs below the table
             sort = remote.terminal_sort(invocation, self._console)

@@ -78,19 +78,18 @@ def worst_outage_notes(client: Client) -> list[str]:
     return [*notes, *(f"Warning: {text}." for text in outages["warning_texts"][:_MAX_NAMES])]
 
 
-def quorum_warning(node: str, client: Client) -> str:
-    """Warn if the cluster cannot do without this node. The text is empty if it can."""
+def downtime_note(node: str, client: Client) -> str:
+    """Return the answer of `node downtime`, for the end of `node evacuation`."""
     try:
-        membership = client.get("/v1/membership").value
+        return "\n".join(downtime_lines(client.get(f"/v1/nodes/{node}/downtime").value))
     except CliError:
-        return f"It is unknown whether the cluster keeps its quorum without {node}: see girginosvm quorum."
-    members = membership.get("members", ())
-    member = next((member for member in members if member["name"] == node), None)
-    if member is None or len(members) < 2 or member["role"] == "observer" or member["reached"] is False:
-        return ""
-    if membership["voters_reached"] - 1 > membership["voters"] // 2:
-        return ""
-    return (
-        f"Do not switch {node} off: the cluster would lose its quorum, and nothing could be changed until it is back. "
-        "See girginosvm quorum."
-    )
+        return f"It is unknown whether {node} may be switched off: see girginosvm quorum."
+
+
+def downtime_lines(answer: dict[str, Any]) -> list[str]:
+    """Return whether a host may go down, and a line for each reason against that."""
+    if answer["may_go_down"]:
+        return [f"The host of {answer['node']} may be rebooted or switched off."]
+    waived = " (runs on the hosts do not wait for this: the safeguard ceph-redundancy is off)"
+    reasons = (f"  - {each['detail']}{waived if each['waived'] else ''}" for each in answer["obstacles"])
+    return [f"Do not reboot {answer['node']} or switch it off now:", *reasons]

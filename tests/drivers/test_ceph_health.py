@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from girginosvm.hypervisor.shared_storage.ceph import health
+from girginosvm.hypervisor.shared_storage.ceph import daemons, health
 from tests.support.lab.ceph import POOL, Ceph
 from tests.support.lab.namespaces import wait_until
 
@@ -62,3 +62,17 @@ def test_osds_of_a_pool_are_those_below_the_root_and_class_of_its_rule(ceph, cli
     rules = {rule["rule_name"]: rule["rule_id"] for rule in ceph.command("osd crush rule dump")}
     found = {name: health.osds_of_rules(client, [rule]) for name, rule in rules.items()}
     assert found == {"replicated_rule": {0}, "elsewhere": set(), "fast": {0}}
+
+
+def test_host_of_the_only_monitor_is_needed_and_an_osd_that_is_down_is_lost_redundancy(ceph, client):
+    assert (daemons.part_of_host(client), "OSD_DOWN" in health.of_pools(client, [POOL]).failed_checks) == (
+        "quorum",
+        False,
+    )
+    assert daemons._osds(client) == {(frozenset({"127.0.0.1:0"}), True)}
+    ceph.command("osd set", key="noup")
+    ceph.command("osd down", ids=["0"])
+    wait_until(lambda: "OSD_DOWN" in health.of_pools(client, [POOL]).failed_checks, 60, "OSD_DOWN")
+    assert daemons._osds(client) == {(frozenset({"127.0.0.1:0"}), False)}
+    ceph.command("health mute", code="OSD_DOWN")
+    assert "OSD_DOWN" not in health.of_pools(client, [POOL]).failed_checks

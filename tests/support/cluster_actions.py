@@ -64,7 +64,7 @@ CLUSTER_ACTIONS = {
     "vm": """
         ChangeDisk
         AdoptVm AttachDisk CancelMigration ListMigrationTargets ListOrders MigrateVm MoveDisk RemoveOrder SetOrder
-        ShowEvacuation ShowOrder
+        ShowDowntime ShowEvacuation ShowOrder
         ChangePlacementRule CreatePlacementRule DeletePlacementRule ListPlacementRules ShowPlacementRule
         ApplyBalance CancelBalance ShowBalance ShowBalancePlan ShowRecentLoad
         AddVmDevice ListDeviceMappings ListHostDevices RemoveVmDevice

@@ -1293,6 +1293,8 @@ export default {
   "evacuated.empty": "No VM is running on {name}.",
   "evacuated.needed": "Do not switch {name} off: the cluster would lose its quorum.",
   "evacuated.quorum": "No VM is running on {name}, but nothing could be changed until it is back. VMs on other nodes would keep running, unless they are still protected and freeze.",
+  "evacuated.stay-on": "Do not switch {name} off yet.",
+  "plan.obstacles": "Even without its VMs, {name} must not be switched off at present:",
   "evacuated.copying": "No VM runs on {name}, but VMs that are off are still moving.",
   "evacuated.not-yet": "Do not switch the host off yet. VMs running on {name}: {n}.",
   "evacuated.returns.none": "None of them can move now.",

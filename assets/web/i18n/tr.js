@@ -1293,6 +1293,8 @@ export default {
   "evacuated.empty": "{name} üzerinde çalışan sanal makine yok.",
   "evacuated.needed": "{name} sunucusunu kapatmayın: küme çoğunluğunu kaybeder.",
   "evacuated.quorum": "{name} üzerinde çalışan sanal makine yok, ancak düğüm dönene kadar hiçbir değişiklik yapılamaz. Diğer düğümlerdeki sanal makineler çalışmayı sürdürür; hâlâ korumalı olanlar donabilir.",
+  "evacuated.stay-on": "{name} sunucusunu henüz kapatmayın.",
+  "plan.obstacles": "Sanal makineleri taşınsa bile {name} şu anda kapatılmamalı:",
   "evacuated.copying": "{name} üzerinde çalışan sanal makine yok, ancak kapalı sanal makineler hâlâ taşınıyor.",
   "evacuated.not-yet": "Sunucuyu henüz kapatmayın. {name} üzerinde çalışan sanal makineler: {n}.",
   "evacuated.returns.none": "Şu anda hiçbiri taşınamıyor.",

@@ -854,6 +854,7 @@ export default {
   "says.event.vm.old-guest-ended.alone": "{name} sanal makinesi kurtarılırken {node} düğümünde hâlâ çalışıyordu ve orada kapatıldı; aynı anda iki kez çalışmadı",
   "says.event.vm.old-guest-ended.back": "{name} sanal makinesi başka bir düğümde kurtarıldığı için {node} düğümünde kapatıldı",
   "says.event.vm.old-guest-ended.both": "{name} sanal makinesi kurtarıldıktan sonra {node} düğümünde hâlâ çalışıyordu ve orada kapatıldı; en fazla {duration} boyunca aynı anda iki kez çalışmış olabilir",
+  "says.event.vm.return-ended": "{name} sanal makinesi {node} düğümünde kalıyor, {former} düğümüne geri dönmeyecek: {why}",
   "says.event.vm.migration-failed": "{name} sanal makinesi {source} düğümünde kalıyor: {why}",
   "says.event.vm.disks-move-asked": "{name} sanal makinesinin disklerinin {pool} depolama havuzuna taşınması istendi",
   "says.event.vm.disks-moved": "{name} sanal makinesinin diskleri artık {pool} depolama havuzunda",

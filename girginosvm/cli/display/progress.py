@@ -237,7 +237,9 @@ def _drain_progress(answer: dict[str, Any], membership: dict[str, Any]) -> Membe
     if member is None or not member["drained"] or member["role"] != "observer":
         return MembershipProgress(False, f"{node} still votes; do not shut its host down yet")
     if not vms:
-        return MembershipProgress(True, f"{node} no longer votes; its host can be shut down")
+        return MembershipProgress(
+            True, f"{node} no longer votes. Before you shut down its host: girginosvm node downtime {node}"
+        )
     text = f"{node} no longer votes. Before you shut down its host, see which VMs are still on it: {vms}"
     return MembershipProgress(True, f"{text}; girginosvm node evacuation {node}")
 

@@ -8,6 +8,7 @@ from typing import Final, Literal
 import msgspec
 
 from girginosvm.core.errors import HostError
+from girginosvm.core.storage.ceph_redundancy import Redundancy
 from girginosvm.core.texts.phrases import phrase
 
 RBD_PREFIX: Final = "rbd:"
@@ -80,6 +81,7 @@ class SharedPoolState(msgspec.Struct, frozen=True, kw_only=True):
     health_detail: str = ""  # in the words of the storage
     is_full: bool = False  # writes of guests wait or fail
     is_delaying: bool = False  # the probe was answered, but requests for other data of this pool may wait
+    redundancy: Redundancy | None = None  # None on NFS
     lease_s: int = 0  # NFS: how long the server keeps the locks of a failed host; 0 if that is not known
     key_problem: str = ""  # Ceph: why libvirt has not taken the key, without which no guest starts on this host
 

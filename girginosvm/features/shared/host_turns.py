@@ -29,6 +29,11 @@ def restarting_node(db: Database) -> str:
     return _first(db, f"{_IN_TURN} AND restarts AND {is_before_boot}")
 
 
+def last_turn_end_ms(db: Database) -> int:
+    """Return the log time at which a host of the last run has last ended its turn, or 0."""
+    return int(_first(db, "SELECT max(step_at_ms) FROM host_turn WHERE step = 'done'") or 0)
+
+
 def keeps_stopped_vms(db: Database, node: str) -> bool:
     """Return whether a node is emptied only for minutes, which is no reason to copy the disks of VMs that are off."""
     sql = (

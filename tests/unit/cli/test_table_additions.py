@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from typing import Any
 
-import pytest
-
 NODE = {"id": "1", "name": "h1", "state": "ready", "memory_mb": 24576, "memory_used_mb": 256}
 VM = {"name": "web", "state": "running", "vcpu": 2, "memory_mb": 160}
 
@@ -37,26 +35,18 @@ def test_vm_list_shows_the_size_that_the_guest_has(agent: Any, run_cli: Any) -> 
     assert json.loads(run_cli("vm list -f json").stdout)[0] == waiting
 
 
-@pytest.mark.parametrize(
-    ("role", "voters", "reached", "warns"),
-    [
-        ("voter", 3, 3, False),
-        ("voter", 3, 2, True),
-        ("leader", 2, 2, True),
-        ("voter", 5, 4, False),
-        ("voter", 4, 3, True),
-        ("observer", 3, 2, False),
-    ],
-)
-def test_evacuation_warns_if_the_quorum_needs_the_node(
-    agent: Any, run_cli: Any, role: str, voters: int, reached: int, warns: bool
-) -> None:
+def test_evacuation_and_downtime_say_whether_the_host_may_go_down(agent: Any, run_cli: Any) -> None:
     agent.on("GET", "/v1/nodes/h1/evacuation", (200, {"node": "h1", "running": 0, "minutes_left": None, "items": []}))
-    assert "It is unknown whether the cluster keeps its quorum without h1" in run_cli("node evacuation h1").stderr
-    members = [{"name": "h1", "role": role, "reached": True}, {"name": "h2", "role": "voter", "reached": True}]
-    agent.on("GET", "/v1/membership", (200, {"members": members, "voters": voters, "voters_reached": reached}))
-    stderr = run_cli("node evacuation h1").stderr
-    assert ("Do not switch h1 off: the cluster would lose its quorum" in stderr) == warns
+    assert "It is unknown whether h1 may be switched off" in run_cli("node evacuation h1").stderr
+    obstacle = {"code": "ceph-degraded", "detail": "Ceph lacks redundancy", "waived": False}
+    agent.on("GET", "/v1/nodes/h1/downtime", (200, {"node": "h1", "may_go_down": False, "obstacles": [obstacle]}))
+    text = "Do not reboot h1 or switch it off now:\n  - Ceph lacks redundancy\n"
+    evacuation, downtime = run_cli("node evacuation h1"), run_cli("node downtime h1")
+    assert (evacuation.code, evacuation.stderr.endswith(text), downtime.code, downtime.stdout) == (0, True, 10, text)
+    assert run_cli("node downtime h1 -f json").code == 10
+    agent.on("GET", "/v1/nodes/h1/downtime", (200, {"node": "h1", "may_go_down": True, "obstacles": []}))
+    downtime = run_cli("node downtime h1")
+    assert (downtime.code, downtime.stdout) == (0, "The host of h1 may be rebooted or switched off.\n")
 
 
 def test_vm_show_says_on_a_terminal_what_protects_the_vm(agent: Any, run_cli: Any) -> None:

@@ -1,5 +1,5 @@
 // The evacuation of a node: whether its host can be switched off, and a line for each VM that moves, stays or returns.
-import { cluster, isSingleNode, memberOf, quorumSize, readOnlyReason, watchCluster } from "../../cluster_state.js";
+import { cluster, memberOf, readOnlyReason, watchCluster } from "../../cluster_state.js";
 import { h, shape } from "../../components/dom.js";
 import { operationProgress } from "../../components/progress.js";
 import { translatedElement } from "../../components/server_messages.js";
@@ -10,10 +10,14 @@ import { isAllowed } from "../../permissions.js";
 import { go, to } from "../../router.js";
 import { loadState, rowsOf, watch, watchStream } from "../../store.js";
 import { cancelMigration, migrationOf, shutDown } from "../vm/vm_actions.js";
-import { getEvacuation, isStuck, timeLeft, vmNames, whyNot } from "./evacuation_plan.js";
+import { getDowntime, getEvacuation, isStuck, obstacleList, otherObstacles, timeLeft, vmNames, whyNot } from "./evacuation_plan.js";
 import { endMaintenance, hasCordon, isEvacuated, startMaintenance, undrain } from "./node_actions.js";
 
-const TABLES = ["vm", "vm_found", "vm_foreign", "vm_migration", "vm_home", "node_cordon", "operation", "member"];
+const TABLES = [
+  ...["vm", "vm_found", "vm_foreign", "vm_migration", "vm_home", "node_cordon", "operation", "member"],
+  ...["member_vote", "node_away", "replica_found", "ceph_redundancy", "ceph_host", "shared_pool_node"],
+];
+const QUORUM_CODES = ["voters-absent", "only-voter", "two-voters"];
 const LOAD_DELAY_MS = 250;
 // The time left changes without any change in the database.
 const RELOAD_INTERVAL_MS = 15_000;
@@ -43,7 +47,7 @@ const lineState = (vm, isOver) =>
       : vm.state;
 
 /** Whether the host can be switched off, or what has to happen first: {kind, title, text, offersDrain}. */
-function verdict(node, evacuation) {
+function verdict(node, evacuation, downtime) {
   const name = node.name;
   const { running, items } = evacuation;
   const moving = items.filter((vm) => ["moving", "waiting"].includes(vm.state));
@@ -69,20 +73,21 @@ function verdict(node, evacuation) {
         }
       : { kind: "ok", title: t("evacuated.over", values), text: "" };
   if (!running && moving.length) return { kind: "work", title: t("evacuated.copying", values), text: timeLeft(evacuation) };
-  if (!running) return quorumWarning(node) ?? { kind: "ok", title: t("evacuated.off", values), text: "" };
+  if (!running) return emptyVerdict(node, downtime);
   if (moving.length) return { kind: "work", title: t("evacuated.not-yet", values), text: timeLeft(evacuation) };
   return { kind: "attn", title: t("evacuated.not-yet", values), text: "" };
 }
 
-/** The verdict on an empty node if the cluster would lose its quorum with it, or if that is unknown; else null. */
-function quorumWarning(node) {
+/** The verdict on a node without running VMs. */
+function emptyVerdict(node, downtime) {
   const values = { name: node.name };
-  if (!cluster.membership) return { kind: "unknown", title: t("evacuated.empty", values), text: "" };
-  const member = memberOf(node.id);
-  const { voters = 0, voters_reached: reached = 0 } = cluster.membership;
-  if (!member || member.role === "observer" || isSingleNode() || reached - 1 >= quorumSize(voters)) return null;
+  if (downtime?.may_go_down) return { kind: "ok", title: t("evacuated.off", values), text: "" };
+  const obstacles = otherObstacles(downtime);
+  if (!obstacles.length) return { kind: "unknown", title: t("evacuated.empty", values), text: "" };
+  if (!obstacles.some((each) => QUORUM_CODES.includes(each.code)))
+    return { kind: "attn", title: t("evacuated.stay-on", values), text: t("evacuated.empty", values) };
   const [title, text] = [t("evacuated.needed", values), t("evacuated.quorum", values)];
-  return { kind: "attn", title, text, offersDrain: !member.drained };
+  return { kind: "attn", title, text, offersDrain: !memberOf(node.id)?.drained };
 }
 
 const actionButton = (text, onclick) =>
@@ -104,13 +109,14 @@ const heading = (node) => [
   h("div", { class: "btns end" }, headButtons(node)),
 ];
 
-const verdictContent = (node, { kind, title, text, offersDrain }, stuck) => [
+const verdictContent = (node, { kind, title, text, offersDrain }, stuck, obstacles) => [
   shape(kind),
   h(
     "div",
     {},
     h("p", {}, h("b", {}, title), text && ` ${text}`),
     stuck.length > 0 && h("p", {}, t("evacuated.stays", { n: number(stuck.length), names: vmNames(stuck) })),
+    obstacles.length > 0 && obstacleList(obstacles),
     offersDrain && isAllowed("membership.drain") && actionButton(t("drain"), () => startMaintenance(node, "drain")),
   ),
 ];
@@ -220,6 +226,8 @@ export function evacuationPage(name) {
   const table = vmTable();
   const element = h("div", { class: "page" });
   let evacuation = null;
+  let downtime = null;
+  let votes = "";
   let loadProblem = null;
   let timer = 0;
   let requestCount = 0;
@@ -230,9 +238,9 @@ export function evacuationPage(name) {
     const request = (requestCount += 1);
     if (!node) return draw();
     try {
-      const answer = await getEvacuation(node.id);
+      const answers = await Promise.all([getEvacuation(node.id), getDowntime(node.id)]);
       if (request !== requestCount) return;
-      [evacuation, loadProblem] = [answer, null];
+      [evacuation, downtime, loadProblem] = [...answers, null];
     } catch (problem) {
       if (request !== requestCount) return;
       loadProblem = problem;
@@ -265,11 +273,12 @@ export function evacuationPage(name) {
     // Old data must not say that the host can be switched off.
     const decision = loadProblem
       ? { kind: "unknown", title: loadProblem.message, text: "" }
-      : verdict(node, evacuation);
+      : verdict(node, evacuation, downtime);
+    const obstacles = isOver || decision.kind === "unknown" ? [] : otherObstacles(downtime);
     const stuck = isOver ? [] : evacuation.items.filter(isStuck);
     replaceContent(head, [nodeState(node), node.cordons], () => heading(node));
     status.classList.toggle("attn", decision.kind === "attn");
-    replaceContent(status, [decision, vmNames(stuck)], () => verdictContent(node, decision, stuck));
+    replaceContent(status, [decision, vmNames(stuck), obstacles], () => verdictContent(node, decision, stuck, obstacles));
     table.show(evacuation.items, isOver);
   }
 
@@ -277,7 +286,13 @@ export function evacuationPage(name) {
     watch("nodes", () => (evacuation ? draw() : loadSoon())),
     watch("vms", draw),
     watch("operations", draw),
-    watchCluster(draw),
+    // No table changes when a witness becomes unreachable.
+    watchCluster(() => {
+      const before = votes;
+      votes = `${cluster.membership?.voters_reached}/${cluster.membership?.voters}`;
+      if (votes !== before) loadSoon();
+      draw();
+    }),
     watchStream((type, data) => {
       if (type === "connection" || data.tables.some((changed) => TABLES.includes(changed))) loadSoon();
     }),

@@ -1,5 +1,6 @@
 // What an evacuation will do, for the dialogs that begin or end it, and why VMs stay where they are.
 import { h } from "../../components/dom.js";
+import { translatedElement } from "../../components/server_messages.js";
 import { get } from "../../http.js";
 import { errorText, findText, number, t, timeOfDay, translate, translateMessage } from "../../i18n.js";
 
@@ -11,6 +12,15 @@ const HARMLESS = ["vm-off", "vm-stopping"];
 /** The evacuation of a node; with `preview`, as if its maintenance began now. */
 export const getEvacuation = (id, preview = false) =>
   get(`/v1/nodes/${encodeURIComponent(id)}/evacuation${preview ? "?preview=true" : ""}`);
+
+/** Whether the host of a node may go down, and why not. Null if that is unknown, as without a quorum. */
+export const getDowntime = (id) => get(`/v1/nodes/${encodeURIComponent(id)}/downtime`).catch(() => null);
+
+/** What speaks against switching a host off, besides the VMs on it. */
+export const otherObstacles = (downtime) => (downtime?.obstacles ?? []).filter((each) => each.code !== "vms-running");
+
+export const obstacleList = (obstacles) =>
+  h("ul", { class: "conflicts" }, obstacles.map((each) => h("li", {}, translatedElement(each.detail_said, each.detail))));
 
 /** Whether a VM runs on the node, cannot move, and so would end with the host. */
 export const isStuck = (vm) => vm.state === "stays" && !HARMLESS.includes(vm.code);
@@ -103,10 +113,12 @@ function endPlan(evacuation) {
 export function evacuationPlan(node, { ends = false } = {}) {
   const element = h("div", { class: "plan", role: "status" }, t("loading"));
   let isConcerned = false;
-  getEvacuation(node.id, !ends).then(
-    (evacuation) => {
+  Promise.all([getEvacuation(node.id, !ends), ends ? null : getDowntime(node.id)]).then(
+    ([evacuation, downtime]) => {
+      const obstacles = otherObstacles(downtime);
       isConcerned = evacuation.items.some((vm) => ["moving", "waiting", "away"].includes(vm.state) || isStuck(vm));
       element.replaceChildren(...(ends ? endPlan : startPlan)(evacuation).flat().filter(Boolean));
+      if (obstacles.length) element.append(h("p", { class: "note" }, t("plan.obstacles", { name: node.name })), obstacleList(obstacles));
     },
     (problem) => element.replaceChildren(h("p", { class: "note" }, problem.message)),
   );

@@ -17,6 +17,7 @@ from girginosvm.features.administration.host_run.records import Turn
 from girginosvm.features.administration.host_run.service import is_update_at_work
 from girginosvm.features.administration.update import facts as update_facts
 from girginosvm.features.cluster.membership.service import members
+from girginosvm.features.replication.downtime import service as downtime
 from girginosvm.features.vm.migration.evacuation_status import EvacuatedVm, ShowEvacuation
 from girginosvm.state.reader import Reader
 
@@ -41,8 +42,10 @@ _BROKEN: Final = """SELECT DISTINCT vm.id, vm.name FROM replica own JOIN vm ON v
 
 def load_facts(reader: Reader, view: RaftView, *, now_ms: int, watched_since_ms: int = 0) -> Facts:
     """Return the facts as the node of ``view`` sees them. They can be used as long as the reader."""
+    cluster = update_facts.load_facts(reader, None, view, now_ms=now_ms, watched_since_ms=watched_since_ms)
     return Facts(
-        cluster=update_facts.load_facts(reader, None, view, now_ms=now_ms, watched_since_ms=watched_since_ms),
+        cluster=cluster,
+        obstacles_of=cache(partial(downtime.obstacles, reader, all_members=cluster.nodes)),
         guests_of=cache(partial(_load_guests, reader)),
         drained=frozenset(member.id for member in members(reader) if member.drained),
         is_updating=is_update_at_work(reader),

@@ -4,7 +4,8 @@ Invariants:
 
 * One host at a time has its turn. None has it before all have checked what they need. The leader's host is last.
 * A host restarts only while it does not lead, and the others have a quorum without it, unless it is the only member.
-* It then has no running VM, except those that cannot move and that the user has left to it. No VM depends on its copy.
+* It then has no running VM, except those that cannot move and that the user has left to it. No VM depends on its copy,
+  and Ceph can do without it.
 * The next host is drained when the copies have caught up, and the VMs are back and protected.
 * No wait lasts for ever. Only a migration has no limit here. A wait for something that is refused ends soon.
 """
@@ -24,6 +25,7 @@ from girginosvm.features.administration.host_run.service import UPDATE_AT_WORK
 from girginosvm.features.administration.update import plan as update_plan
 from girginosvm.features.administration.update.plan import NodeFacts
 from girginosvm.features.administration.update.service import store_why
+from girginosvm.features.replication.downtime.quorum import Obstacle
 
 _MINUTE_MS: Final = 60_000
 WAIT_LIMIT_MS: Final = 30 * _MINUTE_MS
@@ -67,6 +69,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
 
     cluster: update_plan.Facts
     guests_of: Callable[[Turn], Guests]
+    obstacles_of: Callable[[str], Sequence[Obstacle]]  # why the host of a member may not go down
     drained: frozenset[str] = frozenset()
     is_updating: bool = False
 
@@ -162,7 +165,7 @@ def _turn_obstacle(run: Run, turn: Turn, facts: Facts) -> Message | None:
     if not turn.drains or turn.cordon_at_ms:
         return None
     return (
-        (quorum_obstacle(turn, facts) if turn.restarts else None)
+        (downtime_obstacle(turn, facts) if turn.restarts else None)
         or update_plan.protection_obstacle(facts.cluster)
         or unmovable_obstacle(run, turn, facts)
     )
@@ -213,7 +216,7 @@ def _watch_own_step(run: Run, turn: Turn, facts: Facts) -> Decision:
 
 
 def _hand_over(run: Run, turn: Turn, facts: Facts) -> Decision:
-    if why := _drain_obstacle(run, turn, facts) or quorum_obstacle(turn, facts):
+    if why := _drain_obstacle(run, turn, facts) or downtime_obstacle(turn, facts):
         return Decision("wait", turn.node, why)
     if turn.node not in facts.drained and gives_vote(turn, facts):
         return Decision("give-vote", turn.node)
@@ -240,10 +243,9 @@ def must_hand_over(turn: Turn, facts: Facts) -> bool:
 def restart_obstacle(run: Run, turn: Turn, facts: Facts) -> Message | None:
     """Return why a host must not restart now, or None. The leader asks this, and then the host itself."""
     node, cluster = facts.node(turn.node), facts.cluster
-    if why := _drain_obstacle(run, turn, facts) or quorum_obstacle(turn, facts):
+    if why := _drain_obstacle(run, turn, facts) or downtime_obstacle(turn, facts, has_handed_over=True):
         return why
-    is_vote_needed = turn.node in facts.drained or sum(each.is_voter for each in cluster.nodes) == 2
-    if must_hand_over(turn, facts) or (node.is_voter and is_vote_needed and len(cluster.nodes) > 1):
+    if must_hand_over(turn, facts) or (node.is_voter and turn.node in facts.drained and len(cluster.nodes) > 1):
         return phrase("{node} has not handed over its vote or the leader role yet", node=turn.name)
     if facts.is_updating:
         return UPDATE_AT_WORK
@@ -256,12 +258,10 @@ def absence(turn: Turn, facts: Facts) -> Message | None:
     return None if facts.node(turn.node).is_reachable else phrase("node {name} is unreachable", name=turn.name)
 
 
-def quorum_obstacle(turn: Turn, facts: Facts) -> Message | None:
-    """Return why the other members could have no quorum without a host, or None."""
-    nodes = facts.cluster.nodes
-    if len(nodes) > 1 and [node.id for node in nodes if node.is_voter] == [turn.node]:
-        return phrase("a restart of {node} would cost the quorum, since no other node votes", node=turn.name)
-    return update_plan.quorum_obstacle(facts.node(turn.node), nodes)
+def downtime_obstacle(turn: Turn, facts: Facts, *, has_handed_over: bool = False) -> Message | None:
+    """Return the first reason why a host may not go down, or None. One of two voters can still hand its vote over."""
+    found = (each for each in facts.obstacles_of(turn.node) if not each.is_waived)
+    return next((each.why for each in found if has_handed_over or each.code != "two-voters"), None)
 
 
 def unmovable_obstacle(run: Run, turn: Turn, facts: Facts) -> Message | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 from typing import Final
 
 import msgspec
@@ -26,6 +27,8 @@ from girginosvm.state.reader import Reader
 Forecast = Callable[[str], Needs | None]
 _MAX_LISTED: Final = 100
 _MAX_REASONS: Final = 5
+# No run begins with these obstacles. It waits for the end of the others.
+_REFUSING: Final = ("voters-absent", "only-voter")
 _PROTECTED: Final = """SELECT vm.name FROM replica_set s JOIN vm ON vm.id = s.vm WHERE s.protected AND vm.power = 'on'
   AND (? OR EXISTS (SELECT 1 FROM replica r WHERE r.vm = s.vm AND r.node = ?)) ORDER BY vm.name, vm.id"""
 _STOPPED: Final = "SELECT id FROM vm WHERE node = ? AND power = 'off' ORDER BY id"
@@ -137,6 +140,18 @@ def _notes(start: StartHostRun, hosts: Sequence[PlannedHost], facts: plan.Facts)
         yield phrase("only two nodes vote: while one is away, the other one votes alone, and must not fail")
     if why := protection_obstacle(facts.cluster):
         yield phrase("it may have to wait: {reason}", reason=why)
+    yield from islice(_downtime_notes(hosts, facts), _MAX_REASONS)
+
+
+def _downtime_notes(hosts: Sequence[PlannedHost], facts: plan.Facts) -> Iterator[Message]:
+    """Yield why hosts may not go down now. What concerns the quorum is a refusal, or has a note of its own."""
+    for obstacle in (each for host in hosts if host.restarts is not False for each in facts.obstacles_of(host.id)):
+        if obstacle.is_waived:
+            yield phrase(
+                "{reason}; the run does not wait, since the safeguard ceph-redundancy is off", reason=obstacle.why
+            )
+        elif obstacle.code not in (*_REFUSING, "two-voters"):
+            yield phrase("it may have to wait: {reason}", reason=obstacle.why)
 
 
 def _require_possible(reader: Reader, start: StartHostRun, turns: Sequence[Turn], facts: plan.Facts) -> None:
@@ -148,8 +163,9 @@ def _require_possible(reader: Reader, start: StartHostRun, turns: Sequence[Turn]
         if why := plan.absence(turn, facts):
             raise Conflict("node-unheard", why, hint=phrase("wait for its return, or name only other nodes"))
     for turn in turns:
-        if turn.restarts and (why := plan.quorum_obstacle(turn, facts)):
-            raise SafetyCheckFailed("host-run-costs-quorum", why, hint="girginosvm quorum")
+        for obstacle in facts.obstacles_of(turn.node) if turn.restarts else ():
+            if obstacle.code in _REFUSING:
+                raise SafetyCheckFailed("host-run-costs-quorum", obstacle.why, hint="girginosvm quorum")
     run = Run(id="", kind=start.kind, state="checking", leaves_vms=start.leaves_vms)
     judged = turns[:1] if turns and turns[0].cordon_at_ms else turns  # a drained host takes no VM before its turn
     if reasons := [why for turn in judged if (why := plan.unmovable_obstacle(run, turn, facts))]:

@@ -10,7 +10,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.features.administration.update.plan import Facts, NodeFacts
 from girginosvm.features.administration.update.records import Update, node_updates, read_why
 from girginosvm.features.cluster.membership.service import members
-from girginosvm.features.cluster.node.service import unreachable_nodes
+from girginosvm.features.replication.downtime.service import load_members
 from girginosvm.features.replication.protection.failover_policy import has_enough_nodes, load_policy
 from girginosvm.features.replication.replica.disks import changes_volumes
 from girginosvm.features.shared import activity
@@ -56,7 +56,7 @@ ORDER BY 1 LIMIT 1
 def load_nodes(reader: Reader, view: RaftView) -> tuple[NodeFacts, ...]:
     """Return the members by name. One that is still joining takes part once it is a member."""
     rows = {row.node: row for row in node_updates(reader)}
-    absent = unreachable_nodes(reader) | view.absent
+    witnesses = {member.id for member in members(reader) if member.witness}
     partners: dict[str, set[str]] = defaultdict(set)
     for pair in reader.all(_PARTNERS):
         partners[pair["one"]].add(pair["other"])
@@ -68,15 +68,14 @@ def load_nodes(reader: Reader, view: RaftView) -> tuple[NodeFacts, ...]:
             state=rows[member.id].state if member.id in rows else "",
             turn_at_ms=rows[member.id].turn_at_ms if member.id in rows else 0,
             step=rows[member.id].step if member.id in rows else "",
-            is_voter=member.id in view.voters,
-            is_witness=member.witness,
-            is_reachable=member.id not in absent,
+            is_voter=member.is_voter,
+            is_witness=member.id in witnesses,
+            is_reachable=member.is_reachable,
             partners=frozenset(partners[member.id]),
             busy_vm=busy.get(member.id, ""),
             backed_up_vm=backed_up.get(member.id, ""),
         )
-        for member in sorted(members(reader), key=lambda member: member.name)
-        if member.state == "member"
+        for member in load_members(reader, view)
     )
 
 

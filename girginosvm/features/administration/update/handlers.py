@@ -20,6 +20,7 @@ from girginosvm.features.administration.update.commands import RollBackUpdate, S
 from girginosvm.features.administration.update.facts import load_facts
 from girginosvm.features.administration.update.records import find_update, installed_releases, mirror_url
 from girginosvm.features.administration.update.reports import AdvanceUpdate, StartUpdate
+from girginosvm.features.replication.downtime.quorum import names
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.shared.user_commands import propose_as_user
@@ -180,7 +181,7 @@ def _notes(outdated: list[plan.NodeFacts], facts: plan.Facts) -> list[Message]:
         notes.append(phrase("with fewer than three voting nodes, changes pause while one restarts; VMs keep running"))
     if absent := [node for node in outdated if not node.is_reachable]:
         notes.append(
-            phrase("these nodes are unreachable, and are updated when they return: {names}", names=plan.names(absent))
+            phrase("these nodes are unreachable, and are updated when they return: {names}", names=names(absent))
         )
     obstacles = (
         plan.protection_obstacle(facts),

@@ -23,6 +23,8 @@ import msgspec
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.update.records import COMPLETE, RUNNING, Update
+from girginosvm.features.replication.downtime import quorum
+from girginosvm.features.replication.downtime.quorum import Member, names
 
 _MINUTE_MS: Final = 60_000
 # A host needs less than half of this to install a release, find it unhealthy, and install the old one.
@@ -34,20 +36,15 @@ BACKUP_PATIENCE_MS: Final = 2 * _MINUTE_MS
 RETURN_PATIENCE_MS: Final = _MINUTE_MS
 # A rollback waits no longer for the protection of a VM, which the new release may be what prevents.
 PROTECTION_PATIENCE_MS: Final = 2 * _MINUTE_MS
-_MAX_NAMES: Final = 3
 
 
-class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
+class NodeFacts(Member, frozen=True, kw_only=True):
     """A member. ``state`` is that of its row, and empty without one."""
 
-    id: str
-    name: str
     state: str = ""
     turn_at_ms: int = 0
     step: str = ""  # empty in a turn that it has not begun
-    is_voter: bool = False
     is_witness: bool = False
-    is_reachable: bool = True
     partners: frozenset[str] = frozenset()  # the nodes with which it shares replicated disks
     busy_vm: str = ""  # a VM that migrates from or to it, or that it restores, copies or snapshots
     backed_up_vm: str = ""  # a VM whose backup it writes
@@ -196,18 +193,9 @@ def obstacle(node: NodeFacts, facts: Facts, *, waits_for_backups: bool = True) -
 
 
 def quorum_obstacle(node: NodeFacts, nodes: Sequence[NodeFacts]) -> Message | None:
-    """Return why the cluster cannot do without a node, or None. With one or two voters, all must be reachable."""
-    voters = [other for other in nodes if other.is_voter]
-    absent = [other for other in voters if not other.is_reachable and other.id != node.id]
-    if not (node.is_voter and absent) or 2 * (len(voters) - len(absent) - 1) > len(voters):
-        return None
-    return phrase(
-        "a restart of {node} would cost the quorum, since these voting nodes are unreachable: {names}",
-        node=node.name,
-        names=names(absent),
-    )
+    """Return why the cluster cannot do without the services of a node, or None.
 
-
-def names(nodes: Sequence[NodeFacts]) -> str:
-    """Return the first few names."""
-    return ", ".join([node.name for node in nodes[:_MAX_NAMES]] + ["..."] * (len(nodes) > _MAX_NAMES))
+    Its host stays on, with DRBD and Ceph, so only the quorum counts. One or two voters pause, if all are reachable.
+    """
+    found = quorum.quorum_obstacle(node, nodes)
+    return found.why if found and found.code == "voters-absent" else None

@@ -195,7 +195,13 @@ class ReportReachability(Command, frozen=True, kw_only=True):
         elif not self.away and before is not None:
             tx.execute("DELETE FROM node_away WHERE node = ?", (self.node,))
             tx.event("node.back", "node", self.node, event_text("node.back", name=row.name))
+            _record_return(tx, self.node)
         return {"node": self.node}
+
+
+@since(level=5)
+def _record_return(tx: Tx, node: str) -> None:
+    tx.execute("INSERT OR REPLACE INTO node_return VALUES (?, ?)", (node, tx.log_time_ms))
 
 
 @action(

@@ -52,6 +52,7 @@ MANIFEST: Final = Feature(
         Holding("node_domain", node=Delete(), restore=Keep()),
         Holding("node_tag", node=Delete(), restore=Keep(), same_name=tags.follow_name),
         Holding("node_away", node=Delete()),
+        Holding("node_return", node=Delete(), restore=Delete()),
         Holding("node_without_kvm", node=Delete()),
         Holding("node_capability", node=Delete()),
         Holding("node_release", node=Keep()),  # goes with the member

@@ -108,4 +108,8 @@ CREATE TABLE node_place (name TEXT PRIMARY KEY, domain TEXT NOT NULL) STRICT, WI
         "STRICT, WITHOUT ROWID;\n",
         level=4,
     ),
+    # When each node has last become reachable again.
+    SchemaChange(
+        13, "CREATE TABLE node_return (node TEXT PRIMARY KEY, at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;\n", level=5
+    ),
 )

@@ -8,6 +8,7 @@ import msgspec
 
 SafeguardName = Literal[
     "boot-quorum",
+    "ceph-redundancy",
     "device-driver",
     "join-level",
     "last-write",
@@ -34,6 +35,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="after a boot without a quorum, VMs on local disks wait for the quorum",
         risk="a host that boots without a quorum can start a VM that runs on another node by now",
+    ),
+    "ceph-redundancy": Safeguard(
+        level=5,
+        rule="a run on the hosts restarts no host of Ceph while Ceph lacks redundancy",
+        risk="if Ceph runs on these hosts, a run can restart one that Ceph cannot spare, which stops all its disks",
     ),
     "device-driver": Safeguard(
         level=5,

@@ -43,6 +43,8 @@ MANIFEST: Final = Feature(
         Holding("unused_disk", pool=Delete(), restore=Delete()),
         Holding("listed_pool", pool=Delete(), restore=Delete()),
         Holding("pool_old_qemu", pool=Delete(), node=Delete()),
+        Holding("ceph_redundancy", pool=Delete(), restore=Delete()),
+        Holding("ceph_host", pool=Delete(), node=Delete(), restore=Delete()),
         Holding("pool_orphan", pool=Delete()),
         Holding("pool_unknown_client", pool=Delete()),
         Holding(

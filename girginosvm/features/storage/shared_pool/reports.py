@@ -13,7 +13,7 @@ from girginosvm.features.cluster.chore.working_node import ABSENT_NODES_SQL, abs
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.storage.pool.service import hand_over, store_shared_report
-from girginosvm.features.storage.shared_pool import retained, service
+from girginosvm.features.storage.shared_pool import redundancy, retained, service
 from girginosvm.features.storage.shared_pool.commands import PoolId, Revision
 from girginosvm.features.storage.shared_pool.records import (
     Health,
@@ -73,6 +73,9 @@ class ReportSharedPool(Command, frozen=True, kw_only=True):
     figures: Annotated[PoolFigures | None, field("Space and health, if the node has measured them.")] = None
     sequence: ReportNumber = 0
     has_old_qemu: Annotated[bool, field("On NFS: its QEMU cannot lock the disks of a paused guest.", since=2)] = False
+    ceph: Annotated[redundancy.RedundancyReport | None, field("The redundancy of Ceph, if that is news.", since=2)] = (
+        None
+    )
 
     def apply(self, tx: Tx) -> dict[str, str]:
         nodes.require_own_node(tx, self.node)
@@ -109,6 +112,8 @@ class ReportSharedPool(Command, frozen=True, kw_only=True):
         tx.execute("DELETE FROM pool_old_qemu WHERE pool = ? AND node = ?", (pool.id, self.node))
         if self.has_old_qemu:
             tx.insert("pool_old_qemu", pool=pool.id, node=self.node)
+        if self.ceph is not None:
+            redundancy.store(tx, pool.id, self.node, self.ceph)
         store_shared_report(tx, pool.id, self.node, self.problem_code, self.problem)
 
 

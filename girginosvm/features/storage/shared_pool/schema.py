@@ -61,4 +61,17 @@ CREATE TABLE pool_old_qemu (pool TEXT NOT NULL, node TEXT NOT NULL, PRIMARY KEY 
 """,
         level=5,
     ),
+    # What Ceph has last said about its redundancy, and the part of each host in it (``redundancy.py``).
+    SchemaChange(
+        5,
+        """
+CREATE TABLE ceph_redundancy (
+  pool TEXT PRIMARY KEY, failed_checks TEXT NOT NULL, asked_ms INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TABLE ceph_host (
+  pool TEXT NOT NULL, node TEXT NOT NULL, part TEXT NOT NULL, PRIMARY KEY (pool, node)
+) STRICT, WITHOUT ROWID;
+""",
+        level=5,
+    ),
 )

@@ -17,7 +17,7 @@ from girginosvm.features.cluster.node.own_entry import read_after_own_entry
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.features.storage.pool.local_pools import vms_only_here
-from girginosvm.features.storage.shared_pool import marker, records, retained, service
+from girginosvm.features.storage.shared_pool import marker, records, redundancy, retained, service
 from girginosvm.features.storage.shared_pool.last_probes import last_probes
 from girginosvm.features.storage.shared_pool.records import SharedPool
 from girginosvm.features.storage.shared_pool.reports import (
@@ -54,6 +54,7 @@ class _View(NamedTuple):
     reported: str | None
     is_surveyor: bool
     has_work: bool
+    log_time_ms: int
     has_old_qemu: bool | None  # as reported; None if the pool or the feature level needs no such report
 
 
@@ -77,7 +78,7 @@ def _load_view(reader: Reader, pool_id: str, node: str) -> _View | None:
     has_work = is_operation_over(reader, pool) or bool(is_surveyor and retained.stranded_disks(reader, pool.id))
     may_connect = pool.is_claimed and not is_rehearsal(reader)
     own_marker, has_old_qemu = marker.marker_of(reader, pool.id), _reported_old_qemu(reader, pool, node)
-    return _View(pool, own_marker, may_connect, reported, is_surveyor, has_work, has_old_qemu)
+    return _View(pool, own_marker, may_connect, reported, is_surveyor, has_work, reader.log_time_ms, has_old_qemu)
 
 
 class PoolWatch:
@@ -125,7 +126,16 @@ class PoolWatch:
         try:
             state = await self._ask_storage(view)
             last_probes(self._context).store(self.pool.path, None)
-            report = msgspec.structs.replace(report, figures=await self._measure(view, state))
+            ceph = state.redundancy and await self._context.read(
+                partial(
+                    redundancy.news,
+                    pool=report.pool,
+                    node=report.node,
+                    found=state.redundancy,
+                    asked_ms=view.log_time_ms,
+                )
+            )
+            report = msgspec.structs.replace(report, figures=await self._measure(view, state), ceph=ceph)
         except HostError as error:
             self._is_connected = self._is_cleaned = False
             problem = await self._classify(error)
@@ -133,7 +143,7 @@ class PoolWatch:
             report = msgspec.structs.replace(report, problem_code=problem.code, problem=problem.detail[:1000])
         report = msgspec.structs.replace(report, has_old_qemu=await self._has_old_qemu(view))
         has_changed = (report.problem_code, report.has_old_qemu) != (view.reported, bool(view.has_old_qemu))
-        if has_changed or view.has_work or self._is_news(report.figures, view.pool):
+        if has_changed or report.ceph or view.has_work or self._is_news(report.figures, view.pool):
             await self._context.propose(report)
             self._reported_at_ms = self._context.clock.monotonic_ms()
 

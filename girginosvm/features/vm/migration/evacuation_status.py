@@ -114,7 +114,7 @@ class _Reason(msgspec.Struct, frozen=True, kw_only=True):
     examples=("girginosvm node evacuation h2", "girginosvm node evacuation h2 --preview"),
 )
 class ShowEvacuation(Query, frozen=True, kw_only=True):
-    """For a node in maintenance, or one that is prepared for shutdown. When no VM is running there, its host can be
+    """For a node in maintenance, or one that is prepared for shutdown. `node downtime` says whether its host may be
     switched off. VMs that have moved away are listed until they are back."""
 
     node: Annotated[NameOrId, field("Node.", resource="node")]
@@ -152,6 +152,13 @@ class ShowEvacuation(Query, frozen=True, kw_only=True):
             minutes_left=_minutes_left(reader, self.node, moving),
             items=sorted([*here, *away, *unmanaged, *dependent], key=lambda vm: (vm.name, vm.id)),
         )
+
+
+def count_vms_at_work(reader: Reader, node: str) -> int:
+    """Return the number of VMs that have a guest on a node, unmanaged ones included, or that move from or to it."""
+    own = f"SELECT vm.id FROM vm JOIN vm_found f ON f.vm = vm.id WHERE vm.node = ?1 AND f.state NOT IN {_OFF}"
+    managed = f"SELECT count(*) FROM ({own} UNION SELECT vm FROM vm_migration WHERE ?1 IN (source, target))"
+    return int(reader.value(managed, (node,))) + len(reader.all(_UNMANAGED, (node,)))
 
 
 def _without_migrations(reader: Reader, node: str, unmanaged: list[EvacuatedVm]) -> Evacuation:

@@ -5,7 +5,7 @@ from typing import Any, Final
 from girginosvm.core.registry import Feature
 from girginosvm.features.vm.migration import commands, evacuation, evacuation_status, holdings, reports, schema
 from girginosvm.features.vm.migration.automatic.return_end import END_RETURNS, EndReturn
-from girginosvm.features.vm.migration.previews import targets
+from girginosvm.features.vm.migration.previews import downtime, targets
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
@@ -24,6 +24,7 @@ MANIFEST: Final = Feature(
         commands.CancelMigration,
         targets.ListMigrationTargets,
         evacuation_status.ShowEvacuation,
+        downtime.ShowDowntime,
         evacuation.MoveVmAway,
         evacuation.BringVmBack,
         EndReturn,
@@ -36,6 +37,7 @@ MANIFEST: Final = Feature(
     schema=schema.CHANGES,
     holdings=holdings.HOLDINGS,
     reconcilers=_reconcilers,
+    handlers=lambda: downtime.HANDLERS,
     event_messages={
         "vm.migration-asked": "migration of VM {name} from {source} to {target} was requested",
         "vm.migration-cancelled": "cancellation of the migration of VM {name} was requested",

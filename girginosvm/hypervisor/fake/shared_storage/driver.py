@@ -76,6 +76,7 @@ class FakeSharedPools(StorageLink):
             identity=servers.fsid,
             health=servers.health,
             health_detail=servers.health_detail,
+            redundancy=servers.redundancy(self.address),
             is_full=is_full,
             is_delaying=servers.is_in(path, servers.delaying),
             key_problem=self.key_problem(),

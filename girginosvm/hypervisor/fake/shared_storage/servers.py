@@ -6,16 +6,26 @@ The rules are those that Ceph 18.2 and Linux's NFS server have shown with QEMU.
 from __future__ import annotations
 
 import errno
+import re
 from collections.abc import Iterable
 from typing import Final, Literal
 
 import msgspec
 
+from girginosvm.core.storage.ceph_redundancy import CHECKS, HostPart, Redundancy
 from girginosvm.hypervisor.fake.shared_storage.sections import is_on_ceph, shared_pool_of
 
 WATCH_S: Final = 30
 DEFAULT_BLOCK_S: Final = 3600
 FENCE_S: Final = 10 * 365 * 86400
+_SUMMARIES: Final = {
+    "MGR_DOWN": "no active mgr",
+    "MON_DOWN": "mons down",
+    "OBJECT_UNFOUND": "objects unfound",
+    "OSD_DOWN": "osds down",
+    "PG_AVAILABILITY": "Reduced data availability",
+    "PG_DEGRADED": "Degraded data redundancy",
+}
 
 
 class Client(msgspec.Struct, kw_only=True):
@@ -46,7 +56,8 @@ class Servers(msgspec.Struct, kw_only=True):
     monitors_are_down: bool = False  # clients that are connected continue
     ignores_fences: bool = False  # it reports success, but neither the blocklist nor locks have an effect
     health: Literal["ok", "warning", "error", "unknown"] = "ok"
-    health_detail: str = ""
+    health_detail: str = ""  # a health check fails if this has the words of its summary
+    daemons: dict[str, HostPart] | None = None  # of Ceph, by host; None: the monitors do not tell
     delaying: list[str] = []  # pools of Ceph for which a health check says that requests may wait
     lease_s: int = 90
     keeps_expired_locks: bool = True  # as Linux does, until another host asks for one; other NFS servers drop them
@@ -60,6 +71,13 @@ class Servers(msgspec.Struct, kw_only=True):
     locks: dict[str, str] = {}  # the client that has the lock of each disk
     blocked_until_s: dict[str, float] = {}
     late_fences: list[str] = []  # clients whose fence has timed out, and waits at the monitors
+
+    def redundancy(self, host: str) -> Redundancy:
+        """Return what Ceph tells a host about its redundancy."""
+        failed = tuple(check for check in CHECKS if re.search(_SUMMARIES[check], self.health_detail))
+        return Redundancy(
+            failed_checks=failed, part="unknown" if self.daemons is None else self.daemons.get(host, "none")
+        )
 
     def advance(self, now_s: float) -> None:
         """End the entries, watches and leases whose time is over."""

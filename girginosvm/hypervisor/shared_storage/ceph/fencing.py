@@ -39,7 +39,7 @@ def clients(ceph: Session, name: str) -> tuple[DiskClient, ...]:
     return tuple(
         DiskClient(
             address=address,
-            is_local=_is_local(ceph, address),
+            is_local=is_local(ceph, address),
             has_lock=address in owners,
             is_connected=address in watchers,
         )
@@ -54,7 +54,7 @@ def local_writers(ceph: Session, names: list[str]) -> list[str]:
 
     def of_image(name: str) -> list[str]:
         with images.disk(ceph, name) as image:
-            found = [address for address in image.watchers() if address not in excluded and _is_local(ceph, address)]
+            found = [address for address in image.watchers() if address not in excluded and is_local(ceph, address)]
         if not found:
             detail = phrase(
                 "the guest may not write to {disk}: its connection to Ceph is lost or fenced; if that lasts, power "
@@ -67,7 +67,7 @@ def local_writers(ceph: Session, names: list[str]) -> list[str]:
     return sorted({address for found in in_parallel(of_image, names) for address in found})
 
 
-def _is_local(ceph: Session, address: str) -> bool:
+def is_local(ceph: Session, address: str) -> bool:
     """A host can have several addresses. Only its route to one of these begins at that same address."""
     host = host_and_port(address)[0]
     if host == host_and_port(ceph.address)[0]:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection
 from typing import Any, Final, Literal, NamedTuple
 
+from girginosvm.core.storage.ceph_redundancy import CHECKS, Check
 from girginosvm.hypervisor.shared_storage.ceph.session import Session
 
 # Each line of the details of these checks names a placement group whose requests may wait, as in "pg 3.1f is down".
@@ -26,6 +27,7 @@ class Health(NamedTuple):
     health: Literal["ok", "warning", "error", "unknown"]
     detail: str
     is_delaying: bool
+    failed_checks: tuple[Check, ...]  # those that mean lost redundancy
 
 
 def of_pools(ceph: Session, pools: Collection[str]) -> Health:
@@ -36,6 +38,7 @@ def of_pools(ceph: Session, pools: Collection[str]) -> Health:
         _HEALTH.get(health["status"], "unknown"),
         "; ".join(check["summary"]["message"] for check in checks.values())[:500],
         _is_delaying(ceph, pools, checks),
+        tuple(code for code in CHECKS if code in checks),
     )
 
 

@@ -9,9 +9,10 @@ from typing import Any, Final
 
 from girginosvm.core.errors import HostError
 from girginosvm.core.host.host_types import PoolFacts
+from girginosvm.core.storage.ceph_redundancy import Redundancy
 from girginosvm.core.storage.shared import SharedPoolState
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.hypervisor.shared_storage.ceph import causes, data_pool, health
+from girginosvm.hypervisor.shared_storage.ceph import causes, daemons, data_pool, health
 from girginosvm.hypervisor.shared_storage.ceph.librados import call
 from girginosvm.hypervisor.shared_storage.ceph.rights import ABSENT_OBJECT
 from girginosvm.hypervisor.shared_storage.ceph.session import Session, operation
@@ -54,6 +55,7 @@ def state(ceph: Session) -> SharedPoolState:
         health_detail=found.detail,
         is_full=any(data_pool.has_flag(pools[name], "full") for name in used),
         is_delaying=found.is_delaying,
+        redundancy=Redundancy(failed_checks=found.failed_checks, part=daemons.part_of_host(ceph)),
     )
 
 

@@ -213,7 +213,10 @@ def test_completed_drain_prints_no_progress(agent: Any, run_cli: Callable[..., A
     agent.on("POST", "/v1/membership/drain", (200, {"node": "h3", "machines": []}))
     agent.on("GET", MEMBERSHIP_PATH, (200, membership("observer")))
     result = run_cli("membership drain --node h3")
-    assert (result.code, result.stderr) == (0, "h3 no longer votes; its host can be shut down\n")
+    assert (result.code, result.stderr) == (
+        0,
+        "h3 no longer votes. Before you shut down its host: girginosvm node downtime h3\n",
+    )
 
 
 def test_drain_with_no_wait_sends_one_request(agent: Any, run_cli: Callable[..., Any]) -> None:

@@ -14,6 +14,7 @@ from girginosvm.features.administration.host_run.records import Run, Turn
 from girginosvm.features.administration.host_run.start_time import parse_start_ms
 from girginosvm.features.administration.update import plan as update_plan
 from girginosvm.features.administration.update.service import store_why
+from girginosvm.features.replication.downtime.quorum import quorum_obstacle
 from girginosvm.features.shared.timestamps import parse_time_ms
 
 RUN = Run(id="run", kind="upgrade", state="running")
@@ -22,10 +23,11 @@ NOW_MS = parse_time_ms("2027-05-18T12:00")
 
 def facts(members="abc", *, voters="abc", absent="", leader="a", drained="", guests=None, now_ms=0, **cluster):
     """Each letter is a member."""
-    nodes = (update_plan.NodeFacts(id=n, name=n, is_voter=n in voters, is_reachable=n not in absent) for n in members)
+    nodes = [update_plan.NodeFacts(id=n, name=n, is_voter=n in voters, is_reachable=n not in absent) for n in members]
     return Facts(
         cluster=update_plan.Facts(nodes=tuple(nodes), leader=leader, now_ms=now_ms, **cluster),
         guests_of=lambda turn: Guests(**(guests or {}).get(turn.node, {})),
+        obstacles_of=lambda node: list(filter(None, [quorum_obstacle(nodes[members.index(node)], nodes)])),
         drained=frozenset(drained),
     )
 

@@ -68,7 +68,7 @@ async def unfinished_shared_disks(run, h1):
 def test_deletion_waits_for_an_entry_of_its_node(prepare):
     async def sequence(run):
         async def execute(command, actor, **options):
-            if isinstance(command, ConfirmNode):
+            if isinstance(command, ConfirmNode) and command.node == run.cluster.node("h1").id:
                 raise NoQuorum("no-leader", "no contact with a leader")
             return await usual(command, actor, **options)
 

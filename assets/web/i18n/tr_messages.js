@@ -779,6 +779,7 @@ export default {
   "says.event.host_run.paused": "sunuculardaki çalışma duraklatıldı",
   "says.event.host_run.poweroff-asked": "{names} sunucusunun kapatılması istendi",
   "says.event.host_run.reboot-asked": "{names} sunucusunun yeniden başlatılması istendi",
+  "says.event.host_run.missing-accepted": "sunuculardaki çalışma, {node} düğümünün şu eksikleri olmadan devam ediyor: {names}",
   "says.event.host_run.resumed": "sunuculardaki çalışma devam ediyor",
   "says.event.host_run.stopped": "sunuculardaki çalışma durdu: {why}",
   "says.event.host_run.turn-began": "sunuculardaki çalışmada sıra {node} düğümünde",

@@ -184,15 +184,19 @@ async def tagged_boot():
     await expect_tagged("bond0.10", bond0=9000, vlan=1500)
     await DRIVER.settle()
     await expect_tagged("bond0.10", bond0=1500, vlan=1500)
-    await begin("br0", bridge="bond0")
-    await expect_tagged("bond0.10", br0=1500)
-    await DRIVER.settle()
-    await expect_tagged("bond0.10", bond0=1500)
     await begin("br0", bridge="bond0.10")
     await DRIVER.save()
     await begin("bond0", mtu=9000)
     await expect_tagged("br0", bond0=9000, vlan=1500, br0=1500)
     await connect_vlan()
+    await DRIVER.save()
+    await begin("br0", deletes=True)
+    await expect_tagged("bond0.10", bond0=9000, vlan=1500)
+    await DRIVER.save()
+    await begin("br1", bridge="bond0")
+    await expect_tagged("bond0.10", br1=9000)
+    await DRIVER.settle()
+    await expect_tagged("bond0.10", bond0=9000, vlan=1500)
 
 
 if __name__ == "__main__":

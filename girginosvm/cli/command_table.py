@@ -1470,7 +1470,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist dismiss alerts --why "Prometheus alerts us"',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1486,7 +1486,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist restore alerts',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'strict-contracts', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -4231,12 +4231,27 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'idempotent': True,
     },
     {
+        'name': 'node downtime',
+        'method': 'GET',
+        'path': '/v1/nodes/{node}/downtime',
+        'kind': 'query',
+        'summary': 'Show whether a host may be rebooted or switched off now, and why not',
+        'doc': 'It considers the VMs on the host, the quorum, the copies of replicated disks, and Ceph on the same hosts. The command ends with exit code 10 if the host must stay on.',
+        'positionals': ['node'],
+        'examples': [
+            'girginosvm node downtime h2',
+        ],
+        'fields': [
+            {'name': 'node', 'help': 'Node or witness.', 'flag': 'node', 'type': 'str', 'ref': 'member', 'required': True},
+        ],
+    },
+    {
         'name': 'node evacuation',
         'method': 'GET',
         'path': '/v1/nodes/{node}/evacuation',
         'kind': 'query',
         'summary': 'Show which VMs are still on a node, and why',
-        'doc': 'For a node in maintenance, or one that is prepared for shutdown. When no VM is running there, its host can be switched off. VMs that have moved away are listed until they are back.',
+        'doc': 'For a node in maintenance, or one that is prepared for shutdown. `node downtime` says whether its host may be switched off. VMs that have moved away are listed until they are back.',
         'positionals': ['node'],
         'examples': [
             'girginosvm node evacuation h2',
@@ -5747,7 +5762,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm safeguard set join-level --no-enabled',
         ],
         'fields': [
-            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'vlan-trunk'], 'required': True},
+            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'ceph-redundancy', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'vlan-trunk'], 'required': True},
             {'name': 'enabled', 'help': 'Whether the rule holds.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,

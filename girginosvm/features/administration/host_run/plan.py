@@ -106,7 +106,11 @@ def _refusal(run: Run, turns: Sequence[Turn], decision: Decision, facts: Facts) 
         return ""
     if turn.step == "copies":
         return "host-incomplete" if facts.guests_of(turn).broken else ""
-    is_broken = facts.guests_of(turn).broken and decision.why == _drain_obstacle(run, turn, facts)
+    awaited = next((each.code for each in facts.obstacles_of(turn.node) if each.why == decision.why), "")
+    if awaited == "ceph-quorum":
+        return "host-run-stalled"
+    waits_for_vms = awaited == "replica-needed" or decision.why == _drain_obstacle(run, turn, facts)
+    is_broken = facts.guests_of(turn).broken and waits_for_vms
     return "vms-unmovable" if is_broken or decision.why == unmovable_obstacle(run, turn, facts) else ""
 
 

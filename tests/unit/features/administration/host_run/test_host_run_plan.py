@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from girginosvm.core.errors import Invalid
 from girginosvm.core.host.package_types import Package
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.host_run import plan
 from girginosvm.features.administration.host_run.package_choice import UpgradeOptions, common_versions, select
 from girginosvm.features.administration.host_run.plan import Facts, Guests, decide
@@ -14,7 +15,7 @@ from girginosvm.features.administration.host_run.records import Run, Turn
 from girginosvm.features.administration.host_run.start_time import parse_start_ms
 from girginosvm.features.administration.update import plan as update_plan
 from girginosvm.features.administration.update.service import store_why
-from girginosvm.features.replication.downtime.quorum import quorum_obstacle
+from girginosvm.features.replication.downtime.quorum import Obstacle, quorum_obstacle
 from girginosvm.features.shared.timestamps import parse_time_ms
 
 RUN = Run(id="run", kind="upgrade", state="running")
@@ -160,3 +161,20 @@ def test_time_of_day_is_the_next_one(text, hours):
 def test_past_distant_or_malformed_time_is_refused(text):
     with pytest.raises(Invalid):
         parse_start_ms(text, NOW_MS)
+
+
+@pytest.mark.parametrize(
+    ("obstacle", "broken", "code"),
+    [
+        ("ceph-degraded", ("web",), ""),
+        ("ceph-quorum", (), "host-run-stalled"),
+        ("replica-needed", (), ""),
+        ("replica-needed", ("web",), "vms-unmovable"),
+    ],
+)
+def test_host_that_may_not_go_down_is_not_drained_and_only_a_lasting_reason_stops_the_run_soon(obstacle, broken, code):
+    why = phrase("it is needed")
+    seen = facts(guests={"b": {"broken": broken}}, now_ms=plan.REFUSAL_LIMIT_MS)
+    seen = replace(seen, obstacles_of=lambda node: [Obstacle(obstacle, why)])
+    decision = decide(replace(RUN, why=store_why(why)), turns(b="waiting"), seen)
+    assert (decision.action, decision.code) == ("stop" if code else "wait", code)

@@ -1,16 +1,23 @@
-"""The packages and the kernel that a host chooses, and what the plan says about them."""
+"""The packages and the kernel that a host chooses in an upgrade."""
+
+from contextlib import closing
 
 import pytest
 from msgspec.structs import replace
 
+from girginosvm.core.errors import Conflict
 from girginosvm.core.host.package_types import HostSoftware, Package, Uninstallable
 from girginosvm.features.administration.host_packages.choice_records import Choice, read_choice, write_choice
+from girginosvm.features.administration.host_run.handlers import upgrade_hosts
 from girginosvm.features.administration.host_run.package_choice import (
     UpgradeOptions,
     choose,
     needs_of,
     without_uninstallable,
 )
+from girginosvm.features.administration.host_run.requests import UpgradeHosts
+from tests.support.alert_watch import AlertWatch
+from tests.support.feature_engine import Engine
 
 OLD, NEW = "6.12.0-55.el10_0.x86_64", "6.12.0-124.el10_1.x86_64"
 HOST = HostSoftware(boot_id="", running_kernel=OLD, default_kernel=OLD, newest_kernel=OLD, drbd_module="9-1.el10_0")
@@ -29,6 +36,11 @@ def chosen(waiting, host=HOST, earlier=None, **options):
 def test_exclusion_takes_the_forms_of_dnf(pattern):
     choice = chosen([MODULE, OPENSSL], exclude=(pattern, "kmod", "ssl", "kmod-drbd9x-8*"))
     assert (choice.packages, [each.names for each in choice.left_out]) == ((MODULE,), [("openssl",)])
+
+
+async def test_exclusion_is_refused_while_a_host_may_have_a_release_that_would_ignore_it(tmp_path):
+    with closing(Engine(level=4)) as engine, pytest.raises(Conflict, match="when all nodes have been upgraded"):
+        await upgrade_hosts(AlertWatch(engine, tmp_path).context, UpgradeHosts(all=True, exclude=("vim",)), None)
 
 
 def test_excluded_module_keeps_only_the_kernel_of_a_new_minor_release_out():

@@ -79,3 +79,7 @@ def test_documented_steps_lead_back_from_a_minor_release():
             assert (status := host.type(line))["state"] != "stopped", status
         assert (system.kernel, system.run(*installed).stdout) == (OLD, before)
         assert "weak-updates" in system.run("modinfo", "--set-version", OLD, "--field", "filename", "drbd").stdout
+
+        status = host.type("girginosvm node upgrade h1")
+        left_out = {name for each in status["hosts"][0]["left_out"] for name in each["names"]}
+        assert (status["state"], system.kernel, left_out) == ("done", OLD, {"htop", "kernel-core", "kmod-drbd9x"})

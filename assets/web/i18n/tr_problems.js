@@ -264,7 +264,7 @@ export default {
   "title.journal-lost": "Bu düğümün Raft günlüğü kayıp",
   "title.journal-stranger": "Raft günlüğünün dizininde bilinmeyen bir dosya var",
   "title.journal-unreadable": "Raft günlüğünü daha yeni bir sürüm yazmış",
-  "title.kernel-lacks-drbd": "Yeni çekirdekte DRBD modülü yok",
+  "title.kernel-lacks-drbd": "Çekirdekte DRBD modülü yok",
   "title.key-meaningless": "Idempotency-Key burada desteklenmiyor",
   "title.kvm-lost": "Düğüm KVM'yi kaybetti",
   "title.last-administrator": "Son yönetici kalmalı",

@@ -21,6 +21,7 @@ from girginosvm.hypervisor.packages.kernels import is_drbd_module, is_kernel_par
 from girginosvm.hypervisor.packages.versions import version_key
 
 _MAX_REASONS: Final = 20  # of dnf, so that a turn has room for them
+_GIVEN_UP: Final = phrase("this kernel was booted once and given up, so no later run boots it")
 
 
 class UpgradeOptions(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,6 +57,9 @@ def choose(waiting: Sequence[Package], options: UpgradeOptions, host: HostSoftwa
     )
     excluded = [package for package in choice.packages if _is_excluded(package, options.exclude)]
     choice = _hold_kernel(_leave_out(choice, excluded, phrase("excluded from this run")), excluded, host)
+    for package in choice.packages:  # a kernel that was given up waits again once it is removed
+        if package.full_name == f"{host.kernel_package}-{host.tried_kernel.partition('+')[0]}":
+            choice = _without_kernel(choice, package, _GIVEN_UP)
     if _is_newer(host.default_kernel, host.running_kernel):
         choice = _boot(choice, host.default_kernel)
     if _wants_newest(choice, options, host):
@@ -168,10 +172,14 @@ def _hold_kernel(choice: Choice, gone: Sequence[Package], host: HostSoftware) ->
     module, kernel = module_for_other_kernel(gone, host), kernel_for_other_module(choice.packages, host)
     if not (module and kernel):
         return choice
+    return _without_kernel(choice, kernel, phrase("the new kernel would have no DRBD without {name}", name=module.name))
+
+
+def _without_kernel(choice: Choice, kernel: Package, why: Message) -> Choice:
+    """Leave out all packages of a kernel, and keep dnf from installing them as requirements."""
     build = f"-{kernel.version}."
     parts = [each for each in choice.packages if is_kernel_part(each.name) and build in each.full_name]
-    choice = _leave_out(choice, parts, phrase("the new kernel would have no DRBD without {name}", name=module.name))
-    return replace(choice, exclude=(*choice.exclude, *(part.full_name for part in parts)))
+    return replace(_leave_out(choice, parts, why), exclude=(*choice.exclude, *(part.full_name for part in parts)))
 
 
 def _module_for_newest(choice: Choice, host: HostSoftware) -> Package | None:
@@ -202,5 +210,5 @@ def _keep_old_kernel(choice: Choice, host: HostSoftware) -> Choice:
         choice = _leave_out(choice, [module], why)
     why = phrase("this kernel is installed, but not by this run; --reboot-only boots it")
     if newest == host.tried_kernel:
-        why = phrase("this kernel was booted once and given up, so no later run boots it")
+        why = _GIVEN_UP
     return replace(choice, left_out=(*choice.left_out, left_out([newest], why)))

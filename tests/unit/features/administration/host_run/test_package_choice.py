@@ -80,6 +80,11 @@ def test_module_for_a_kernel_that_was_given_up_is_left_out():
     assert without_uninstallable(choice, [Uninstallable(corrected, "nothing provides")], host).packages == ()
 
 
+def test_kernel_that_was_given_up_and_removed_is_not_installed_again():
+    choice = chosen([*KERNEL, OPENSSL], replace(HOST, tried_kernel=NEW))
+    assert (choice.packages, choice.exclude) == ((OPENSSL,), tuple(each.full_name for each in KERNEL))
+
+
 def test_run_that_is_resumed_keeps_its_kernel_unless_that_was_removed():
     first = chosen(KERNEL)
     second = chosen([], replace(HOST, newest_kernel=NEW, tried_kernel=NEW), first)

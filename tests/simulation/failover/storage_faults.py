@@ -11,6 +11,7 @@ from girginosvm.features.storage.shared_pool.commands import StorePoolClaim
 from girginosvm.features.storage.shared_pool.service import waiting_among
 from girginosvm.features.vm.vm.power import StartVm, StopVm
 from tests.support.feature_engine import NODE
+from tests.support.node_records import add_node
 from tests.support.shared_pools import report_shared_pool
 
 
@@ -81,6 +82,8 @@ async def _guest_outlasts_dead_probes(cluster, vm):
 
 
 async def _guest_without_connection_is_shown(cluster, vm):
+    for node in cluster.nodes:
+        add_node(cluster.engine, node.id)  # its heartbeat, without which it would not survey the pool
     break_connections_of_guests(cluster.node_of(vm))
     await cluster.wait_until(lambda: is_shown_as_waiting(cluster, vm), 170)
 

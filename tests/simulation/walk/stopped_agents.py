@@ -59,11 +59,13 @@ class StoppedAgentWalk(Walk):
         choices.begin_step()
         await self._try(choices.one(*self._at_destinations))
         await self._act()
+        if node not in run.cluster.nodes:  # a command has removed it
+            return await run.settle()
         if is_late:
             await run.do("stop_agent", node=node.name, seconds=0)
         await self._outlast(node)
         await run.do("start_agent", node=node.name)
-        await run.settle()
+        return await run.settle()
 
     async def _add_customer(self, beside):
         name = f"customer{len(self.run.history)}"

@@ -71,6 +71,7 @@ def test_role_from_the_migration_does_not_count_as_the_end_of_the_takeover():
         await cluster.run_for(2)
         assert cluster.links[vm].read().copies[SECOND].primary
         assert [step for step in cluster.steps if step.endswith("ReportReplica")] == []
+        assert not cluster.value("SELECT is_primary FROM replica_found WHERE node = ?", SECOND)
         late = ReportReplica(vm=vm, node=SECOND, is_primary=True, disk="up-to-date", connection="connected")
         cluster.run(late, SECOND)
         assert cluster.value("SELECT promoted_at_ms FROM ha_decision") == 0

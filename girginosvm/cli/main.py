@@ -323,7 +323,8 @@ class CommandLine:
             from girginosvm.cli.display.progress import evacuation_summary  # rarely needed
 
             self._print_note(evacuation_summary(value))
-            self._print_note(table_additions.downtime_note(value["node"], client))
+            for note in table_additions.downtime_notes(value["node"], client):
+                self._print_note(note)
         if next_cursor:
             self._console.stdout.flush()  # the hint belongs below the table
             sort = remote.terminal_sort(invocation, self._console)

@@ -78,12 +78,12 @@ def worst_outage_notes(client: Client) -> list[str]:
     return [*notes, *(f"Warning: {text}." for text in outages["warning_texts"][:_MAX_NAMES])]
 
 
-def downtime_note(node: str, client: Client) -> str:
+def downtime_notes(node: str, client: Client) -> list[str]:
     """Return the answer of `node downtime`, for the end of `node evacuation`."""
     try:
-        return "\n".join(downtime_lines(client.get(f"/v1/nodes/{node}/downtime").value))
+        return downtime_lines(client.get(f"/v1/nodes/{node}/downtime").value)
     except CliError:
-        return f"It is unknown whether {node} may be switched off: see girginosvm quorum."
+        return [f"It is unknown whether {node} may be switched off: see girginosvm quorum."]
 
 
 def downtime_lines(answer: dict[str, Any]) -> list[str]:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Annotated, Final, Literal
+from typing import Annotated, Final, Literal, cast
 
 import msgspec
 
@@ -18,6 +17,7 @@ from girginosvm.features.storage.shared_pool.records import SharedPool, shared_p
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _Reason = tuple[Literal["ceph-degraded", "ceph-quorum", "ceph-unknown"], Message]
 # Ceph needs about 25 s to notice that a host has failed.
@@ -37,10 +37,9 @@ class _Stored(Record, frozen=True, kw_only=True):
     asked_ms: int
 
 
+@since(level=5, before=lambda *_, **__: cast("RedundancyReport | None", None))
 def news(reader: Reader, pool: str, node: str, found: Redundancy, asked_ms: int) -> RedundancyReport | None:
     """Return the report about what a node has found, or None if the database has that, and needs no newer one."""
-    if reader.level < 5:
-        return None
     stored = _current(reader, pool)
     if stored and (stored.failed_checks, _part(reader, pool, node)) == (", ".join(found.failed_checks), found.part):
         return None
@@ -57,13 +56,14 @@ def store(tx: Tx, pool: str, node: str, report: RedundancyReport) -> None:
     )
 
 
-def reasons_to_stay_up(reader: Reader, node: str, name: str) -> Iterator[_Reason]:
-    """Yield a code and a reason for each Ceph cluster that cannot do without the host of the member ``name``."""
+@since(level=5, before=lambda *_: list[_Reason]())
+def reasons_to_stay_up(reader: Reader, node: str, name: str) -> list[_Reason]:
+    """Return a code and a reason for each Ceph cluster that cannot do without the host of the member ``name``."""
     reasons: dict[str, _Reason] = {}
-    for pool in shared_pools(reader) if reader.level >= 5 else ():
+    for pool in shared_pools(reader):
         if isinstance(settings := pool.settings, CephSettings) and (reason := _reason(reader, pool, node, name)):
             reasons.setdefault(settings.fsid or pool.id, reason)
-    yield from reasons.values()
+    return list(reasons.values())
 
 
 def _reason(reader: Reader, pool: SharedPool, node: str, name: str) -> _Reason | None:

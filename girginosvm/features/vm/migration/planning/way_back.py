@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, cast
 
 from girginosvm.core.errors import Conflict, Problem
 from girginosvm.core.texts.messages import Message, event_text
@@ -39,9 +39,10 @@ def require_rules_kept(tx: Tx, vm: str, node: str) -> None:
         raise Conflict("rule-forbids", _breaks(rule.name), hint="girginosvm placement rule list")
 
 
+@since(level=5, before=lambda *_: cast("Message | None", None))
 def lasting_obstacle(reader: Reader, row: Vm, node: str) -> Message | None:
     """Return why a VM will never return to a node, or None. Nothing is decided while VMs move from or to that node."""
-    if reader.level < 5 or count_migrations(reader, node):
+    if count_migrations(reader, node):
         return None
     if location := _location_left(reader, row.id, node):
         return phrase("it would leave its location {location}", location=location)

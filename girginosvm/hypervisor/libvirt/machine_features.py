@@ -35,10 +35,12 @@ _COMMANDS: Final = (
 
 
 async def ask_qemu(binary: str, machine_type: str) -> frozenset[str]:
-    """Return the features of ``-cpu host`` with this machine type, by QEMU's names. Raises HostError."""
+    """Return the features of ``-cpu host`` with this machine type, by QEMU's names. Raises HostError.
+
+    The question names the model. The command line must not: without a machine, QEMU cannot create a processor."""
     result = await run(
         *(binary, "-nodefaults", "-no-user-config", "-display", "none", "-S", "-qmp", "stdio"),
-        *("-machine", machine_type, "-accel", "kvm", "-cpu", "host"),
+        *("-machine", machine_type, "-accel", "kvm"),
         stdin="".join(json.dumps(command) + "\n" for command in _COMMANDS).encode(),
         timeout_s=_TIMEOUT_S,
         ends_with_us=True,
@@ -48,7 +50,7 @@ async def ask_qemu(binary: str, machine_type: str) -> frozenset[str]:
         return frozenset(name for name, value in answer["return"]["model"]["props"].items() if value is True)
     except (StopIteration, ValueError, KeyError) as error:
         output = " ".join((result.err or result.out).split())[-_MAX_ERROR_CHARS:]
-        raise HostError("program-failed", f"QEMU ended with code {result.code}: {output}") from error
+        raise HostError("program-failed", f"QEMU failed with exit code {result.code}: {output}") from error
 
 
 class MachineFeatures:

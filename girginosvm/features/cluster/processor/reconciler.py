@@ -46,4 +46,4 @@ class ProcessorReconciler:
 
     def _can_report(self, reader: Reader) -> bool:
         is_known = reader.one("SELECT 1 FROM node WHERE id = ?", (self._context.node,)) is not None
-        return is_known and reader.level >= service.LEVEL
+        return is_known and service.knows_processors(reader)

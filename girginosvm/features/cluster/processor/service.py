@@ -26,8 +26,6 @@ from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 LEVEL: Final = 3
-# From this level on, nodes report the features of each machine type.
-MACHINE_FEATURES_LEVEL: Final = 5
 DEFAULT_MODEL: Final = "default"
 LATEST_MACHINE_TYPE: Final = "latest"
 # The name of a CPU model or of a machine type.
@@ -44,9 +42,16 @@ def encode_guest(guest: GuestProcessor | None) -> str:
     return msgspec.json.encode(guest).decode() if guest else ""
 
 
+@since(level=LEVEL, before=lambda db: False)
+def knows_processors(db: Reader | Tx) -> bool:
+    """Whether the cluster takes reports about the processors of nodes and guests."""
+    return True
+
+
+@since(level=5, before=lambda db: False)
 def knows_machine_features(db: Reader | Tx) -> bool:
     """Whether the cluster compares the features of each machine type, or only those of the hosts."""
-    return db.level >= MACHINE_FEATURES_LEVEL
+    return True
 
 
 def default_model(db: Reader | Tx) -> str:

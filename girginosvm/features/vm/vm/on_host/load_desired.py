@@ -147,7 +147,7 @@ def _load(reader: Reader, context: NodeContext, condition: str, value: str = "")
     if reader.level < 2:  # there are no commands yet to withdraw a request or to report the size of a disk
         rows, unmeasured = [msgspec.structs.replace(row, asked_ms=0) for row in rows], {}
     extras = _extras(reader, context, condition, value)
-    reports_guests = reader.level >= processors.LEVEL
+    reports_guests = processors.knows_processors(reader)
     host = None if processors.knows_machine_features(reader) else host_processor(reader, context.node)
     defaults = {"nested": default_nesting(reader), "reported_host": host}
     return tuple(

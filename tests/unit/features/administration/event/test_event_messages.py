@@ -23,6 +23,7 @@ NOT_RECORDED = {
     "event.backup.work-taken-over",
     "event.disk.deletions-withdrawn",
     "event.vm.back-from-disks",
+    "event.vm.cpu-features-ignored",
     "event.vm.deletion-withdrawn",
     "event.vm.lost.kept",
     "event.vm.rescued",

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from girginosvm.core.host.host_types import DiskSpec, ObservedDomain, ObservedNic, PowerState
+from girginosvm.core.host.processor_types import GuestProcessor
 from girginosvm.core.texts.messages import message
 from girginosvm.features.vm.snapshot.commands import RevertSnapshotTask
 from girginosvm.features.vm.vm.desired_state import DesiredDisk, DesiredNic, DesiredVm
@@ -289,7 +290,9 @@ def test_disk_that_cannot_be_seen_is_neither_deleted_nor_never_created(deletion:
 def test_guest_lacks_a_changed_option_as_declared(option) -> None:
     disks = (DISK, DesiredDisk("/pool/b.qcow2", "qcow2", 1, number=1))
     guest = msgspec.structs.replace(domain(), disks=(*domain().disks, DiskSpec("/b", "qcow2", "vdc", serial="a-1")))
-    changed = desired(disks=disks, options=VmOptions().taking([option.name], CHANGED_OPTIONS))
+    guest = msgspec.structs.replace(guest, processor=GuestProcessor(model="Westmere", machine_type="pc-q35-7.2"))
+    options = VmOptions().taking([option.name], CHANGED_OPTIONS)
+    changed = desired(disks=disks, options=options, nested=options.nested)
     assert guest_lacks(desired(disks=disks), guest) == ""
     assert guest_lacks(changed, guest) == option.guest_lacks
 

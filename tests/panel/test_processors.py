@@ -122,7 +122,7 @@ def allow_nesting(page: Page, node: Node, base: str, vm: str) -> None:
 
 def ignore_features(page: Page, node: Node, base: str, vm: str) -> None:
     page.goto(f"{base}#/settings")
-    for names in ("mpx, pku", ""):
+    for names in ("mpx\npku", ""):
         page.get_by_role("button", name="Ignore features…").click()
         page.fill("#f-features", names)
         submit(page)

@@ -867,7 +867,7 @@ export default {
   "cpu-model.ignore.title": "Ignore CPU features in migrations",
   "cpu-model.ignore.say": "Running VMs may then move to nodes that lack these features, also in a maintenance or an upgrade of hosts. A guest that uses such a feature crashes there.",
   "field.cpu-features": "CPU features",
-  "hint.cpu-features": "As the refusal of a migration names them. Empty: none are ignored.",
+  "hint.cpu-features": "One on each line, as the refusal of a migration names them. Empty: none are ignored.",
   "processor.probe-error": "QEMU has not told the features of a machine type:",
   "field.nested": "Nested virtualization",
   "hint.nested": "The guest can run VMs of its own. Allow it only for guests that you trust.",

@@ -867,7 +867,7 @@ export default {
   "cpu-model.ignore.title": "Taşımalarda işlemci özelliklerini yok say",
   "cpu-model.ignore.say": "Çalışan sanal makineler, bakım ve sunucu güncellemesi sırasında da bu özelliklerin bulunmadığı düğümlere taşınabilir. Bu özelliklerden birini kullanan konuk orada çöker.",
   "field.cpu-features": "İşlemci özellikleri",
-  "hint.cpu-features": "Reddedilen taşımanın mesajındaki adları yazın. Boşsa hiçbir özellik yok sayılmaz.",
+  "hint.cpu-features": "Reddedilen taşımanın mesajındaki adları, her satıra bir tane olacak şekilde yazın. Boşsa hiçbir özellik yok sayılmaz.",
   "processor.probe-error": "QEMU bir makine türünün özelliklerini bildirmedi:",
   "field.nested": "İç içe sanallaştırma",
   "hint.nested": "Konuk kendi sanal makinelerini çalıştırabilir. Yalnızca güvendiğiniz konuklar için açın.",

@@ -498,6 +498,7 @@ export default {
   "says.wants.domain": "harf, rakam ve _ . : / -; başta harf ya da rakam, en çok 63 karakter",
   "says.wants.path": "harf, rakam ve . _ - içeren mutlak bir yol, sonunda / olmadan",
   "says.wants.lvm": "harf, rakam ve + _ . -; başta harf, rakam, + ya da _",
+  "says.wants.cpu-feature": "avx512f gibi bir işlemci özelliğinin adı",
   "says.wants.package": "paket adı ya da kernel* gibi bir kalıp",
   "says.wants.on-off": "on ya da off",
   "says.wants.tag": "harf, rakam ve _ . : -; başta harf ya da rakam, en çok 40 karakter",

@@ -228,6 +228,7 @@ MESSAGES: Final = {
     "wants.path": "an absolute path of letters, digits and . _ -, without a / at the end",
     "wants.lvm": "letters, digits and + _ . -, beginning with a letter, a digit, + or _",
     "wants.package": "the name of a package, or a pattern such as kernel*",
+    "wants.cpu-feature": "the name of a CPU feature, such as avx512f",
     "wants.on-off": "on or off",
     "wants.tag": "letters, digits and _ . : -, beginning with a letter or digit, at most 40 characters",
     "wants.label": "letters, digits and _ . : -, beginning with a letter or digit, at most 63 characters",

@@ -10,7 +10,6 @@ import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { get, send } from "../../http.js";
 import { number, t } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
 
 const MODELS = "/v1/cpu-models";
 const DEFAULT = `${MODELS}/default`;
@@ -59,7 +58,7 @@ export function defaultModelSection() {
         "div",
         { class: "section-head" },
         h("h2", {}, t("cpu-model.title")),
-        h("span", { class: "end" }, writeButton(ignore, "processor.override"), " ", isAllowed("processor.set") && writeButton(button)),
+        h("span", { class: "end" }, writeButton(ignore, "processor.override"), " ", writeButton(button, "processor.set")),
       ),
       h(
         "dl",
@@ -78,13 +77,14 @@ export function defaultModelSection() {
 }
 
 function ignoreFeatures(present, show) {
+  const features = { default: present, isCurrent: true, "x-form": { label: "cpu-features", hint: "cpu-features" } };
   actionDialog({
     action: "IgnoreCpuFeatures",
+    fixed: {},
     title: t("cpu-model.ignore.title"),
     text: t("cpu-model.ignore.say"),
     button: t("vm-set.do"),
-    formOptions: { overrides: { features: { default: present, "x-form": { label: "cpu-features", hint: "cpu-features" } } } },
-    adjust: (values) => ({ features: [], ...values }),
+    formOptions: { overrides: { features } },
     done: show,
   }).catch((problem) => toast(problem.message, "fault"));
 }

@@ -50,7 +50,7 @@ async def ask_qemu(binary: str, machine_type: str) -> frozenset[str]:
         return frozenset(name for name, value in answer["return"]["model"]["props"].items() if value is True)
     except (StopIteration, ValueError, KeyError) as error:
         output = " ".join((result.err or result.out).split())[-_MAX_ERROR_CHARS:]
-        raise HostError("program-failed", f"QEMU failed with exit code {result.code}: {output}") from error
+        raise HostError("program-failed", f"{binary} failed with exit code {result.code}: {output}") from error
 
 
 class MachineFeatures:

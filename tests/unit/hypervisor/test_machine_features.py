@@ -71,7 +71,7 @@ async def test_other_features_of_the_host_renew_the_answers(qemu: Qemu) -> None:
 async def test_failure_is_reported_and_only_the_report_of_the_node_asks_again(qemu: Qemu) -> None:
     qemu.path.with_suffix(".old").unlink()
     host, _ = await qemu.read()
-    assert host.probe_error == "old: QEMU failed with exit code 1: unsupported machine type"
+    assert host.probe_error == f"old: {qemu.path} failed with exit code 1: unsupported machine type"
     assert (host.features_for("old"), "pdcm" in host.features_for("older")) == (HOST.features, True)
     qemu.answer(old=GENERAL)
     assert await qemu.read(repeats_failed=False) == (host, [])

@@ -33,6 +33,7 @@ from girginosvm.features.vm.migration.planning.target_choice import group_member
 from girginosvm.features.vm.vm.records import UnmanagedVm, Vm
 from girginosvm.features.vm.vm.responses import PlacementReason
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
 _MAX_LISTED: Final = 1000
 _VMS: Final = f"""SELECT vm.*, ifnull(f.state, '') AS found_state, ifnull(f.reason, '') AS found_reason,
@@ -123,8 +124,10 @@ class ShowEvacuation(Query, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Evacuation:
         reason = _Reason(code="vm-unmanaged", detail="it is not managed by girginosvm")
         unmanaged = [_evacuated_vm(row, "stays", reason) for row in reader.load(UnmanagedVm, _UNMANAGED, (self.node,))]
-        if reader.level < 2:
-            return _without_migrations(reader, self.node, unmanaged)
+        return self._describe(reader, unmanaged)
+
+    @since(level=2, before=lambda query, reader, unmanaged: _without_migrations(reader, query.node, unmanaged))
+    def _describe(self, reader: Reader, unmanaged: list[EvacuatedVm]) -> Evacuation:
         active = is_evacuated(reader, self.node)
         planner = _Planner(reader, vacated=self.node if self.preview else "")
         rows = reader.load(_ListedVm, _VMS.format(condition="vm.node = ?"), (self.node,))

@@ -15,6 +15,7 @@ from girginosvm.hypervisor.libvirt.machine_features import MachineFeatures
 HOST = replace(PROCESSOR, acceleration="kvm", machine_types=("new", "old", "older"))
 GENERAL = {"avx": True, "pdcm": False, "family": 6}
 SCRIPT = """#!/bin/sh
+cat >/dev/null
 case "$*" in *"-machine none"*-cpu*) echo "apic-id property was not initialized properly" >&2; exit 1;; esac
 while [ "$1" != -machine ]; do shift; done
 echo "$2" >>"$0.asked"

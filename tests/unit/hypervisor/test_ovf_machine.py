@@ -77,12 +77,14 @@ def test_disks_are_ordered_by_controller_and_place_without_cds() -> None:
 def test_settings_are_kept_or_named() -> None:
     system = item(10, AutomaticAllocation="true") + item(10, AutomaticAllocation="false") + item(21, ElementName="COM1")
     system += '<Config key="nestedHVEnabled" value="true"/><Config key="flags.vbsEnabled" value="false"/>'
+    system += '<Config key="vPMCEnabled" value="true"/>'
     system += "<AnnotationSection><Annotation>Shop</Annotation></AnnotationSection><BootOrderSection/>"
     vm, _ = parse_machine(envelope((), system + '<ProductSection><Property key="pin" value="1"/></ProductSection>'))
     assert (vm.kept.notes, [link.is_connected for link in vm.kept.links]) == ("Shop", [True, False])
+    assert vm.kept.nested
     assert [remark.text for remark in vm.remarks] == [
         "the device COM1 is not imported",
-        "these settings are not taken over: bootordersection, nestedHVEnabled, Property pin",
+        "these settings are not taken over: bootordersection, vPMCEnabled, Property pin",
     ]
 
 

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
+from girginosvm.core.converter.settings import KeptSettings
 from girginosvm.core.errors import Forbidden
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.hardware.plan_commands import ChangePlan
 from tests.support.self_service import BILLING, Hosting
 from tests.unit.features.cluster.processor.test_nesting import is_nested
-from tests.unit.features.tenants.self_service.test_admission import change, hosting, order, restore_as_new
+from tests.unit.features.tenants.self_service.test_admission import change, hosting, imported, order, restore_as_new
 
 __all__ = ["hosting"]
 
@@ -32,3 +34,9 @@ async def test_backup_brings_it_back_for_an_operator_but_not_for_a_tenant(hostin
     by_tenant = (await restore_as_new(hosting, backup, "first")).json["vm"]
     by_operator = hosting.run(RestoreBackup(backup=backup, name="second"))["vm"]
     assert [is_nested(hosting.engine, each) for each in (by_tenant, by_operator, vm)] == [False, True, False]
+
+
+@pytest.mark.parametrize("is_asked_for", [True, False])
+async def test_import_gets_it_if_its_source_asks_for_it(hosting: Hosting, is_asked_for: bool) -> None:
+    vm = hosting.run(replace(imported(hosting), kept=KeptSettings(nested=is_asked_for)))["vm"]
+    assert is_nested(hosting.engine, vm) is is_asked_for

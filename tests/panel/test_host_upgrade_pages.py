@@ -124,6 +124,7 @@ def test_upgrade_is_planned_paused_stopped_by_a_kernel_and_resumed(open_panel: O
 def test_stopped_run_lists_what_a_host_lacks_and_continues_without_it(open_panel: OpenPanel, nodes: Nodes) -> None:
     first = nodes["n1"]
     first.call("POST", "/v1/membership/lead", {"node": "n1", "order": "first"})
+    cli(first, "ha arm")
     cli(first, "net create public --bridge br-public --vlan 100 --cidr 203.0.113.0/24")
     cli(first, "device mapping create fast --id 8086:10ca --network public")
     cli(first, "device mapping create gpu --id 10de:2235")

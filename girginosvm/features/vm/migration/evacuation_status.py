@@ -30,6 +30,7 @@ from girginosvm.features.vm.migration.planning.checks import require_ready
 from girginosvm.features.vm.migration.planning.companions import PlannedMoves, companions_of
 from girginosvm.features.vm.migration.planning.space import space_needed
 from girginosvm.features.vm.migration.planning.target_choice import group_members, migration_request
+from girginosvm.features.vm.migration.planning.way_back import rule_obstacle
 from girginosvm.features.vm.vm.records import UnmanagedVm, Vm
 from girginosvm.features.vm.vm.responses import PlacementReason
 from girginosvm.state.reader import Reader
@@ -307,6 +308,8 @@ class _Planner:
             return _Reason(code="address-taken", detail=str(reason))
         if target and lacks_uplink(self._reader, row.id, target):
             return _Reason(code="network-unavailable", detail="a network of the VM has no link on this node")
+        if target and (why := rule_obstacle(self._reader, row.id, target)):
+            return _caused_by("rule-forbids", why, code="rule-forbids")
         if failure := recent_failure(self._reader, row.id, is_return=bool(target)):
             return _Reason(code=failure.problem_code, detail=failure.problem, retry_at=rfc3339(failure.retry_at_ms))
         self._reserve(row, result.node, request.memory_bytes, needs)

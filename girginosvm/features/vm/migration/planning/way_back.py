@@ -32,6 +32,12 @@ def must_stay(db: Reader | Tx, vm: str, node: str) -> bool:
     return bool(rule_against_return(db, vm, node) or _location_left(db, vm, node))
 
 
+@since(level=5, before=lambda *_: cast("Message | None", None))
+def rule_obstacle(reader: Reader, vm: str, node: str) -> Message | None:
+    """Return which hard or soft rule keeps a VM from returning to a node now, or None."""
+    return _breaks(rule.name) if (rule := rule_against_return(reader, vm, node)) else None
+
+
 @since(level=5)
 def require_rules_kept(tx: Tx, vm: str, node: str) -> None:
     """Raise Conflict ``rule-forbids`` if a return would break a rule, as when another VM has just begun its own."""

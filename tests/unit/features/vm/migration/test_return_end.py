@@ -4,7 +4,13 @@ import pytest
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.cluster.node.commands import BeginMaintenance, CordonNode, EndMaintenance, SetNodeTags
+from girginosvm.features.cluster.node.commands import (
+    BeginMaintenance,
+    CordonNode,
+    EndMaintenance,
+    SetNodeTags,
+    UncordonNode,
+)
 from girginosvm.features.vm.migration.automatic.return_end import END_RETURNS, EndReturn
 from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
 from girginosvm.features.vm.migration.evacuation import BringVmBack, MoveVmAway
@@ -96,6 +102,19 @@ def test_vm_waits_for_a_guest_of_its_former_node_to_leave(three):
     three.run(EndMaintenance(node=NODE))
     assert evacuate(three, "n2", guest) == [NODE]
     assert fates(three) == (set(), set())
+
+
+def test_evacuation_names_the_soft_rule_for_which_a_return_waits(three):
+    """Runs on the hosts and drills wait for each return that is shown without a code."""
+    vm, partner = running(three, "a"), running(three, "b", "n3")
+    three.run(CreatePlacementRule(name="pair", vms=(vm, partner), together=True, soft=True))
+    three.run(CordonNode(node=NODE))
+    assert evacuate(three, "n3", partner) == evacuate(three, NODE, vm) == ["n2"]
+    three.run(UncordonNode(node=NODE))
+    three.run(EndMaintenance(node=NODE))
+    assert fates(three) == (set(), set())
+    (item,) = ShowEvacuation(node=NODE).fetch(three.reader).items
+    assert (item.code, item.detail) == ("rule-forbids", "its return would break the placement rule pair")
 
 
 def test_vm_keeps_its_way_back_while_its_former_node_lacks_memory(three):

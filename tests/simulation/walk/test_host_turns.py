@@ -227,3 +227,38 @@ def test_next_host_downloads_before_its_turn_and_repeats_only_a_download_that_ha
         assert (await rest(run), downloads(hosts, "h3")) == ("done", early + ["done"] * fails)
 
     run_with_hosts(sequence)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_card_that_libvirt_detaches_itself_is_missing_only_if_it_is_gone(impatient, is_lost):
+    """An upgraded cluster has the safeguard off. There, the host's driver has a card whenever no guest has it."""
+
+    async def sequence(run, hosts):
+        card = "0000:02:00.0"
+        await step(run, "SetSafeguard", safeguard="device-driver", enabled=False)
+        await run.do("wait", seconds=5)
+        assert await run.do("CreateDeviceMapping", name="nic", hardware_id="8086:10c9") == ""
+        if is_lost:
+            keep_until_boot(state_of(run, "h2"), devices=[card])
+            assert (await reboot(run, hosts, "h2"), missing(run)) == ("stopped", [("h2", "device", card)])
+            return
+        await create(run, "nic", node="h2")
+        await begin(run, hosts, kind="reboot", names=["h2"], leaves_vms=True)
+        await until(run, lambda: not run.cluster.node("h2").is_on)
+        assert await run.do("StopVm", vm="db", force=True) == ""
+        assert await rest(run) == "done"
+
+    run_with_hosts(sequence, settles=False)
+
+
+def test_kernel_does_not_become_the_default_if_the_run_is_cancelled_while_something_is_missing():
+    async def sequence(run, hosts):
+        await lose_free_device(run)
+        await begin(run, hosts, KERNEL, names=["h2"])
+        await until(run, lambda: missing(run), SOON_S)
+        for _ in range(2):
+            await run.do("CancelHostRun")
+        await run.do("wait", seconds=10)
+        assert (status(run).state, hosts.packages("h2").system().default_kernel) == ("cancelled", FIRST_KERNEL)
+
+    run_with_hosts(sequence, settles=False)

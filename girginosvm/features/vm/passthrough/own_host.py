@@ -20,14 +20,19 @@ _OTHER_VMS: Final = """SELECT id FROM vm_foreign WHERE node = ?1 UNION SELECT id
   ORDER BY id"""
 
 
+async def scan_hardware(context: NodeContext) -> tuple[ScannedDevice, ...]:
+    """Return the devices of this host, each with only that reason against it which lies in the host itself."""
+    is_strict = await context.read(lambda reader: is_safeguard_on(reader, "device-driver"))
+    return await context.host.passthrough.scan(context.settings.uplink, detaches=not is_strict)
+
+
 async def scan(context: NodeContext, booked: Collection[str] = ()) -> list[ScannedDevice]:
     """Return the devices of this host. The program that has claimed one of those ``booked`` is taken for its guest."""
     others = await context.read(lambda reader: reader.column(_OTHER_VMS, (context.node,)))
     domains = await context.host.domains.observe(others) if others else ()
     owners = {address: domain.name for domain in domains for address in domain.host_devices}
-    is_strict = await context.read(lambda reader: is_safeguard_on(reader, "device-driver"))
     devices = []
-    for found in await context.host.passthrough.scan(context.settings.uplink, detaches=not is_strict):
+    for found in await scan_hardware(context):
         device, reason = found.device, None
         if owner := next(filter(None, map(owners.get, (device.address, *device.companions))), ""):
             reason = phrase("the libvirt definition of VM {name} has it", name=owner)

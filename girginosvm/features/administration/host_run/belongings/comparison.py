@@ -31,7 +31,10 @@ async def find_belongings(work: HostWork) -> tuple[Belonging, ...]:
 
 
 async def require_belongings(work: HostWork) -> None:
-    """Wait until a host has what it had before its turn. Raises HostError ``host-incomplete`` if that does not come."""
+    """Wait until a host has what it had before its turn.
+
+    Raises HostError ``host-incomplete`` if that does not come in time, or before the run ends the step.
+    """
     context = work.context
     if not (had := belongings_of(work.turn)):
         return
@@ -40,7 +43,7 @@ async def require_belongings(work: HostWork) -> None:
     context.trigger("passthrough")  # a VM gets a repaired device only after this has reported it
     while missing := await survey.missing(had):
         if not await context.read(lambda reader: _is_due(reader, work)):
-            return  # the log ignores the report of this step
+            break  # the log ignores the report of this step
         waited_ms = context.clock.monotonic_ms() - began_ms
         is_late = waited_ms >= (START_PATIENCE_MS if all(each.is_starting for each in missing) else PATIENCE_MS)
         if missing != reported and (is_late or poll_s == _LAST_POLL_S):
@@ -49,9 +52,11 @@ async def require_belongings(work: HostWork) -> None:
             )
             reported = missing
         if is_late:
-            raise HostError("host-incomplete", describe_missing(missing))
+            break
         await asyncio.sleep(poll_s)
         poll_s = min(1.5 * poll_s, _LAST_POLL_S)
+    if missing:
+        raise HostError("host-incomplete", describe_missing(missing))
 
 
 def _is_due(reader: Reader, work: HostWork) -> bool:

@@ -29,6 +29,7 @@ from girginosvm.features.network.network.load_desired import load_networks
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.storage.pool.local_pools import load_pools
 from girginosvm.features.storage.shared_pool.records import shared_pools
+from girginosvm.features.vm.passthrough.own_host import scan_hardware
 from girginosvm.features.vm.passthrough.records import IS_MAPPED
 from girginosvm.state.records import Record
 
@@ -205,7 +206,7 @@ class Survey:
             sql = "SELECT hardware_id FROM device_mapping ORDER BY name"
             mapped = await context.read(lambda reader: reader.column(sql))
             keys = sorted(key for key in had if key.partition(" ")[2] in mapped)
-        scanned = await context.host.passthrough.scan(context.settings.uplink) if keys else ()
+        scanned = await scan_hardware(context) if keys else ()
         reasons = {f"{each.device.address} {each.device.hardware_id}": each.device.reason for each in scanned}
         return [_see_device(key, reasons) for key in keys]
 

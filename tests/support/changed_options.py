@@ -29,4 +29,5 @@ CHANGED_OPTIONS = VmOptions(
     disconnected=(0,),
     trunks=((0, "10,20-29"),),
     nested=True,
+    is_nesting_of_plan=True,
 )

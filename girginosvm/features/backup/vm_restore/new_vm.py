@@ -246,7 +246,7 @@ def _store_settings(tx: Tx, vm: str, plan: NewVmPlan) -> None:
     elif not has_same_interfaces(spec.nics, saved_nics(tx, vm)):
         options = with_network_reset(options, options.instance + 1)
     if options.nested and tx.actor.is_confined:  # an operator may have taken it from the VM since the backup
-        options = replace(options, nested=nesting_of_plan(tx, options.plan))
+        options = options.with_nesting(None, nesting_of_plan(tx, options.plan))
     store_options(tx, vm, replace(options, trunks=_returning_trunks(tx, plan)))
     forget_removed_disks(tx, vm)
     processors.store_settings(tx, vm, plan.processor)

@@ -121,7 +121,7 @@ class _Scan:
 
     def _preview(self, reader: Reader, shown: HostVm, vm: ChosenVm, source: DescribedVm) -> _Plan:
         request, origin = self._request, replace(self.origin, url=shown.source)
-        kept, losses = choose_kept(source, can_keep=True)
+        kept, losses = choose_kept(source, can_keep=True, level=reader.level)
         source = replace(source, kept=kept, remarks=(*source.remarks, *losses))
         choices = ImportChoices(
             name=vm.name,

@@ -63,8 +63,8 @@ async def _describe(
     source, origin, remote = await _read_source(context, request, actor)
     choice = request.disk_choice()
     choice.check(source.disk_names)
-    version = await context.read(lambda reader: newest_version(CreateImport.action.levels, reader.level))
-    kept, losses = choose_kept(source, can_keep=version > 1)
+    level = await context.read(lambda reader: reader.level)
+    kept, losses = choose_kept(source, can_keep=newest_version(CreateImport.action.levels, level) > 1, level=level)
     remarks = (*source.remarks, *choice.remarks(source.disk_names), *losses)
     return replace(source.with_mapped_nics(request.networks), remarks=remarks, kept=kept), origin, remote
 

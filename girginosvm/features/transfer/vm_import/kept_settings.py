@@ -12,12 +12,12 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.transfer.vm_import.interfaces import NewInterface
 from girginosvm.features.vm.vm import rows
-from girginosvm.features.vm.vm.options import get_options, store_options
+from girginosvm.features.vm.vm.options import get_options, options_after, store_options
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 
-def choose_kept(source: DescribedVm, *, can_keep: bool) -> tuple[KeptSettings, list[Message]]:
+def choose_kept(source: DescribedVm, *, can_keep: bool, level: int) -> tuple[KeptSettings, list[Message]]:
     """Return the settings, and what is lost. Where the source names no boot order, the firmware tries all disks."""
     if not can_keep:
         remark = phrase(
@@ -27,6 +27,14 @@ def choose_kept(source: DescribedVm, *, can_keep: bool) -> tuple[KeptSettings, l
         return KeptSettings(), [remark]
     tried = source.kept.boot_disks or tuple(range(len(source.disks)))
     kept, remarks = replace(source.kept, boot_disks=() if tried == (0,) else tried), []
+    if kept.nested and "nested" in options_after(level):
+        kept = replace(kept, nested=False)
+        remarks.append(
+            phrase(
+                "until all nodes are updated, an import cannot keep nested virtualization; "
+                "allow it afterwards with `vm set --nested`"
+            )
+        )
     if kept.nested:
         remarks.append(phrase("the VM gets nested virtualization, as on the source; `vm set --no-nested` ends that"))
     if not kept.smbios_uuid:

@@ -32,8 +32,8 @@ from girginosvm.features.vm.hardware.group_change import change_group
 from girginosvm.features.vm.hardware.growth import predict_growth
 from girginosvm.features.vm.hardware.plan_change import (
     limits_of_provider,
-    nesting_with_plan,
     rebook,
+    with_new_nesting,
     without_deleted_plan,
 )
 from girginosvm.features.vm.hardware.plan_service import Plan, get_plan
@@ -394,10 +394,9 @@ class ChangeVm(Command, frozen=True, kw_only=True):
         if plan and tx.actor.is_confined:
             limits = limits_of_provider(tx, options, plan)
         return msgspec.structs.replace(
-            options,
+            with_new_nesting(tx, options, self.nested, plan),
             **{name: value for name in ("plan", "secure_boot", "tpm") if (value := getattr(self, name)) is not None},
             limits=msgspec.structs.replace((plan or options).limits, **limits),
-            nested=nesting_with_plan(tx, options, plan) if self.nested is None else self.nested,
             iso=iso,
             second_iso=options.second_iso if second_iso is None else second_iso,
             **platform_of(self),

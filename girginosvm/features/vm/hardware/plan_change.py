@@ -11,7 +11,7 @@ from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor.allocation import Demand
 from girginosvm.features.replication.replica import service as replicas
 from girginosvm.features.vm.hardware import legacy
-from girginosvm.features.vm.hardware.plan_service import Plan, nesting_of_plan, to_plan
+from girginosvm.features.vm.hardware.plan_service import Plan, to_plan
 from girginosvm.features.vm.vm.capacity import require_capacity
 from girginosvm.features.vm.vm.options import VmOptions
 from girginosvm.features.vm.vm.records import Vm
@@ -62,14 +62,15 @@ def limits_of_provider(tx: Tx, options: VmOptions, new_plan: Plan) -> dict[str, 
     return {name: value for name, value in present.items() if value not in (0, planned[name])}
 
 
-def nesting_with_plan(tx: Tx, options: VmOptions, new_plan: Plan | None) -> bool | None:
-    """Return the choice about nested virtualization of a VM that gets a plan.
+def with_new_nesting(tx: Tx, options: VmOptions, chosen: bool | None, new_plan: Plan | None) -> VmOptions:
+    """Return the options of a VM after a request that may choose nested virtualization, or give it a plan.
 
-    What the VM has from its present plan ends. A choice that an operator has made for the VM stays, unless an
+    What the VM has from a former plan ends. A choice that an operator has made for the VM stays, unless an
     operator gives the VM a plan that makes one itself.
     """
+    if chosen is not None:
+        return options.with_nesting(chosen, None)
     if new_plan is None or (tx.actor.is_confined and new_plan.name == options.plan):
-        return options.nested
-    own = None if options.nested == nesting_of_plan(tx, options.plan) else options.nested
-    choices = (own, new_plan.nesting) if tx.actor.is_confined else (new_plan.nesting, own)
-    return next((choice for choice in choices if choice is not None), None)
+        return options
+    keeps_own = not options.is_nesting_of_plan and (tx.actor.is_confined or new_plan.nesting is None)
+    return options.with_nesting(options.nested if keeps_own else None, new_plan.nesting)

@@ -291,9 +291,8 @@ def new_hardware(db: Reader | Tx, request: NewVmFields, image: Image) -> NewHard
         secure_boot=request.secure_boot,
         tpm=request.tpm,
         second_iso=request.second_iso or "",
-        nested=plan.nesting if plan and request.nested is None else request.nested,
         **platform_of(image) | platform_of(request),
-    )
+    ).with_nesting(request.nested, plan.nesting if plan else None)
     if options.os == "windows" and request.second_iso is None:
         options = msgspec.structs.replace(options, second_iso=find_driver_iso(db, request.project))
     usual = image.firmware or ("uefi" if request.secure_boot else "bios")

@@ -73,6 +73,7 @@ OPTIONS: Final = (
     Option("disconnected", "vm", since=4, in_memory="disconnected-{}", guest_lacks="devices"),
     Option("trunks", "identity", since=4),
     Option("nested", "vm", since=5, guest_lacks="size"),
+    Option("is_nesting_of_plan", "vm", since=5),
 )
 
 
@@ -125,6 +126,12 @@ class VmOptions(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     disconnected: tuple[int, ...] = ()  # numbers of interfaces
     trunks: tuple[tuple[int, str], ...] = ()  # the number of an interface, and its VLANs
     nested: bool | None = None  # nested virtualization; None: the safeguard nested-vms decides
+    is_nesting_of_plan: bool = False  # ``nested`` came from a plan, and was not chosen for this VM
+
+    def with_nesting(self, own: bool | None, of_plan: bool | None) -> VmOptions:
+        """Return these options with the VM's own choice about nested virtualization, or else with that of its plan."""
+        nested = of_plan if own is None else own
+        return msgspec.structs.replace(self, nested=nested, is_nesting_of_plan=own is None and of_plan is not None)
 
     def link(self, nic: int) -> Link:
         """Return the link of the interface with this number."""

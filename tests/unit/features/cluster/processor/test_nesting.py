@@ -12,7 +12,7 @@ from girginosvm.features.access.auth.commands import CreateUser
 from girginosvm.features.cluster.safeguard.commands import SetSafeguard
 from girginosvm.features.ha.failover.commands import CreateReplicas
 from girginosvm.features.vm.hardware.commands import ChangeVm
-from girginosvm.features.vm.hardware.plan_commands import AddPlan
+from girginosvm.features.vm.hardware.plan_commands import AddPlan, ChangePlan
 from girginosvm.features.vm.hardware.plan_queries import ListPlans
 from girginosvm.features.vm.snapshot.clone import CloneVm
 from girginosvm.features.vm.snapshot.commands import RevertSnapshot
@@ -83,6 +83,7 @@ def test_upgraded_cluster_keeps_it_until_the_safeguard_is_switched_on() -> None:
         ("web", True, "web", True),
         ("web", True, "locked", False),
         ("lab", None, "", True),
+        ("lab", True, "web", True),
     ],
 )
 def test_another_plan_ends_only_what_the_former_one_gave(
@@ -92,6 +93,13 @@ def test_another_plan_ends_only_what_the_former_one_gave(
     before = is_nested(cluster, vm)
     assert cluster.run(ChangeVm(vm=vm, plan=second))["restart_needed"] == (result != before)
     assert is_nested(cluster, vm) is result
+
+
+def test_what_a_plan_gave_ends_although_that_plan_was_changed_since(cluster: Engine) -> None:
+    vm = running_vm(cluster, "web", "n1", plan="lab")
+    cluster.run(ChangePlan(plan="lab", nested=False))
+    cluster.run(ChangeVm(vm=vm, plan="web"))
+    assert not is_nested(cluster, vm)
 
 
 @pytest.mark.parametrize("model", ["host", "Westmere"])

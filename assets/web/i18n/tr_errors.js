@@ -1851,6 +1851,7 @@ export default {
   "use --no-memory, which boots from the reverted disks": "geri döndürülen disklerden açmak için --no-memory kullanın",
   "the role billing can give nested virtualization only by a plan": "billing rolü iç içe sanallaştırmayı yalnızca bir planla verebilir",
   "the VM gets nested virtualization, as on the source; `vm set --no-nested` ends that": "kaynaktaki gibi iç içe sanallaştırma açık olur; `vm set --no-nested` ile kapatabilirsiniz",
+  "until all nodes are updated, an import cannot keep nested virtualization; allow it afterwards with `vm set --nested`": "tüm düğümler güncellenene kadar içe aktarma iç içe sanallaştırmayı koruyamaz; sonrasında `vm set --nested` ile açabilirsiniz",
   "the nodes of the VM have reported no common machine type": "sanal makinenin düğümleri ortak bir makine türü bildirmedi",
   "no node offers the machine type {name}": "{name} makine türünü hiçbir düğüm desteklemiyor",
   "girginosvm node cpu NODE shows the machine types of a node": "girginosvm node cpu DÜĞÜM bir düğümün makine türlerini gösterir",

@@ -15,7 +15,7 @@ from girginosvm.state.schema_changes import SchemaChanges
 from tests.support import syntax_trees
 
 FEATURES = Path(__file__).parents[2] / "girginosvm/features"
-# These run on one node only, because they use the host or its clock.
+# These run on one node only, because they use the host or its clock. A common name comes with its directory.
 SINGLE_NODE_FILES = (
     "acme_client.py",
     "address_waits.py",
@@ -125,13 +125,17 @@ SINGLE_NODE_FILES = (
     "package_choice.py",
     "upgrade.py",
     "user_data.py",
+    "takeover_files.py",
+    "host_network/service.py",
+    "network_change/notes.py",
 )
 # In a package with several features, the name of a module begins with that of its feature.
 SINGLE_NODE_SUFFIXES = ("_handlers.py", "_reconciler.py")
 FILES = sorted(
     file
     for file in FEATURES.glob("*/*/**/*.py")
-    if file.name not in SINGLE_NODE_FILES and not file.name.endswith(SINGLE_NODE_SUFFIXES)
+    if {file.name, f"{file.parent.name}/{file.name}"}.isdisjoint(SINGLE_NODE_FILES)
+    and not file.name.endswith(SINGLE_NODE_SUFFIXES)
 )
 NONDETERMINISTIC_MODULES = {
     "time",

@@ -179,6 +179,31 @@ def test_run_does_not_wait_for_a_copy_that_was_cut_off_before_the_turn():
     run_with_hosts(sequence)
 
 
+def test_run_stops_if_drbd_runs_no_copy_even_if_none_worked_before_the_turn(impatient):
+    async def without_module():
+        return ()
+
+    async def sequence(run, hosts):
+        await create(run, node="h2")
+        await step(run, "PrepareVm", vm="db", target="h3")
+        await step(run, "StopVm", vm="db")
+        with run.world.links[run.find_vm("db").id].edit() as link:
+            link.cut = True
+        await run.do("wait", seconds=5)
+        await begin(run, hosts, kind="reboot", names=["h3"], leaves_vms=True)
+        await until(run, lambda: not run.cluster.node("h3").is_on)
+        replicas = run.cluster.node("h3").host.replicas
+        replicas.observe = without_module
+        assert (await rest(run), missing(run)) == ("stopped", [("h3", "copy", "DRBD")])
+        del replicas.observe
+        await run.do("ResumeHostRun")
+        assert await rest(run) == "done"
+        with run.world.links[run.find_vm("db").id].edit() as link:
+            link.cut = False
+
+    run_with_hosts(sequence)
+
+
 def test_vm_whose_return_stays_refused_is_named_after_a_short_wait():
     async def sequence(run, hosts):
         await begin(run, hosts, kind="reboot", names=["h1"])

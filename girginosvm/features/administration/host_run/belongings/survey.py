@@ -36,6 +36,7 @@ from girginosvm.state.records import Record
 _ANSWER_S: Final = 30
 _POOL_ANSWER_S: Final = 10
 _MAX_VALUE_LENGTH: Final = 400
+_DRBD: Final = "DRBD"  # the key that stands for all copies
 # A VM that has left by a maintenance, a shutdown or a failover has to run on its new node.
 _VMS: Final = """SELECT vm.id, vm.name, vm.node, node.name AS node_name, ifnull(f.state, '') AS state,
   ifnull(f.reason, '') AS reason, ifnull(f.problem, '') AS problem FROM vm JOIN node ON node.id = vm.node
@@ -192,10 +193,21 @@ class Survey:
         return seen
 
     async def _copies(self, had: Collection[str] | None) -> list[_Seen]:
+        """If no copy works before the turn, DRBD at least has to run afterwards: a module may fail to load."""
         context = self._context
-        copies = await context.read(lambda reader: reader.load(_Copy, _COPIES, (context.node,)))
-        replicas = {replica.vm: replica for replica in await context.host.replicas.observe()} if copies else {}
-        return [_Seen(copy.id, copy.name, _copy_lack(copy, replicas.get(copy.id))) for copy in copies]
+        if not (copies := await context.read(lambda reader: reader.load(_Copy, _COPIES, (context.node,)))):
+            return []
+        try:
+            replicas = {replica.vm: replica for replica in await context.host.replicas.observe()}
+        except HostError:
+            if had is not None:
+                raise
+            replicas = {}
+        seen = [_Seen(copy.id, copy.name, _copy_lack(copy, replicas.get(copy.id))) for copy in copies]
+        if had is None:
+            return seen if any(each.lack is None for each in seen) else [_Seen(_DRBD, _DRBD, None)]
+        lack = None if replicas else phrase("DRBD runs none of its copies of replicated disks")
+        return [*seen, _Seen(_DRBD, _DRBD, lack)]
 
     async def _devices(self, had: Collection[str] | None) -> list[_Seen]:
         """A key is the address and the IDs of vendor and product."""

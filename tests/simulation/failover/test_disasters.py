@@ -97,6 +97,18 @@ async def lose_cluster(cluster, vm):
     await cluster.run_for(random.choice((1, 15, 15)))
 
 
+async def switch_off_lost_targets(cluster, vm):
+    """Without a leader, the target of a migration cannot know whether to end its paused guest. On NFS that guest keeps
+    the disks locked, so the administrator switches its host off. Fails if the cluster does not name the locks."""
+    guests = {node: node.state.section("domains").get(vm, {}) for node in cluster.lost}
+    paused = [node for node, guest in guests.items() if node.is_on and guest.get("power") == "paused"]
+    if paused and not cluster.pool_path.startswith("rbd:"):
+        sql = "SELECT 1 FROM disk_client WHERE problem GLOB '*has the disks locked*'"
+        await cluster.wait_until(lambda: cluster.value(sql) or cluster.node_of(vm).domain(vm))
+        for node in paused:
+            node.lose_power()
+
+
 async def meet_disaster(cluster, kind):
     try:
         await cluster.add_pool(kind)
@@ -112,6 +124,7 @@ async def meet_disaster(cluster, kind):
         for command in (StopVm(vm=vm, force=True), StartVm(vm=vm)):
             cluster.run(command, cluster.members[0].id)
             await cluster.run_for(2)
+        await switch_off_lost_targets(cluster, vm)
         await cluster.wait_for_service(vm, cluster.node_of(vm))
         await cluster.run_for(5)
     finally:

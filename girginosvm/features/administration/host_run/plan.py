@@ -185,7 +185,9 @@ def _watch_turn(run: Run, turn: Turn, facts: Facts) -> Decision:
         why = phrase("the migration of these VMs has failed twice: {names}", names=_names(guests.failing))
         return Decision("stop", turn.node, why, "vms-unmovable")
     if guests.moving:
-        return Decision("wait", turn.node, _moving(guests), limit_ms=None)
+        is_shown = turn.step == "drain" and store_why(_moving(guests)) == run.why
+        hands_over = is_shown and turn.restarts and must_hand_over(turn, facts)  # the drain hides the new leader's wait
+        return Decision("hand-over" if hands_over else "wait", turn.node, _moving(guests), limit_ms=None)
     if turn.step == "handover":
         return _hand_over(run, turn, facts)
     return _advance_unless(turn, _drain_obstacle(run, turn, facts) if turn.step == "drain" else _lag(turn, facts))

@@ -122,6 +122,13 @@ def test_leader_gives_its_role_away_while_dnf_works_only_if_it_will_restart(rest
     assert decide(RUN, [replace(turns(a="download")[0], restarts=restarts)], facts()).action == action
 
 
+def test_leader_gives_its_role_away_while_its_vms_move_once_the_run_shows_that_wait():
+    seen = facts(guests={"a": {"moving": ("web",)}})
+    first = decide(RUN, turns(a="drain"), seen)
+    second = decide(replace(RUN, why=store_why(first.why)), turns(a="drain"), seen)
+    assert (first.action, second.action) == ("wait", "hand-over")
+
+
 def test_unmovable_vm_of_the_last_host_stops_the_run_before_the_first_turn():
     seen = facts(guests={"a": {"unmovable": ("web",)}})
     assert decide(replace(RUN, state="checking"), turns(a="waiting", b="waiting"), seen).code == "vms-unmovable"

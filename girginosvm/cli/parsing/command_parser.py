@@ -32,7 +32,7 @@ _MAY_BE_CHOSEN: Final = frozenset(
     | {("vm create", "mac"), ("vm nic add", "mac"), ("vm create", "location")}
 )
 # Required options whose empty value removes the setting.
-REMOVED_IF_EMPTY: Final = frozenset({("node domain", "domain"), ("node tags", "tag")})
+REMOVED_IF_EMPTY: Final = frozenset({("node domain", "domain"), ("node tags", "tag"), ("cpu-model ignore", "feature")})
 
 
 class _Parser(argparse.ArgumentParser):

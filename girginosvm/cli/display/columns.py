@@ -4,6 +4,7 @@ from typing import Any, Final
 
 _RATES: Final = ("read", "written", "received", "sent")
 _WAITS: Final = ("io_wait_percent", "steal_percent")
+_LIMITS: Final = ("disk_iops", "disk_mib_s", "network_mbit_s")
 _OF_SHARED_POOLS: Final = ("health", "reached_by", "failover_ms", "waiting_vms")
 # Columns that were added to a released list. A pipe does not get them, since scripts count its columns.
 TERMINAL_ONLY: Final = {
@@ -12,6 +13,7 @@ TERMINAL_ONLY: Final = {
     "vm import list": ("expected_pause_s",),
     "node list": ("cpu_percent", *_WAITS),
     "alert rule list": ("threshold_percent", "tag"),
+    "plan list": ("nested",),
 }
 _HOURS: Final = ("", "running_", "vcpu_", "memory_gb_", "disk_gb_")
 
@@ -43,7 +45,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     ),
     "alert channel list": ("name", "kind", "target", "state", "last_delivery_at", "last_error_at", "last_error"),
     "alert channel deliveries": ("created_at", "state", "attempts", "title", "error", "id"),
-    "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", "disk_iops", "disk_mib_s", "network_mbit_s"),
+    "plan list": ("name", "dedicated", "vcpu", "memory_mb", "disk_gb", *_LIMITS, "nested"),
     "vm order list": ("name", "project", "extra_addresses", "extra_disk_gb", "extra_traffic_gb", "extra_backups"),
     "quota default show": ("resource", "limit"),
     "quota default set": ("resource", "limit"),

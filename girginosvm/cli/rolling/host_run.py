@@ -13,7 +13,7 @@ from girginosvm.cli.commands import Invocation
 from girginosvm.cli.display import confirmation
 from girginosvm.cli.display.notes import describe_left_out, left_out_lines
 from girginosvm.cli.display.output import Console
-from girginosvm.cli.errors import RESTARTING_FAMILIES, STILL_RUNNING, CliError
+from girginosvm.cli.errors import RESTARTING_FAMILIES, STILL_RUNNING, CliError, usage_error
 
 _POLL_S: Final = 0.5
 _MAX_OUTAGE_S: Final = 1800.0  # the node that answers reboots, too
@@ -35,7 +35,12 @@ _STEPS: Final = {
 
 def run(invocation: Invocation, client: Client, console: Console) -> int:
     """Carry the command out for each name in its path, and return the exit code."""
-    for each in invocation.for_each_name():
+    runs = invocation.for_each_name()
+    if len(runs) > 1 and invocation.options._no_wait and not invocation.values.get("dry_run"):
+        raise usage_error(
+            "--no-wait takes only one name: there is one run at a time", "leave --no-wait out, or give one name"
+        )
+    for each in runs:
         if exit_code := _run_one(each, client, console):
             return exit_code
     return 0
@@ -47,12 +52,14 @@ def _run_one(invocation: Invocation, client: Client, console: Console) -> int:
     if asks:
         _ask(invocation, client, console)
     answer = remote.send(invocation, client, can_server_wait=False)[0].value
+    if invocation.values.get("accept_missing") and answer["state"] == "running":
+        console.print_message("--accept-missing has no effect while the run works; repeat it when the run has stopped")
     if is_dry_run:
         _print_dry_run(answer, invocation, console)
     elif invocation.options._no_wait or answer.get("starts_at"):
         _print_begun(answer, invocation, console)
     else:
-        for line in _plan_lines(answer) if "hosts" in answer and not asks else ():
+        for line in _plan_lines(answer, invocation) if "hosts" in answer and not asks else ():
             console.print_message(line)
         return _wait(answer["id"], invocation, client, console)
     return 0
@@ -61,7 +68,7 @@ def _run_one(invocation: Invocation, client: Client, console: Console) -> int:
 def _print_begun(answer: dict[str, Any], invocation: Invocation, console: Console) -> None:
     """A table has only the names of the VMs that cannot move; the lines of the plan have the reasons."""
     if "hosts" in answer and invocation.is_table and not console.has_reader(invocation):
-        for line in _plan_lines(answer):
+        for line in _plan_lines(answer, invocation):
             console.print_message(line)
         hosts = [host | {"unmovable": [vm["name"] for vm in host["unmovable"]]} for host in answer["hosts"]]
         answer = answer | {"hosts": hosts}
@@ -71,7 +78,7 @@ def _print_begun(answer: dict[str, Any], invocation: Invocation, console: Consol
 def _ask(invocation: Invocation, client: Client, console: Console) -> None:
     values = invocation.parameters | {"dry_run": True}
     plan = client.send(invocation.command["method"], invocation.path, values, "", "").value
-    for line in _plan_lines(plan):
+    for line in _plan_lines(plan, invocation):
         console.print_message(line)
     if refusal := plan["refusal"]:
         hint = f"{console.prog} explain {refusal['code']}"
@@ -84,7 +91,7 @@ def _ask(invocation: Invocation, client: Client, console: Console) -> None:
 
 def _print_dry_run(plan: dict[str, Any], invocation: Invocation, console: Console) -> None:
     if invocation.is_table:
-        for line in _plan_lines(plan):
+        for line in _plan_lines(plan, invocation):
             console.print_line(line)
     else:
         console.print_result(plan, invocation)
@@ -93,7 +100,7 @@ def _print_dry_run(plan: dict[str, Any], invocation: Invocation, console: Consol
     console.print_message("dry run: nothing was changed")
 
 
-def _plan_lines(plan: dict[str, Any]) -> Iterator[str]:
+def _plan_lines(plan: dict[str, Any], invocation: Invocation) -> Iterator[str]:
     """Yield what happens to each host and to its VMs."""
     if plan["starts_at"]:
         yield f"begins at {plan['starts_at']}"
@@ -107,11 +114,22 @@ def _plan_lines(plan: dict[str, Any]) -> Iterator[str]:
             yield f"  {describe_left_out(entry)}"
         for vm in host["unmovable"]:
             yield f"  {vm['name']} cannot move: {vm['detail']}"
+        if host["unmovable"] and (fate := _fate_of_unmovable(host, invocation)):
+            yield f"  {fate}: {', '.join(vm['name'] for vm in host['unmovable'])}"
         if names := host["unprotected"][:_MAX_NAMES]:
             more = host["unprotected_count"] - len(names)
             yield f"  without failover meanwhile: {', '.join(names)}{f' and {more} more' if more else ''}"
     for note in plan["notes"]:
         yield f"note: {note}"
+
+
+def _fate_of_unmovable(host: dict[str, Any], invocation: Invocation) -> str:
+    """Say what a host's turn does to the VMs that cannot move. The text is empty if the run is refused for them."""
+    if invocation.values.get("keep_vms"):
+        return "left running there"
+    if host["restarts"] is False:
+        return "left running with the old QEMU"
+    return "shut down with the host" if invocation.values.get("stop_unmovable") else ""
 
 
 def _wait(run_id: str, invocation: Invocation, client: Client, console: Console) -> int:

@@ -53,3 +53,47 @@ def test_scheduled_run_shows_its_time_and_no_work():
 def test_failover_time_of_a_pool_says_what_it_assumes():
     assert "default settings" in "".join(result_notes("storage pool show", {"failover_ms": 1216}))
     assert result_notes("storage pool show", {"failover_ms": None}) == []
+
+
+def plan_with_unmovable_vm(kind, *, restarts):
+    unmovable = [{"name": "render", "detail": "it has a device"}]
+    host = {"name": "h2", "packages": 1, "restarts": restarts, "moving_vms": 0, "unmovable": unmovable}
+    return {"kind": kind, "starts_at": None, "hosts": [host | {"unprotected": []}], "notes": [], "refusal": None}
+
+
+@pytest.mark.parametrize(
+    ("line", "kind", "restarts", "expected"),
+    [
+        ("node upgrade --all", "upgrade", True, []),
+        ("node upgrade --all --stop-unmovable", "upgrade", True, ["  shut down with the host: render"]),
+        ("node upgrade --all --stop-unmovable", "upgrade", False, ["  left running with the old QEMU: render"]),
+        ("node interface set eth0 --mtu 9000 --all --keep-vms", "network", True, ["  left running there: render"]),
+    ],
+)
+def test_plan_says_what_happens_to_vms_that_cannot_move(agent, run_cli, line, kind, restarts, expected):
+    invocation = parse_line(line)
+    agent.on(invocation.command["method"], invocation.path, (200, plan_with_unmovable_vm(kind, restarts=restarts)))
+    assert run_cli(f"{line} --dry-run").stdout.splitlines()[1:] == ["  render cannot move: it has a device", *expected]
+
+
+def test_several_runs_without_waiting_are_refused_before_the_first_begins(agent, run_cli):
+    result = run_cli("node reboot h2 h3 --no-wait")
+    assert (result.code, agent.requests) == (2, [])
+    assert "one run at a time" in result.stderr
+
+
+@pytest.mark.parametrize(("state", "is_warned"), [("running", True), ("checking", False)])
+def test_accepting_what_is_missing_warns_if_the_run_has_not_stopped(agent, run_cli, state, is_warned):
+    agent.on("POST", "/v1/host-run/resume", (202, {"id": "run", "state": state}))
+    assert ("has no effect" in run_cli("node upgrade resume --accept-missing --no-wait").stderr) == is_warned
+
+
+def test_empty_feature_ends_the_override_of_the_cpu_check():
+    assert parse_line(["cpu-model", "ignore", "--feature", ""]).parameters == {"features": []}
+
+
+def test_plans_with_nested_virtualization_are_marked_on_a_terminal(agent, run_cli):
+    plans = [{"name": "small", "nested": None}, {"name": "lab", "nested": True}]
+    agent.on("GET", "/v1/plans?limit=500", (200, {"items": plans}))
+    assert "NESTED" in run_cli("plan list", terminal=True).stdout
+    assert run_cli("plan list").stdout.split() == ["NAME", "small", "lab"]

@@ -18,6 +18,7 @@ OTHER_QUESTIONS = {
     "replication/replica/readiness.py": "Was this migration cancelled?",
     "storage/pool/local_pools.py": "Does a migration create files on another node?",
     "vm/migration/automatic/plan.py": "How many migrations use this node?",
+    "vm/migration/evacuation_status.py": "Which VMs move from or to this node?",
     "vm/migration/holdings.py": "Which rows does a join copy?",
     "vm/migration/node_removal.py": "Which migrations does the removal of a node cancel?",
     "vm/vm/on_host/load_desired.py": "Which migrations from this node are copying?",

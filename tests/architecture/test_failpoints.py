@@ -42,6 +42,7 @@ DRIVER_FILES = (
     "hypervisor/shared_storage/",
     "hypervisor/storage/",
     "hypervisor/cloud_init_iso.py",
+    "daemon/fake_power.py",
     "hypervisor/system_log.py",  # only reads
     "hypervisor/systemd_units.py",  # only reads
     # These run only in jobs of workers. The log records the end of a job, and one without that is repeated.
@@ -307,6 +308,7 @@ REASONS = {
     "self._guests.observe": ENDS_GUESTS,
     "ask": ENDS_GUESTS,
     "self._guests.power_off": ENDS_GUESTS,
+    "wait_for_end_of_grants": "waits for the end of leases, and changes nothing",
     "asyncio.get_running_loop().getaddrinfo": INSTALLS,
     "asyncssh.get_server_host_key": INSTALLS,
     "installer.run": INSTALLS,

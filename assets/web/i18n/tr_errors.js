@@ -17,7 +17,7 @@ export default {
   "to use them: girginosvm vm backup restore-all --only {name}; to take the backup all the same, add --despite-disks": "bu diskleri kullanmak için: girginosvm vm backup restore-all --only {name}; yine de yedeği kullanmak için --despite-disks ekleyin",
   "VM {name} was deleted, but has left disks that may be newer than the backup: {paths}": "{name} sanal makinesi silindi, ancak yedekten daha yeni olabilecek diskleri duruyor: {paths}",
   "to take the backup, add --despite-disks; the disks stay, and can be attached after: girginosvm storage disk retain PATH": "yedeği kullanmak için --despite-disks ekleyin; diskler yerinde kalır ve şu komuttan sonra takılabilir: girginosvm storage disk retain PATH",
-  "the cluster was recovered; to delete the VM, repeat the command": "küme kurtarıldı; sanal makineyi silmek için komutu yineleyin",
+  "the cluster was recovered; to delete the VM, repeat the command": "küme kurtarıldı; sanal makineyi silmek için komutu tekrarlayın",
   "VM {name} has lost some of its disks, and these are newer than any backup: {paths}": "{name} sanal makinesi disklerinin bir kısmını kaybetti; şu diskleri ise tüm yedeklerden daha yeni: {paths}",
   "disk {number} of VM {name} was replaced, and it is not known which of these it has used last: {paths}": "{name} sanal makinesinin {number} numaralı diski değiştirilmiş ve en son hangisini kullandığı bilinmiyor: {paths}",
   "set the others aside, and repeat the command: girginosvm storage disk retain PATH": "diğerlerini saklanan disklere alıp komutu tekrarlayın: girginosvm storage disk retain PATH",

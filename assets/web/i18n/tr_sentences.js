@@ -153,6 +153,7 @@ export default {
   "{1}, or, {2}": "{1} ya da {2}",
   "{1}: URLs with a user name, password or query are not supported": "{1}: kullanıcı adı, parola ya da sorgu içeren URL'ler desteklenmiyor",
   "{1}: an earlier libvirt call for this VM has not finished": "bu sanal makine için daha önce yapılan bir libvirt çağrısı henüz bitmedi",
+  "{1}: an earlier libvirt call has not finished": "daha önce yapılan bir libvirt çağrısı henüz bitmedi",
   "{1}: libvirt did not answer within {2} s": "libvirt {2} sn içinde yanıt vermedi",
   "{1}: the connection was closed": "libvirt bağlantısı kapandı",
   "{1}: too many earlier libvirt calls have not finished": "bitmemiş çok fazla libvirt çağrısı var",

@@ -79,6 +79,7 @@ async def boot_after_unreported_error(cluster, vm):
 
 
 def test_vm_whose_disk_error_was_not_reported_before_both_hosts_went_off_waits_for_the_other_host():
+    """Fails if the VM starts from the copy that lacks its last writes."""
     simulate("drbd", boot_after_unreported_error)
 
 

@@ -164,7 +164,11 @@ def test_after_a_recovery_nothing_starts_or_is_deleted_before_the_claim(kind):
         assert (run.find_vm("off").problem.code, run.find_vm("runs").state) == ("pool-unclaimed", "running")
         await ask(run, "ClaimPool", kind)
         await run.do("wait", seconds=40)
-        assert (stored(run), guests(run, off)) == ({paths["runs"], paths["off"]}, ["h1"])
+        # The recovery has withdrawn the deletion of the VM, so the user repeats it.
+        assert (stored(run), guests(run, off)) == ({paths["runs"], paths["off"], paths["doomed"]}, ["h1"])
+        assert await run.do("DestroyVm", vm="doomed", purge=True, force=True) == ""
+        await run.do("wait", seconds=5)
+        assert stored(run) == {paths["runs"], paths["off"]}
         assert run.cluster.list("ListSnapshots", vm=run.find_vm("runs").id) == []
 
     run_sequence(sequence, settles=False, node_count=1)

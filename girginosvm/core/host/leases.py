@@ -77,6 +77,10 @@ class ObservedLease(msgspec.Struct, frozen=True, kw_only=True):
         """Whether the other host has just said that it cannot serve the VM."""
         return self.spec is not None and self.offered_ms > 0 and now_ms - self.offered_ms < self.spec.wait_ms * MAX_AGE
 
+    def may_be_offered(self, now_ms: int) -> bool:
+        """Whether the last offer is so recent that the datagrams after it may only have been lost."""
+        return self.spec is not None and self.offered_ms > 0 and now_ms - self.offered_ms < self.spec.wait_ms
+
     @property
     def ends_ms(self) -> int:
         """When the lease ends in the kernel, unless it is renewed; 0 if the host has never had one."""

@@ -8,6 +8,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.features.ha.failover.commands import PromoteReplica
 from girginosvm.features.ha.failover.policy_commands import DisarmHa, PauseFailover
 from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.hypervisor.lease.files import LeaseFiles
 from tests.simulation.failover.faults import FAULTS, add_routed_network, check_recovery, isolate, lose_main_card
 from tests.simulation.failover.planned_moves import node_of, simulate
 from tests.simulation.failover.test_lost_devices import create_bridged_vm, pull_cable
@@ -37,6 +38,23 @@ def test_vm_leaves_a_host_whose_main_card_has_lost_its_link(create_vm):
         await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 20)
         assert cluster.reasons(vm)[-1] == "offered"
         await check_recovery(cluster, vm)
+
+    simulate(scenario)
+
+
+def test_lost_offers_do_not_keep_a_vm_on_a_host_without_its_main_card(monkeypatch):
+    record_offer = LeaseFiles.record_offer
+
+    async def scenario(cluster):
+        def record_some(files, vm, at_ms):
+            if cluster.now_s % 7 < 3.5:
+                record_offer(files, vm, at_ms)
+
+        vm = await create_bridged_vm(cluster)
+        monkeypatch.setattr(LeaseFiles, "record_offer", record_some)
+        lose_main_card(cluster.first)
+        await cluster.wait_until(lambda: cluster.answering(vm) == [cluster.second], 40)
+        assert cluster.reasons(vm)[-1] == "offered"
 
     simulate(scenario)
 

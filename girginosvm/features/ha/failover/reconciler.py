@@ -189,14 +189,18 @@ class FailoverReconciler:
     async def _lasting_offers(
         self, rows: Sequence[WatchedVm], leases: dict[str, ObservedLease], now_ms: int
     ) -> list[str]:
-        """Return the VMs that an unreachable node has offered for a while, in which they could have run here."""
+        """Return the VMs that an unreachable node has offered for a while, in which they could have run here.
+
+        A few lost datagrams do not begin that time again, but a takeover needs an offer that has just arrived.
+        """
         context = self._context
         unreachable = (row.id for row in rows if row.protected and row.unreachable_at_ms)
-        vms = [vm for vm in unreachable if leases.get(vm, ObservedLease()).is_offered(now_ms)]
+        vms = [vm for vm in unreachable if leases.get(vm, ObservedLease()).may_be_offered(now_ms)]
         may_take = vms and not context.host_shutdown.has_begun() and await context.has_leader()
         usable = await context.read(lambda reader: vms_with_uplinks(reader, context.node, vms)) if may_take else ()
         self._offered_ms = {vm: self._offered_ms.get(vm, now_ms) for vm in usable}
-        return [vm for vm, since_ms in self._offered_ms.items() if now_ms - since_ms >= _OFFERED_MS]
+        lasting = (vm for vm, since_ms in self._offered_ms.items() if now_ms - since_ms >= _OFFERED_MS)
+        return [vm for vm in lasting if leases[vm].is_offered(now_ms)]
 
     def _predict(
         self, commands: list[DecideFailover], policy: Policy, queue: WorkQueue, reader: Reader

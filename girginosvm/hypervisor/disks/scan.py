@@ -4,6 +4,7 @@ scan to its standard output. It only reads the host, and ends in time although a
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import sys
 from pathlib import Path
@@ -23,8 +24,9 @@ def main(words: list[str]) -> NoReturn:
     locks = Path(words[0], "disks")
     locks.mkdir(mode=0o700, parents=True, exist_ok=True)
     result = asyncio.new_event_loop().run_until_complete(scan(order, locks))
-    sys.stdout.buffer.write(msgspec.json.encode(result) + b"\n")
-    sys.stdout.buffer.flush()
+    with contextlib.suppress(ConnectionError):  # the agent may have given up
+        sys.stdout.buffer.write(msgspec.json.encode(result) + b"\n")
+        sys.stdout.buffer.flush()
     os._exit(0)  # without waiting for threads and programs that hang
 
 

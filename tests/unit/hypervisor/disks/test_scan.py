@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+import subprocess
+import sys
 import threading
 from pathlib import Path
 from typing import Any
@@ -113,3 +115,16 @@ async def test_service_is_asked_if_its_socket_exists(
     finally:
         for closable in (server, *writers):
             closable.close()
+
+
+def test_scan_ends_quietly_if_the_agent_no_longer_waits_for_it(tmp_path: Path) -> None:
+    without_disks = (
+        "import sys; from girginosvm.hypervisor.disks import scan; "
+        "scan.block_devices.list_disks = scan.kernel_log.read_io_errors = list; scan.main(sys.argv[1:])"
+    )
+    reading, writing = os.pipe()
+    os.close(reading)
+    with open(writing, "wb") as output:
+        command = [sys.executable, "-c", without_disks, str(tmp_path)]
+        ended = subprocess.run(command, input=b"{}", stdout=output, stderr=subprocess.PIPE, timeout=60, check=False)
+    assert (ended.returncode, ended.stderr) == (0, b"")

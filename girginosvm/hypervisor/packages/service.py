@@ -110,7 +110,7 @@ class _Service:
             default_kernel=boot_loader.default_kernel(),
             newest_kernel=newest,
             kernel_package=kernel_package,
-            tried_kernel=(read_record(self._trial_file, _Trial) or _Trial()).kernel,
+            tried_kernel=self._last_trial().kernel,
             drbd_module=next((each.version for each in installed if is_drbd_module(each.name)), ""),
             reboot_reasons=tuple(sorted(reasons | ({kernel_package} if newest != running else set()))),
             vms_with_old_qemu=running_system.vms_with_old_qemu(),
@@ -174,19 +174,25 @@ class _Service:
         _delay_shutdown()
         if boot_loader.is_usable() or order.kernel != running_system.kernel():
             await boot_loader.set_next(order.kernel)
-        if order.kernel not in ("", boot_loader.default_kernel()):
+        earlier, is_trial = self._last_trial(), order.kernel not in ("", boot_loader.default_kernel())
+        if is_trial:  # beforehand, since the shutdown may leave no time for it
             write_record(self._trial_file, _Trial(order.kernel))
         try:
             await run_checked("systemctl", "--no-block", "reboot" if order.method == "reboot" else "poweroff")
         except HostError:
             if not await systemd_units.is_host_going_off():
                 await boot_loader.set_next("")
+                if is_trial:
+                    write_record(self._trial_file, earlier)
                 raise
 
     async def _keep_running_kernel(self) -> None:
         if boot_loader.is_usable():
             await boot_loader.set_default(running_system.kernel())
             await boot_loader.set_next("")  # GRUB cannot clear it if /boot is on RAID or LVM
+
+    def _last_trial(self) -> _Trial:
+        return read_record(self._trial_file, _Trial) or _Trial()
 
     def _last_check(self) -> LastCheck:
         return read_record(self._check_file, LastCheck) or LastCheck()

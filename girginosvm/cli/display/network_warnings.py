@@ -1,4 +1,4 @@
-"""Warns about networks whose bridge has no network card or whose test has failed, below the answers of commands."""
+"""Warns about networks without a network card, with two VLAN tags or with a failed test, below commands' answers."""
 
 from __future__ import annotations
 
@@ -55,9 +55,24 @@ def _describe(devices: dict[str, Any], networks: set[str] | None) -> list[str]:
         usable = sorted({item["name"] for item in devices["items"] if item["kind"] == "bridge" and item["ports"]})
         choice = f", or use a bridge that has one: {_names(usable)}" if usable else ""
         lines.append(f"Add a card to the bridge on each host{choice}. See girginosvm node network.")
+    lines += _describe_two_tags(devices, networks)
     if devices["unknown"]:
         lines.append(f"The cards and bridges of these nodes are unknown: {_names(devices['unknown'])}.")
     return lines
+
+
+def _describe_two_tags(devices: dict[str, Any], networks: set[str] | None) -> list[str]:
+    nodes: dict[str, list[str]] = {}
+    for each in devices.get("two_tags", ()):  # an older release lacks it
+        if networks is None or each["network"] in networks:
+            nodes.setdefault(each["network"], []).append(each["node"])
+    lines = [
+        f"Warning: on {_names(names)}, the VLAN of network {network} is inside of the host's own VLAN, so its frames "
+        "have two tags."
+        for network, names in nodes.items()
+    ]
+    advice = "For one tag, let the switch carry the VLAN, and run: girginosvm safeguard set vlan-trunk --enabled"
+    return [*lines, advice] if lines else []
 
 
 def _names(names: list[str]) -> str:

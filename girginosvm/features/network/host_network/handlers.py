@@ -51,6 +51,7 @@ async def _list_devices(context: NodeContext, request: ListNetworkDevices, actor
     return NetworkDevices(
         items=[item for part in parts for item in part.items],
         without_card=[item for part in parts for item in part.without_card],
+        two_tags=[item for part in parts for item in part.two_tags],
         unknown=[name for part in parts for name in part.unknown],
     )
 

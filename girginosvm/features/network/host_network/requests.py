@@ -26,11 +26,20 @@ class NetworkWithoutCard(msgspec.Struct, frozen=True, kw_only=True):
     node: str
 
 
+class NetworkWithTwoTags(msgspec.Struct, frozen=True, kw_only=True):
+    """A network whose VLAN is inside of a host's own VLAN on ``device``, because the safeguard `vlan-trunk` is off."""
+
+    network: str
+    device: str
+    node: str
+
+
 class NetworkDevices(msgspec.Struct, frozen=True, kw_only=True):
     """``unknown``: the nodes that have not answered."""
 
     items: list[NodeNetworkDevice] = []
     without_card: list[NetworkWithoutCard] = []
+    two_tags: list[NetworkWithTwoTags] = []
     unknown: list[str] = []
 
 

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import msgspec
 
-from girginosvm.features.network.host_network.requests import NetworkDevices, NetworkWithoutCard, NodeNetworkDevice
+from girginosvm.features.network.host_network.requests import (
+    NetworkDevices,
+    NetworkWithoutCard,
+    NetworkWithTwoTags,
+    NodeNetworkDevice,
+)
 from girginosvm.features.network.network.load_desired import empty_routing
 from girginosvm.features.network.network.records import all_networks
 from girginosvm.features.shared.context import NodeContext
@@ -33,6 +38,9 @@ async def own_devices(context: NodeContext) -> NetworkDevices:
             NetworkWithoutCard(network=each.name, bridge=each.bridge, node=node)
             for each in networks
             if each.kind == "bridge" and not each.vlan and each.bridge not in connected
+        ],
+        two_tags=[
+            NetworkWithTwoTags(network=name, device=device, node=node) for name, device in await nested_vlans(context)
         ],
     )
 

@@ -1,14 +1,20 @@
 """Changes of fake hosts as AlmaLinux's installation leaves them: with an address on a VLAN, or with spare leases."""
 
+from types import SimpleNamespace
+
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from girginosvm.cli.display.network_warnings import warnings_for
 from girginosvm.core.errors import Conflict
 from girginosvm.core.host.network_types import BridgeSpec
 from girginosvm.features.administration.network_change.device_layout import ChangeOptions
 from girginosvm.features.administration.network_change.notes import describe_change
 from girginosvm.features.administration.network_change.preparation import prepare_change
 from girginosvm.features.cluster.safeguard.commands import SetSafeguard
+from girginosvm.features.network.host_network.handlers import HANDLERS
+from girginosvm.features.network.host_network.requests import ListNetworkDevices
 from girginosvm.features.network.host_network.service import leased_cluster_address, nested_vlans
 from girginosvm.features.network.network.commands import AddNetwork
 from girginosvm.features.network.network.handlers import check_network
@@ -84,6 +90,21 @@ async def test_vlan_inside_that_of_the_host_is_reported_unless_the_setting_asks_
     assert await nested_vlans(tagged.context) == (("public", "eth0.10"),)
     tagged.context.settings = replace(tagged.context.settings, uplink="eth0.10")
     assert await nested_vlans(tagged.context) == ()
+
+
+async def test_creation_of_a_network_warns_if_it_gets_two_tags(tagged):
+    async def warnings(name, answer):
+        devices = await HANDLERS[ListNetworkDevices](tagged.context, ListNetworkDevices(), ADMIN)
+        client = SimpleNamespace(get=lambda _: SimpleNamespace(value=msgspec.to_builtins(replace(devices, unknown=[]))))
+        return warnings_for(SimpleNamespace(command={"name": "net pool add"}, values={"name": name}), answer, client)
+
+    answer = tagged.engine.run(AddNetwork(name="first", bridge="br-first", vlan=100))
+    assert await warnings("first", answer) == []
+    tagged.engine.run(SetSafeguard(safeguard="vlan-trunk", enabled=False))
+    answer = tagged.engine.run(AddNetwork(name="second", bridge="br-second", vlan=200))
+    warning, advice = await warnings("second", answer)
+    assert warning.startswith(f"Warning: on {tagged.context.node_name}, the VLAN of network second is inside of")
+    assert advice.endswith("girginosvm safeguard set vlan-trunk --enabled")
 
 
 @pytest.mark.parametrize("cards", [("eth0", "eth1"), ("eth1", "eth0")])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from contextlib import ExitStack, contextmanager
 from functools import partial
@@ -21,6 +22,7 @@ from tests.support.network_services import PID_NAMESPACE
 
 pytestmark = pytest.mark.host
 INSTALLER = Path(__file__).parents[2] / "packaging/install.sh"
+DEVICES_PAGE = Path(__file__).parents[2] / "docs/vms/devices.md"
 JOURNAL_FAILPOINTS = ("agent/host-network-journal:before", "agent/host-network-journal:after")
 
 
@@ -309,3 +311,21 @@ def test_bridge_of_a_network_gets_its_card_host_by_host(lab, hosts, host):
         host.change("br-lan", bridge="dead", confirm_s=0)
     lab.outside.ip("link set n2b mtu 1420")
     assert host.check(network)["n2"] == ("too-small", 1400)
+
+
+def test_documented_commands_store_the_number_of_virtual_functions_in_a_profile(host):
+    """No card here has such functions, so the profile names a device that does not exist."""
+
+    def functions():
+        return host.node.services.run("nmcli", "-g", "sriov.total-vfs", "connection", "show", "absent0").strip()
+
+    modify, add = re.findall(r"nmcli (connection [^`\n]* sriov\.total-vfs 8)", DEVICES_PAGE.read_text())
+    host.node.nmcli(add.replace("eth2", "absent0"))
+    try:
+        assert functions() == "8"
+        host.node.nmcli("connection modify absent0 sriov.total-vfs 2")
+        assert functions() == "2"
+        host.node.nmcli(modify.replace("NAME", "absent0"))
+        assert functions() == "8"
+    finally:
+        host.node.nmcli("connection delete absent0")

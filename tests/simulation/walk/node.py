@@ -125,6 +125,8 @@ class Node:
             return self._ask(node, request, TryPool(step=unquote(request.path.partition("=")[2])))
         if request.path.startswith("/v1/membership/"):
             raise Unavailable("node-unreachable", "no member has a newer database")
+        if request.path.startswith("/v1/network-devices"):  # so only its gateway confirms a change of a host's network
+            raise Unavailable("node-unreachable", "the walk has no frames between hosts")
         return imports.relay_credentials(self.cluster, node, request)
 
     @contextlib.asynccontextmanager

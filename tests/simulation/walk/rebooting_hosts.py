@@ -15,11 +15,12 @@ from tests.simulation.walk.node import Node
 from tests.simulation.walk.sequences import run_sequence
 
 BOOT_S = 8
-# Without a run, only users cause these.
+# Without a run, only users cause these, or they do not occur.
 _EVENTS = {
-    *(f"host_run.{kind}" for kind in ("upgrade-asked", "reboot-asked", "poweroff-asked")),
+    *(f"host_run.{kind}" for kind in ("upgrade-asked", "reboot-asked", "poweroff-asked", "network-asked")),
     *("node.maintenance-begun", "node.maintenance-ended", "membership.drained", "membership.undrained"),
     *("node.shutdown-begun", "node.shutdown-ended"),
+    *("processor.features-lost", "vm.cpu-features-ignored"),
 }
 
 

@@ -5,7 +5,7 @@ import pytest
 from tests.simulation.walk.pool_requests import servers
 from tests.simulation.walk.rebooting_hosts import run_with_hosts
 from tests.simulation.walk.sequences import step
-from tests.simulation.walk.test_host_upgrades import KERNEL, begin, rest, status, until
+from tests.simulation.walk.test_host_upgrades import KERNEL, begin, change_network, rest, status, until
 from tests.simulation.walk.test_migrations import held
 
 DEGRADED = "1/3 mons down; 4 osds down; 1 host (4 osds) down; Degraded data redundancy: 33 %"
@@ -66,5 +66,23 @@ def test_host_is_not_restarted_if_ceph_loses_its_redundancy_during_the_turn():
             "handover",
             True,
         )
+
+    run_with_hosts(sequence, settles=False)
+
+
+def test_network_of_a_host_is_not_changed_while_ceph_lacks_redundancy():
+    async def mtu(run):
+        return next(each.mtu for each in await run.cluster.node("h2").host.routing.devices() if each.name == "eth0")
+
+    async def sequence(run, hosts):
+        await step(run, "add_shared_pools")
+        set_ceph(run, health_detail=DEGRADED)
+        await run.do("wait", seconds=6)
+        await change_network(run, hosts, "h2")
+        await run.do("wait", seconds=30)
+        assert (await mtu(run), status(run).hosts[0].in_maintenance) == (1500, False)
+        assert status(run).why.startswith("Ceph may run on h2, and lacks redundancy")
+        set_ceph(run, health_detail="")
+        assert (await rest(run), await mtu(run)) == ("", 9000)
 
     run_with_hosts(sequence, settles=False)

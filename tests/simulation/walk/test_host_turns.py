@@ -5,8 +5,12 @@ import pytest
 
 from girginosvm.core.host.host_types import PowerState
 from girginosvm.core.host.network_types import ObservedBridge
-from girginosvm.features.administration.host_run import plan
+from girginosvm.core.host.package_types import Package
+from girginosvm.features.administration.host_run import host_power, plan
 from girginosvm.features.administration.host_run.belongings import comparison
+from girginosvm.features.administration.host_run.handlers import show_output
+from girginosvm.features.administration.host_run.requests import ShowUpgradeOutput
+from girginosvm.features.administration.selftest.requests import SelftestReport, SelftestStep
 from girginosvm.hypervisor.fake.pools import FakePlaces
 from girginosvm.hypervisor.packages.fake import FIRST_KERNEL
 from girginosvm.hypervisor.packages.fake_boot import keep_until_boot
@@ -17,8 +21,10 @@ from tests.simulation.walk.test_host_upgrades import (
     HOSTS,
     KERNEL,
     NEW_KERNEL,
+    OPENSSL,
     add_protected_vm,
     begin,
+    change_network,
     host_in,
     places,
     status,
@@ -285,5 +291,67 @@ def test_kernel_does_not_become_the_default_if_the_run_is_cancelled_while_someth
             await run.do("CancelHostRun")
         await run.do("wait", seconds=10)
         assert (status(run).state, hosts.packages("h2").system().default_kernel) == ("cancelled", FIRST_KERNEL)
+
+    run_with_hosts(sequence, settles=False)
+
+
+async def downloads_and_installations(run, name):
+    """Returns how many jobs in the output of a host have listed the new kernel."""
+    node = run.cluster.node(name)
+    output = await show_output(node.context, ShowUpgradeOutput(node=node.id), None)
+    return sum(KERNEL.full_name in line for line in output.lines)
+
+
+def test_output_has_the_download_that_a_host_has_made_before_its_turn():
+    async def sequence(run, hosts):
+        await begin(run, hosts, KERNEL, names=["h2", "h3"])
+        await until(run, lambda: hosts.shutdowns and host_in(run, "h2").step == "verify")
+        assert await downloads_and_installations(run, "h3") == 1
+        assert await rest(run) == "done"
+        assert [await downloads_and_installations(run, name) for name in ("h2", "h3")] == [2, 2]
+
+    run_with_hosts(sequence, settles=False)
+
+
+def test_status_and_output_keep_what_a_host_has_installed_before_a_stop():
+    async def sequence(run, hosts):
+        with hosts.packages("h2").edit() as system:
+            system.unbootable_kernels = [NEW_KERNEL]
+        await begin(run, hosts, KERNEL, OPENSSL, names=["h2"])
+        assert (await rest(run), host_in(run, "h2").packages) == ("stopped", 2)
+        await run.do("ResumeHostRun")
+        assert (await rest(run), host_in(run, "h2").packages) == ("stopped", 2)
+        with hosts.packages("h2").edit() as system:
+            system.unbootable_kernels = []
+        hosts.packages("h2").publish(Package("tzdata", "2-1"))
+        await run.do("ResumeHostRun")
+        assert (await rest(run), host_in(run, "h2").packages) == ("done", 3)
+        assert await downloads_and_installations(run, "h2") == 2
+
+    run_with_hosts(sequence, settles=False)
+
+
+def test_network_change_tests_the_host_before_it_ends_the_maintenance_of_a_cancelled_upgrade(monkeypatch):
+    async def fail(context):
+        return SelftestReport("h2", [SelftestStep("resources", "fail", "the disk is full")])
+
+    async def outcome(run):
+        return await rest(run), status(run).code, host_in(run, "h2").in_maintenance
+
+    async def sequence(run, hosts):
+        monkeypatch.setattr(host_power, "try_host", fail)
+        await change_network(run, hosts, "h3")  # its maintenance is the run's own, and needs no selftest
+        assert await rest(run) == "done", status(run).why
+        await begin(run, hosts, KERNEL, names=["h2"])
+        assert await outcome(run) == ("stopped", "host-unhealthy", True)
+        await run.do("CancelHostRun")
+        await change_network(run, hosts, "h2")
+        assert await outcome(run) == ("stopped", "host-unhealthy", True)
+        monkeypatch.undo()
+        for damage, expected in (("glibc", ("stopped", "host-needs-repair", True)), ("", ("done", "", False))):
+            with hosts.packages("h2").edit() as system:
+                system.damage = damage
+            await run.do("ResumeHostRun")
+            assert await outcome(run) == expected
 
     run_with_hosts(sequence, settles=False)

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import msgspec
 import pytest
 
 from girginosvm.core.errors import HostError
@@ -12,6 +13,7 @@ from girginosvm.features.administration.selftest.requests import SelftestReport,
 from girginosvm.hypervisor.packages.fake import FIRST_KERNEL
 from tests.simulation.walk.rebooting_hosts import run_with_hosts
 from tests.simulation.walk.sequences import step
+from tests.support.processor_records import EARLIER_QEMU, KEPT_FOR_OLD_TYPES, UPDATED
 
 HOSTS = ("h1", "h2", "h3")
 KERNEL, QEMU, OPENSSL = Package("kernel-core", "6.2.0-1"), Package("qemu-kvm-core", "8.0-1"), Package("openssl", "2-1")
@@ -41,11 +43,16 @@ async def until(run, condition, seconds=200, pause_s=0.02):
         await asyncio.sleep(pause_s)
 
 
-async def begin(run, hosts, *packages, kind="upgrade", names=HOSTS, **fields):
+async def begin(run, hosts, *packages, kind="upgrade", names=HOSTS, options="{}", **fields):
     for name in HOSTS:
         hosts.packages(name).publish(*packages)
     nodes = [run.cluster.node(name).id for name in names]
-    await run.cluster.report("StartHostRun", kind=kind, nodes=tuple(nodes), options="{}", **fields)
+    await run.cluster.report("StartHostRun", kind=kind, nodes=tuple(nodes), options=options, **fields)
+
+
+async def change_network(run, hosts, name):
+    """Begins a run that gives the first card of the host a larger MTU."""
+    await begin(run, hosts, kind="network", names=[name], options='{"device": "eth0", "mtu": 9000}')
 
 
 async def rest(run, seconds=200):
@@ -270,5 +277,37 @@ def test_guest_avoids_a_node_with_an_older_qemu(upgraded):
         await run.do("wait", seconds=4)
         await step(run, "MigrateVm", vm="web")
         assert run.find_vm("web").node == upgraded
+
+    run_with_hosts(sequence)
+
+
+def set_processor(run, name, processor):
+    node = run.cluster.node(name)
+    node.host.state.section("processor").update(msgspec.to_builtins(processor))
+    node.context.trigger("processor")
+
+
+@pytest.mark.soak
+def test_run_gets_through_with_ignored_features_after_the_new_qemu_has_dropped_them():
+    async def update_qemu(run, hosts):
+        for name in ("h2", "h3", "h1"):
+            driver = hosts.packages(name)
+            await until(run, lambda driver=driver: driver.system().installed[QEMU.name] == QEMU.version, 400)
+            set_processor(run, name, UPDATED)
+
+    async def sequence(run, hosts):
+        for name in HOSTS:
+            set_processor(run, name, EARLIER_QEMU)
+        await step(run, "StopVm", vm="web")
+        await step(run, "StartVm", vm="web")
+        updates = asyncio.create_task(update_qemu(run, hosts))
+        await begin(run, hosts, KERNEL, QEMU)
+        assert (await rest(run, 400), [each.name for each in hosts.shutdowns]) == ("vms-unmovable", ["h2", "h3"])
+        assert await run.do("IgnoreCpuFeatures", features=KEPT_FOR_OLD_TYPES) == ""
+        await resume(run)
+        await updates
+        assert [(each.name, each.vms) for each in hosts.shutdowns] == [("h2", []), ("h3", []), ("h1", [])]
+        assert (run.find_vm("web").node, status(run).away) == ("h1", [])
+        assert len(run.cluster.list("ListEvents", filter="kind=vm.cpu-features-ignored")) == 2
 
     run_with_hosts(sequence)

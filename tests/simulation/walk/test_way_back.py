@@ -6,8 +6,10 @@ from girginosvm.features.ha.planned_move import failback_reconciler
 from tests.simulation.walk.rebooting_hosts import run_with_hosts
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_balancing import balance, reasons
-from tests.simulation.walk.test_host_upgrades import KERNEL, begin, rest
+from tests.simulation.walk.test_devices import add_mappings
+from tests.simulation.walk.test_host_upgrades import KERNEL, begin, rest, set_processor
 from tests.simulation.walk.test_placement_rules import create, nodes, on_three_nodes, rule
+from tests.support.processor_records import AMD
 
 
 def endings(run):
@@ -86,3 +88,39 @@ def test_vm_leaves_for_the_standby_node_of_a_vm_that_it_avoids_only_for_a_mainte
         assert (nodes(run, "a", "b"), endings(run)) == (["h1", "h2"], [])
 
     run_with_hosts(sequence, settles=False)
+
+
+async def end_maintenance_without_return(run):
+    """Returns why "web" stays where it is."""
+    place = run.find_vm("web").node
+    await step(run, "EndMaintenance", node="h1")
+    await step(run, "wait", seconds=10)
+    assert (run.find_vm("web").node, run.cluster.engine.rows("SELECT * FROM vm_home")) == (place, [])
+    (text,) = endings(run)
+    assert text.startswith(f"VM web stays on {place}, and does not return to h1: ")
+    return text
+
+
+@on_three_nodes
+async def test_return_ends_if_the_former_node_has_got_an_unsuitable_processor(run):
+    await step(run, "BeginMaintenance", node="h1")
+    set_processor(run, "h1", AMD)
+    await run.settle()
+    assert "has a processor of AMD" in await end_maintenance_without_return(run)
+
+
+@on_three_nodes
+async def test_return_ends_if_the_vm_runs_with_a_device_of_its_new_host(run):
+    await add_mappings(run)
+    await step(run, "BeginMaintenance", node="h1")
+    await step(run, "StopVm", vm="web")
+    await step(run, "AddVmDevice", vm="web", mapping="gpu")
+    await step(run, "StartVm", vm="web")
+    assert (await end_maintenance_without_return(run)).endswith("it has the host device gpu")
+
+
+@on_three_nodes
+async def test_return_ends_if_the_copies_of_the_vm_are_on_other_nodes(run):
+    await step(run, "BeginMaintenance", node="h1")
+    await step(run, "PrepareVm", vm="web", target="h3" if run.find_vm("web").node == "h2" else "h2")
+    assert "its disks are replicated on" in await end_maintenance_without_return(run)

@@ -34,6 +34,8 @@ class Choice(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     exclude: tuple[str, ...] = ()  # patterns of what must not be installed as a requirement either
     kernel: str = ""  # the installed one that it boots once; empty: its default
     newest_before: str = ""  # its newest kernel when the run began
+    installed_before: int = 0  # how many packages it has installed in this run before a stop
+    job_indexes: tuple[int, ...] = ()  # the log entries in the IDs of its downloads, and of its turns before a stop
 
 
 def left_out(names: list[str], why: Message) -> LeftOut:

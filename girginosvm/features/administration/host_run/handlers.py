@@ -24,7 +24,7 @@ from girginosvm.features.administration.host_run.requests import (
 from girginosvm.features.administration.host_run.responses import HostRunPlan, UpgradeOutput
 from girginosvm.features.administration.host_run.start import begin
 from girginosvm.features.administration.host_run.start_time import parse_start_ms
-from girginosvm.features.administration.host_run.upgrade import JOBS, job_ids
+from girginosvm.features.administration.host_run.upgrade import possible_job_ids
 from girginosvm.features.cluster.node.other_nodes import ask_node
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
@@ -81,7 +81,7 @@ async def show_output(context: NodeContext, request: ShowUpgradeOutput, actor: A
     run, turn = await context.read(lambda reader: (find_run(reader), find_turn(reader, context.node)))
     lines: list[str] = []
     if run and turn:
-        for job in (job_id for name in JOBS for job_id in job_ids(run, turn, name)):
+        for job in possible_job_ids(run, turn):
             if result := await context.packages.result(job):
                 lines += result.output.splitlines()
     return UpgradeOutput(node=context.node_name, lines=lines)

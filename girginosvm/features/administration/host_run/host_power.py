@@ -36,7 +36,12 @@ class Reboot(HostWork):
         await self.context.packages.reboot(self.turn.boot_id)
 
     async def verify(self) -> None:
-        """See ``HostWork``. Only a host that has kept its VMs may be too full for the test."""
+        """See ``HostWork``."""
+        await self.require_healthy()
+        await require_belongings(self)
+
+    async def require_healthy(self) -> None:
+        """Raise HostError unless the selftest passes. Only a host that has kept its VMs may be too full for it."""
         self.context.trigger("host_packages")
         if not self.turn.had:  # otherwise the comparison names each copy that is missing
             await self._wait_for_drbd()
@@ -44,7 +49,6 @@ class Reboot(HostWork):
             if step.state == "fail" or (step.state == "postponed" and self.turn.cordon_at_ms):
                 detail = phrase("selftest --host has failed at {step}: {reason}", step=step.name, reason=step.says)
                 raise HostError("host-unhealthy", detail, hint=step.next)
-        await require_belongings(self)
 
     async def _wait_for_drbd(self) -> None:
         """A module that is installed may still not load, as with Secure Boot. The selftest uses no replicated disk."""

@@ -67,6 +67,12 @@ def choose(waiting: Sequence[Package], options: UpgradeOptions, host: HostSoftwa
     return _keep_old_kernel(with_new_kernel(choice, host), host)
 
 
+def count_installed(earlier: Choice, waiting: Sequence[Package]) -> int:
+    """Return how many packages a host has installed in this run, if it has chosen ``earlier`` for its last turn."""
+    left = {(package.name, package.arch) for package in waiting}
+    return earlier.installed_before + sum((package.name, package.arch) not in left for package in earlier.packages)
+
+
 def without_uninstallable(choice: Choice, uninstallable: Sequence[Uninstallable], host: HostSoftware) -> Choice:
     """Return the choice without what dnf cannot install, and without a kernel that would then lack DRBD."""
     had_kernel = has_kernel(choice, host)

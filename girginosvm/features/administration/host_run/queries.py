@@ -52,25 +52,27 @@ class ShowHostRun(Query, frozen=True, kw_only=True):
             why_said=why,
             advice=advice.text if advice else "",
             advice_said=advice,
-            hosts=[
-                HostInRun(
-                    id=turn.node,
-                    name=turn.name,
-                    step=turn.step,
-                    since=rfc3339(turn.step_at_ms),
-                    failed=turn.has_failed,
-                    reachable=turn.node not in absent if find_node(reader, turn.node) else None,
-                    in_maintenance=service.maintenance_since_ms(reader, turn.node) is not None,
-                    packages=turn.packages,
-                    drains=turn.drains,
-                    restarts=turn.restarts,
-                    left_out=read_choice(turn.details).left_out if run.kind == "upgrade" else (),
-                )
-                for turn in turns
-            ],
+            hosts=[_describe_host(reader, run, turn, is_absent=turn.node in absent) for turn in turns],
             missing=missing,
             away=[vm for turn in turns for vm in staying_away(reader, turn)],
         )
+
+
+def _describe_host(reader: Reader, run: Run, turn: Turn, *, is_absent: bool) -> HostInRun:
+    choice = read_choice(turn.details if run.kind == "upgrade" else "")
+    return HostInRun(
+        id=turn.node,
+        name=turn.name,
+        step=turn.step,
+        since=rfc3339(turn.step_at_ms),
+        failed=turn.has_failed,
+        reachable=not is_absent if find_node(reader, turn.node) else None,
+        in_maintenance=service.maintenance_since_ms(reader, turn.node) is not None,
+        packages=choice.installed_before + turn.packages,
+        drains=turn.drains,
+        restarts=turn.restarts,
+        left_out=choice.left_out,
+    )
 
 
 def _missing_things(turn: Turn) -> Iterator[MissingThing]:

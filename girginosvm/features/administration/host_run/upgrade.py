@@ -21,7 +21,7 @@ from girginosvm.hypervisor.packages.kernels import is_drbd_module
 _FIRST_POLL_S, _LAST_POLL_S = 0.05, 0.25
 _ATTEMPTS: Final = 3  # of a job that is interrupted without damage
 # The jobs of a turn, by the name in their IDs. A download is repeated if a kernel is left out for its module's sake.
-JOBS: Final[dict[str, PackageAction]] = {
+_JOBS: Final[dict[str, PackageAction]] = {
     "download": "download",
     "download-rest": "download",
     "install": "install",
@@ -29,10 +29,16 @@ JOBS: Final[dict[str, PackageAction]] = {
 }
 
 
-def job_ids(run: Run, turn: Turn, job: str) -> list[str]:
+def _job_ids(run: Run, index: int, job: str) -> list[str]:
     """Return the ID of each attempt. They follow from the rows, so an agent that restarts finds its job again."""
-    index = turn.step_index if job == "check" else turn.turn_index
     return [f"{run.id}-{index}-{job}-{attempt}" for attempt in range(_ATTEMPTS)]
+
+
+def possible_job_ids(run: Run, turn: Turn) -> list[str]:
+    """Return the IDs that the jobs of a host may have, oldest first: also those before its turn or before a stop."""
+    earlier = read_choice(turn.details).job_indexes if run.kind == "upgrade" else ()
+    indexes = sorted({*earlier, turn.turn_index, turn.step_index} - {0})
+    return [job_id for index in indexes for job in _JOBS for job_id in _job_ids(run, index, job)]
 
 
 class Upgrade(Reboot):
@@ -43,7 +49,14 @@ class Upgrade(Reboot):
         options = msgspec.json.decode(self.run.options, type=UpgradeOptions)
         result = JobResult("done") if options.reboot_only else await self._run_job("check", Choice())
         software = await self._software_after(result)
-        choice = package_choice.choose(result.packages, options, software, read_choice(self.turn.details))
+        earlier = read_choice(self.turn.details)
+        choice = package_choice.choose(result.packages, options, software, earlier)
+        if self.turn.turn_index:
+            choice = replace(
+                choice,
+                installed_before=package_choice.count_installed(earlier, result.packages),
+                job_indexes=tuple(sorted({*earlier.job_indexes, self.turn.turn_index})),
+            )
         needs = package_choice.needs_of(choice, software)
         has_module = any(is_drbd_module(package.name) for package in choice.packages)
         if needs.restarts and not has_module and not package_choice.has_kernel(choice, software):
@@ -55,6 +68,7 @@ class Upgrade(Reboot):
         turns, choice = await self.context.read(load_turns), read_choice(self.turn.details)
         offered = {package for turn in turns for package in read_choice(turn.details).packages}
         choice = replace(choice, packages=tuple(package_choice.common_versions(choice.packages, offered)))
+        choice = replace(choice, job_indexes=(*choice.job_indexes, self.turn.turn_index))
         for job in ("download", "download-rest"):
             result = await self._run_job(job, choice)
             software = await self._software_after(result)
@@ -102,8 +116,9 @@ class Upgrade(Reboot):
         return result.software if result.software and not result.software.damage else await self.observe_intact()
 
     async def _run_job(self, job: str, choice: Choice) -> JobResult:
-        for job_id in job_ids(self.run, self.turn, job):
-            result = await self._wait_for(PackageJob(job_id, JOBS[job], choice.packages, choice.exclude))
+        index = self.turn.step_index if job == "check" else self.turn.turn_index
+        for job_id in _job_ids(self.run, index, job):
+            result = await self._wait_for(PackageJob(job_id, _JOBS[job], choice.packages, choice.exclude))
             if result.state == "done":
                 return result
             await self.observe_intact()

@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import HostError
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.administration.host_run.belongings.comparison import require_belongings
+from girginosvm.features.administration.host_run.host_power import Reboot
 from girginosvm.features.administration.host_run.records import Needs
 from girginosvm.features.administration.host_run.work import HostWork
 from girginosvm.features.administration.network_change.changer import network_changer
@@ -34,7 +35,15 @@ class NetworkWork(HostWork):
     async def verify(self) -> None:
         """See ``HostWork``."""
         await self._wait_for_address()
+        if 0 < self.turn.cordon_at_ms < self.run.starts_at_ms:
+            await self._test_host_of_cancelled_run()
         await require_belongings(self)
+
+    async def _test_host_of_cancelled_run(self) -> None:
+        """This turn ends a maintenance that an earlier run has left, perhaps with new packages that nobody tested."""
+        tests = Reboot(self.context, self.run, self.turn)
+        await tests.observe_intact()
+        await tests.require_healthy()
 
     async def _wait_for_address(self) -> None:
         """Wait until the log has a new replication address, so that the copies reconnect within this host's turn."""

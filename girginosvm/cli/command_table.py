@@ -1660,7 +1660,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
     {
         'name': 'cpu-model ignore',
         'method': 'POST',
-        'path': '/v1/cpu-models/ignored-features',
+        'path': '/v1/cpu-models/default/ignored-features',
         'kind': 'command',
         'summary': 'Let guests move to nodes that lack some of their CPU features',
         'doc': 'It holds for each migration, also in a maintenance or an upgrade of hosts, and for saved memory. A guest that uses such a feature crashes on a node that lacks it. `vm migrate --ignore-cpu-features` is for a single VM.',

@@ -566,7 +566,7 @@ CREATE TABLE identity_provider (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, sealed_secret TEXT NOT NULL, revision INTEGER NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
-CREATE TABLE ignored_cpu_feature (name TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TABLE ignored_cpu_feature (name TEXT PRIMARY KEY, one INTEGER NOT NULL DEFAULT 1) STRICT, WITHOUT ROWID;
 CREATE TRIGGER customer_end_image_reserved AFTER UPDATE OF customer ON image WHEN new.customer <> old.customer BEGIN
   INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = new.customer ON CONFLICT DO NOTHING;
 END;

@@ -214,6 +214,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "schedule",
             "migration",
             "evacuation",
+            "return_end",
             "ha",
             "failed-starts",
             "pinning",

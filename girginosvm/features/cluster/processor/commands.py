@@ -67,7 +67,7 @@ class ResetDefaultCpuModel(Command, frozen=True, kw_only=True):
 
 
 @action(
-    "POST /v1/cpu-models/ignored-features",
+    "POST /v1/cpu-models/default/ignored-features",
     cli="cpu-model ignore",
     permission="processor.override",
     summary="Let guests move to nodes that lack some of their CPU features",

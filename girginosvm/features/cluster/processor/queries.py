@@ -43,7 +43,7 @@ class ListCpuModels(Query, frozen=True, kw_only=True):
 class ShowDefaultCpuModel(Query, frozen=True, kw_only=True):
     """It also names the best model that all nodes offer, and warns if VMs cannot move between all nodes."""
 
-    etag_rows = (("processor_default", "one"),)
+    etag_rows = (("processor_default", "one"), ("ignored_cpu_feature", "one"))
 
     def fetch(self, reader: Reader) -> DefaultCpuModel:
         return overview.describe_default(reader)

@@ -22,5 +22,11 @@ END;
 """,
         level=3,
     ),
-    SchemaChange(2, "CREATE TABLE ignored_cpu_feature (name TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;", level=5),
+    # By the column ``one``, all rows belong to the ETag of the default CPU model.
+    SchemaChange(
+        2,
+        "CREATE TABLE ignored_cpu_feature (name TEXT PRIMARY KEY, one INTEGER NOT NULL DEFAULT 1) "
+        "STRICT, WITHOUT ROWID;",
+        level=5,
+    ),
 )

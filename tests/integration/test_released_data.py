@@ -56,7 +56,7 @@ CHANGING_FIELDS = {
 CHANGING_IN = {
     "/v1/membership/tokens": {"state"},  # they expire after ten minutes
     "/v1/centers": {"problem"},  # a center tries its port again
-    "/v1/alert-rules": {"description"},  # a text for people, which follows what a rule covers
+    "/v1/alert-rules": {"description", "said"},  # two forms of a text for people, which says what a rule covers
     # The copies grow old, and the next scan misses the destination. test_released_backups.py gives it to the site.
     "/v1/backup-sites": {"scanned_at", "problem", "problem_said"},
     "/v1/backup-site-vms": {"age", "state", "problem", "problem_said", "warnings"},

@@ -10,7 +10,7 @@ from girginosvm.features.replication.replica.reports import ReportReplica
 from girginosvm.features.vm.migration.commands import CancelMigration, MigrateVm
 from tests.simulation.failover.lost_processes import lose, node_of, simulate, wait_for_service
 from tests.simulation.failover.test_shared_faults import after_step
-from tests.support.member_records import SECOND
+from tests.support.member_records import FIRST, SECOND
 
 
 def accuse_source(cluster):
@@ -35,6 +35,27 @@ def test_target_that_boots_with_a_migration_that_has_ended_does_not_allow_two_pr
         await cluster.run_for(10)
         copy = cluster.links[vm].read().copies[SECOND]
         assert (copy.up, copy.two_primaries, copy.connects) == (True, False, True)
+
+    simulate("drbd", scenario)
+
+
+def test_source_that_boots_with_a_migration_that_has_ended_does_not_allow_two_primaries():
+    """DRBD would refuse the connection, and the VM would stay without its second copy."""
+
+    async def scenario(cluster, vm):
+        def stall_log():
+            cluster.first.write_database_back()
+            cluster.set_cuts({f"{FIRST} log"})
+            cluster.first.lose_power()
+
+        after_step(cluster, "copy", stall_log)
+        cluster.run(MigrateVm(vm=vm))
+        await cluster.wait_until(lambda: cluster.second.domain(vm) and node_of(cluster, vm) is cluster.second, 60)
+        await cluster.run_for(10)
+        cluster.first.start()
+        await cluster.run_for(10)
+        copy = cluster.links[vm].read().copies[FIRST]
+        assert (copy.up, copy.two_primaries) == (True, False)
 
     simulate("drbd", scenario)
 

@@ -60,8 +60,7 @@ async def run_step(context: NodeContext, desired: DesiredReplica, step: plans.St
         case plans.TakeDown():
             await replicas.remove(vm)
         case plans.AllowTwoPrimaries(allowed):
-            is_target = partial(_is_target, context, vm)  # an old database may have a migration that has ended
-            if allowed and not desired.has_vm and not await read_after_own_entry(context, is_target):
+            if allowed and not await _is_still_migrating(context, desired):
                 return
             await replicas.allow_two_primaries(vm, allowed=allowed)
             state.two_primaries = allowed
@@ -100,6 +99,18 @@ async def _promote(context: NodeContext, desired: DesiredReplica, *, force: bool
     finally:
         own_takeovers(context).end(desired.vm)
     context.hurry("vm")
+
+
+async def _is_still_migrating(context: NodeContext, desired: DesiredReplica) -> bool:
+    """An old database may have a migration that has ended. Only a source that is the primary needs no entry: one that
+    has booted would make DRBD refuse the other copy, which no longer allows two primaries."""
+    vm = desired.spec.vm
+    if not desired.has_vm:
+        return await read_after_own_entry(context, partial(_is_target, context, vm))
+    if any(replica.vm == vm and replica.primary for replica in await context.host.replicas.observe()):
+        return True
+    sql = "SELECT 1 FROM vm_migration WHERE vm = ?"
+    return await read_after_own_entry(context, lambda reader: reader.one(sql, (vm,)) is not None)
 
 
 def _is_target(context: NodeContext, vm: str, reader: Reader) -> bool:

@@ -114,8 +114,12 @@ def migrate_from_failing_source(cluster, vm):
 
 
 async def _wait_for_protection(cluster, vm):
-    """Also wait for the report of the running guest. A VM without one is handed over, which ends its protection."""
+    """Also wait for the report of the running guest. A VM without one is handed over, which ends its protection.
+
+    So does a report that an earlier fault has delayed."""
     cluster.run(EndHold(vm=vm))
+    delayed = list(cluster._commits)
+    await cluster.wait_until(lambda: all(commit.done() for commit in delayed))
     await cluster.run_for(3)
     sql = "SELECT 1 FROM vm_found WHERE vm = ? AND state = 'running'"
     await cluster.wait_until(lambda: cluster.is_protected(vm) and cluster.is_idle() and cluster.value(sql, vm))

@@ -179,7 +179,7 @@ def test_only_the_replication_subnet_is_let_into_the_zone_of_its_card(host):
 def test_change_that_cuts_the_node_off_is_undone(bridged):
     before = bridged.devices(), bridged.saved_profiles()
     with pytest.raises(HostError, match="undone: node n2 is unreachable"):
-        bridged.change("br0", bridge="dead", mtu=1400, confirm_s=0)
+        bridged.change("br0", bridge="dead", mtu=1400, confirm_s=8)  # a first look can come before the MTU is set
     wait_until(
         lambda: bridged.check() == {OUTSIDE: ("ok", 0), OUTSIDE6: ("ok", 0), "n2": ("ok", 1500)}, 20, "the old network"
     )

@@ -530,7 +530,7 @@ export default {
   "{subject} requires feature level {required_level}, but the cluster has level {level}": "{subject} için özellik düzeyi {required_level} gerekir, ancak kümenin düzeyi {level}",
   "upgrade the nodes that girginosvm membership status lists, then repeat the command": "girginosvm membership status çıktısında listelenen düğümleri yükseltin, sonra komutu tekrarlayın",
   "VM {name} crashed again right after its start; it is started again shortly": "{name} sanal makinesi başlar başlamaz yeniden çöktü; birazdan tekrar başlatılacak",
-  "the VM is paused although no user has asked for that ({why}); to start it anew, run: girginosvm vm reboot {name} --force": "sanal makine, kimse istemediği hâlde duraklatıldı ({why}); baştan başlatmak için şunu çalıştırın: girginosvm vm reboot {name} --force",
+  "the VM is paused although no user has asked for that ({why}); to restart it, run: girginosvm vm reboot {name} --force": "sanal makine, kimse istemediği hâlde duraklatıldı ({why}); baştan başlatmak için şunu çalıştırın: girginosvm vm reboot {name} --force",
   "the QEMU process of VM {name} does not respond": "{name} sanal makinesinin QEMU süreci yanıt vermiyor",
   "libvirt does not describe {domain}: {reason}": "libvirt, {domain} hakkında bilgi vermiyor: {reason}",
   "the local host": "yerel sunucu",

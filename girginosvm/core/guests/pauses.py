@@ -58,7 +58,7 @@ def pause_problem(name: str, reason: str) -> HostError | None:
         return HostError("vm-crashed", detail)
     if kind == "fault":
         detail = phrase(
-            "the VM is paused although no user has asked for that ({why}); to start it anew, run: "
+            "the VM is paused although no user has asked for that ({why}); to restart it, run: "
             "girginosvm vm reboot {name} --force",
             name=name,
             why=reason or UNEXPLAINED,

@@ -13,7 +13,7 @@ class Passthrough(Protocol):
     async def scan(self, uplink: str, *, detaches: bool = False) -> tuple[ScannedDevice, ...]:
         """Return the devices in the order of their addresses, without bridges, hubs and parts of the chipset.
 
-        The interface ``uplink`` counts as used, also while it carries no network yet. A device is free only
+        The interface ``uplink`` counts as used, even if it carries no network yet. A device is free only
         if no driver of the host has it. Virtual functions are an exception, and with ``detaches`` all idle cards.
         """
         ...

@@ -1,4 +1,4 @@
-"""Keeps what the nodes have last heard of the redundancy of Ceph, and says whether Ceph can do without a host."""
+"""Stores the last reports of the nodes on the redundancy of Ceph, and says whether Ceph can do without a host."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ AREAS = {
     "vm": "vm guest domain libvirt snapshot clone migration move hardware cloud_init schedule windows threads "
     "start_order long_tasks plans walk virtual_hosts host_devices test_devices passthrough kvm boot_settings",
     "ha": "ha_ ha/ high_availability failover failback standby drill trial_boot host_shutdown planned protection probe "
-    "host_routines power_failure",
+    "host_routines host_turns power_failure",
     "backup": "backup kept_changes restore restic archive disaster destination worst_day returning_host recoveries",
     "transfer": "import export conver remote_source",
     "administration": "update upgrade release install rpm packaging compiled air_gap selftest service module dcim "

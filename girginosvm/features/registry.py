@@ -125,6 +125,7 @@ FEATURES: Final = (
     "cluster.safeguard.feature",
     "vm.boot_wait.feature",
     "backup.stranded_work.feature",
+    "backup.vm_deletion.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

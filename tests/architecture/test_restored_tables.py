@@ -27,7 +27,10 @@ HARMLESS = {
     "scan_result": "`removed` is a count",
     "selftest_object": "it names what the acceptance test has created, by ID, and no user takes that over",
     "vm_backup": "`deleter` ends with its operation, and `vm_deleted_at_ms` counts only after `--no-keep-inherited`",
+    "vm_fate": "it only keeps a VM from being restored with all others",
     "vm_list": "it follows the VMs, which are all gone",
+    "vm_record": "it only keeps a VM from being restored with all others",
+    "vm_record_due": "it only adds files at a destination",
 }
 # Their rows go with those of the VMs, the nodes or the running operations, by a trigger or a function.
 EMPTIED = """

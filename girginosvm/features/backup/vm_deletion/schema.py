@@ -120,7 +120,8 @@ END;
             "deleted_backup",
             "id",
             _earlier_deletions(
-                "SELECT vm, listed_row ->> 'vm_deleted_at_ms' AS at_ms FROM deleted_backup WHERE id BETWEEN ?1 AND ?2"
+                "SELECT vm, listed_row ->> 'vm_deleted_at_ms' AS at_ms FROM deleted_backup "
+                "WHERE id BETWEEN ?1 AND ?2 AND kind = 'vm'"
             ),
         ),
     ),

@@ -1745,6 +1745,34 @@ END;
 CREATE TRIGGER user_data_draft_vm_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM user_data_draft WHERE vm = old.id;
 END;
+CREATE TRIGGER vm_fate_deleted AFTER DELETE ON vm
+WHEN old.doomed <> '' AND EXISTS (SELECT 1 FROM backup_key) AND old.id NOT IN (SELECT vm FROM expected_vm WHERE state = 'missing')
+  AND NOT EXISTS (SELECT 1 FROM selftest_object WHERE id = old.id)
+  AND (EXISTS (SELECT 1 FROM operation WHERE subject_id = old.id AND kind = 'vm.destroy'
+    AND created_index > old.created_index AND generation = old.generation)
+    OR EXISTS (SELECT 1 FROM vm_fate WHERE vm = old.id AND undone_by = old.created_index)) BEGIN
+  INSERT INTO vm_fate
+  VALUES (old.id, max((SELECT at_ms FROM machine_state), (SELECT ifnull(max(finished_at_ms), 0) FROM operation WHERE subject_id = old.id AND kind = 'vm.destroy'
+    AND created_index > old.created_index AND generation = old.generation),
+    (SELECT ifnull(max(at_ms), 0) + 1 FROM vm_fate WHERE vm = old.id),
+    (SELECT ifnull(max(at_ms), 0) + 1 FROM vm_record WHERE vm = old.id),
+    (SELECT ifnull(max(taken_at_ms), 0) + 1 FROM vm_backup WHERE vm = old.id)),
+    1, ifnull((SELECT restored_at_ms / 1000 FROM cluster_restore), 0), 0)
+  ON CONFLICT DO UPDATE SET at_ms = excluded.at_ms, is_deleted = excluded.is_deleted,
+    line_s = excluded.line_s, undone_by = excluded.undone_by;
+END;
+CREATE TRIGGER vm_fate_returned AFTER INSERT ON vm
+WHEN EXISTS (SELECT 1 FROM vm_fate WHERE vm = new.id AND is_deleted)
+  OR EXISTS (SELECT 1 FROM vm_record WHERE vm = new.id AND is_deleted) BEGIN
+  INSERT INTO vm_fate VALUES (new.id, max((SELECT at_ms FROM machine_state),
+    (SELECT ifnull(max(at_ms), 0) + 1 FROM vm_fate WHERE vm = new.id),
+    (SELECT ifnull(max(at_ms), 0) + 1 FROM vm_record WHERE vm = new.id),
+    (SELECT ifnull(max(taken_at_ms), 0) + 1 FROM vm_backup WHERE vm = new.id)), 0, ifnull((SELECT restored_at_ms / 1000 FROM cluster_restore), 0),
+    new.created_index * EXISTS (SELECT 1 FROM vm_fate f WHERE vm = new.id AND is_deleted
+      AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE vm = new.id AND taken_at_ms > f.at_ms)))
+  ON CONFLICT DO UPDATE SET at_ms = excluded.at_ms, is_deleted = excluded.is_deleted,
+    line_s = excluded.line_s, undone_by = excluded.undone_by;
+END;
 CREATE TRIGGER vm_home_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_home WHERE vm = old.id;
 END;
@@ -1800,6 +1828,24 @@ CREATE TRIGGER backup_purge_ended AFTER UPDATE OF deleter ON vm_backup WHEN new.
 END;
 CREATE TRIGGER customer_end_backup_added AFTER INSERT ON vm_backup WHEN true BEGIN
   INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = (SELECT customer FROM project WHERE name = new.project) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER deleted_vm_got_backup AFTER INSERT ON vm_backup WHEN EXISTS (SELECT 1 FROM vm_fate WHERE vm = new.vm AND is_deleted) BEGIN
+  INSERT INTO vm_record_due SELECT DISTINCT * FROM (
+    SELECT d.id AS destination, iif(d.kind = 'local' AND d.settings ->> 'shared' IS NOT 1, b.node, '') AS node,
+      new.vm, b.key FROM (SELECT new.destination AS destination, new.node AS node, new.key AS key, new.cluster AS cluster) b JOIN destination d ON d.id = b.destination JOIN backup_key k ON k.id = b.key
+    WHERE k.origin = 'joined' OR instr((SELECT incarnation FROM machine_state) || '-r', b.cluster || '-r') = 1
+  ) place WHERE NOT EXISTS (SELECT 1 FROM vm_record r JOIN vm_fate USING (vm, at_ms, is_deleted)
+    WHERE r.vm = new.vm AND (r.destination, r.node, r.key) = (place.destination, place.node, place.key))
+  ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER deleted_vm_got_node AFTER UPDATE OF node ON vm_backup WHEN EXISTS (SELECT 1 FROM vm_fate WHERE vm = new.vm AND is_deleted) BEGIN
+  INSERT INTO vm_record_due SELECT DISTINCT * FROM (
+    SELECT d.id AS destination, iif(d.kind = 'local' AND d.settings ->> 'shared' IS NOT 1, b.node, '') AS node,
+      new.vm, b.key FROM (SELECT new.destination AS destination, new.node AS node, new.key AS key, new.cluster AS cluster) b JOIN destination d ON d.id = b.destination JOIN backup_key k ON k.id = b.key
+    WHERE k.origin = 'joined' OR instr((SELECT incarnation FROM machine_state) || '-r', b.cluster || '-r') = 1
+  ) place WHERE NOT EXISTS (SELECT 1 FROM vm_record r JOIN vm_fate USING (vm, at_ms, is_deleted)
+    WHERE r.vm = new.vm AND (r.destination, r.node, r.key) = (place.destination, place.node, place.key))
+  ON CONFLICT DO NOTHING;
 END;
 CREATE TRIGGER place_unlisted AFTER DELETE ON vm_backup BEGIN
   DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM deleted_backup WHERE id = old.id);
@@ -1931,6 +1977,32 @@ CREATE INDEX vm_export_vm ON vm_export (vm);
 CREATE TABLE vm_extra (
   vm TEXT PRIMARY KEY, addresses INTEGER NOT NULL, disk_gb INTEGER NOT NULL, traffic_gb INTEGER NOT NULL,
   backups INTEGER NOT NULL, base_disk_gb INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER vm_fate_added AFTER INSERT ON vm_fate BEGIN
+  INSERT INTO vm_record_due SELECT DISTINCT * FROM (
+    SELECT d.id AS destination, iif(d.kind = 'local' AND d.settings ->> 'shared' IS NOT 1, b.node, '') AS node,
+      new.vm, b.key FROM (SELECT destination, node, key, cluster FROM vm_backup WHERE vm = new.vm
+    UNION SELECT destination, listed_row ->> 'node', key, listed_row ->> 'cluster' FROM deleted_backup WHERE vm = new.vm
+    UNION SELECT destination, node, key, cluster FROM vm_record WHERE vm = new.vm) b JOIN destination d ON d.id = b.destination JOIN backup_key k ON k.id = b.key
+    WHERE k.origin = 'joined' OR instr((SELECT incarnation FROM machine_state) || '-r', b.cluster || '-r') = 1
+  ) place WHERE NOT EXISTS (SELECT 1 FROM vm_record r JOIN vm_fate USING (vm, at_ms, is_deleted)
+    WHERE r.vm = new.vm AND (r.destination, r.node, r.key) = (place.destination, place.node, place.key))
+  ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER vm_fate_changed AFTER UPDATE ON vm_fate BEGIN
+  INSERT INTO vm_record_due SELECT DISTINCT * FROM (
+    SELECT d.id AS destination, iif(d.kind = 'local' AND d.settings ->> 'shared' IS NOT 1, b.node, '') AS node,
+      new.vm, b.key FROM (SELECT destination, node, key, cluster FROM vm_backup WHERE vm = new.vm
+    UNION SELECT destination, listed_row ->> 'node', key, listed_row ->> 'cluster' FROM deleted_backup WHERE vm = new.vm
+    UNION SELECT destination, node, key, cluster FROM vm_record WHERE vm = new.vm) b JOIN destination d ON d.id = b.destination JOIN backup_key k ON k.id = b.key
+    WHERE k.origin = 'joined' OR instr((SELECT incarnation FROM machine_state) || '-r', b.cluster || '-r') = 1
+  ) place WHERE NOT EXISTS (SELECT 1 FROM vm_record r JOIN vm_fate USING (vm, at_ms, is_deleted)
+    WHERE r.vm = new.vm AND (r.destination, r.node, r.key) = (place.destination, place.node, place.key))
+  ON CONFLICT DO NOTHING;
+END;
+CREATE TABLE vm_fate (
+  vm TEXT PRIMARY KEY, at_ms INTEGER NOT NULL, is_deleted INTEGER NOT NULL, line_s INTEGER NOT NULL,
+  undone_by INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
 CREATE TABLE vm_foreign (
   node TEXT NOT NULL, id TEXT NOT NULL, created_index INTEGER NOT NULL, name TEXT NOT NULL, state TEXT NOT NULL,
@@ -2214,6 +2286,17 @@ CREATE INDEX vm_pinning_node ON vm_pinning (node);
 CREATE TABLE vm_processor (
   vm TEXT PRIMARY KEY, cpu_model TEXT NOT NULL, machine_type TEXT NOT NULL, observed TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_record (
+  destination TEXT NOT NULL, node TEXT NOT NULL, file TEXT NOT NULL, key TEXT NOT NULL, vm TEXT NOT NULL,
+  cluster TEXT NOT NULL, line_s INTEGER NOT NULL, at_ms INTEGER NOT NULL, is_deleted INTEGER NOT NULL,
+  PRIMARY KEY (destination, node, file)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_record_vm ON vm_record (vm);
+CREATE TABLE vm_record_due (
+  destination TEXT NOT NULL, node TEXT NOT NULL, vm TEXT NOT NULL, key TEXT NOT NULL,
+  PRIMARY KEY (destination, node, vm, key)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX vm_record_due_vm ON vm_record_due (vm);
 CREATE TABLE vm_recovered (
   node TEXT NOT NULL, vm TEXT NOT NULL, name TEXT NOT NULL, generation INTEGER NOT NULL, at_ms INTEGER NOT NULL,
   backup_at_ms INTEGER NOT NULL, former TEXT NOT NULL, PRIMARY KEY (node, vm)

@@ -120,7 +120,7 @@ def test_backup_that_was_pruned_at_an_append_only_destination_after_its_deletion
             await back_up(run)
         await step(run, "RemoveVmBackup", backup=backups(run)[0].id)
         (snapshots,) = run.world.archive.repositories.values()
-        del snapshots[min(snapshots)]
+        del snapshots[next(iter(snapshots))]
         await back_up(run)
         assert (places(run), run.cluster.list("ListDeletedBackups")) == ([("nas", "complete")] * 2, [])
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from girginosvm.core.errors import HostError
 from tests.simulation.walk.choices import NoChoice
+from tests.simulation.walk.stored_chunks import disk_chunks, file_chunks, place_of
 
 _MAX_VMS = 7
 
@@ -13,9 +13,10 @@ async def write_disks(archive, job, progress):
     for disk in job.disks:
         _write(disk, "half")
     await archive.connect(archive.duration_s if job.disks else 0.5, job.repository)
-    saved = archive.repositories[job.repository.destination.name, job.repository.path].get(job.snapshot)
-    if saved is None:
-        raise HostError("backup-damaged", "the snapshot is missing")
+    place = place_of(job.repository)
+    saved = archive.damage.get_snapshot(place, job.snapshot)
+    read_disks = [] if job.only_zeros else [disk.name for disk in job.disks]
+    archive.damage.read(place, file_chunks(saved, job.files) | disk_chunks(saved, read_disks))
     for disk in job.disks:
         _write(disk, saved.disks[disk.name])
     return {name: content for name, content in saved.files.items() if name in job.files}

@@ -160,13 +160,21 @@ def _leave_out(spec: VmSpec, excluded: list[int]) -> VmSpec:
 def _export_spec(context: NodeContext, run: BackupRun, source: _Source) -> ExportSpec:
     return ExportSpec(
         vm=run.vm,
-        backup=run.id,
+        backup=_attempt_name(run.id, run.started_at_ms),
         destination=run.destination,
-        previous_backup=source.previous.id if source.previous else None,
+        previous_backup=_attempt_name(source.previous.id, source.previous.taken_at_ms) if source.previous else None,
         disks={f"disk{number}": disk for number, disk in source.disks.items()},
         scratch_directory=context.host_path(source.scratch_pool.path),
         keeps_changes=source.keeps_changes,
     )
+
+
+def _attempt_name(backup: str, taken_at_ms: int) -> str:
+    """Return the name under which the host lists the changes since one snapshot.
+
+    The ID would not do: each attempt can leave a snapshot with it, and a scan can list any of them. Up to 0.4.0 the
+    lists had only the ID, so none of those counts."""
+    return f"{backup}@{taken_at_ms}"
 
 
 def _with_real_sizes(spec: VmSpec, export: Export) -> VmSpec:

@@ -90,9 +90,11 @@ class _Scanner:
         }
 
     async def _report_differences(self, listed: dict[str, list[StoredBackup]], found: list[FoundRepository]) -> None:
-        for batch in _batches([backup for repository in found for backup in self._new_backups(repository)]):
+        new = [backup for repository in found for backup in _last_attempts_first(self._new_backups(repository))]
+        for batch in _batches(new):
             await deliver(self._context, self.report(found=batch))
-        unseen = [row for each in found for row in listed[each.path] if row.snapshot not in each.snapshots]
+        seen = {each.path: set(each.snapshots) for each in found}
+        unseen = [row for path, snapshots in seen.items() for row in listed[path] if row.snapshot not in snapshots]
         own = await self._context.read(
             lambda reader: [row for row in unseen if needed_node(reader, row) in ("", self._scan.node)]
         )
@@ -136,6 +138,14 @@ def _to_backup(repository: FoundRepository, snapshot: str, content: bytes) -> Co
         consistency=manifest.consistency,
         spec=manifest.vm,
     )
+
+
+def _last_attempts_first(backups: Iterator[CompleteBackup]) -> list[CompleteBackup]:
+    """Of several snapshots with one ID, the list takes the first. Only the last attempt can have been reported."""
+    by_id: dict[str, list[CompleteBackup]] = {}
+    for backup in sorted(backups, key=lambda backup: backup.taken_at_ms):
+        by_id.setdefault(backup.id, []).append(backup)
+    return [backup for attempts in by_id.values() for backup in reversed(attempts)]
 
 
 def _batches(backups: list[CompleteBackup]) -> Iterator[tuple[CompleteBackup, ...]]:

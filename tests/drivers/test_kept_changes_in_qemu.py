@@ -22,9 +22,10 @@ from girginosvm.hypervisor.backup.reader import open_disk
 from girginosvm.hypervisor.backup.stored_bitmaps import list_bitmaps
 from girginosvm.hypervisor.storage.snapshot_copy import keep_only_snapshots
 from tests.drivers.domain_drivers import MIB, wait_until
-from tests.drivers.export_hosts import DISK_BYTES, QemuExportHost
+from tests.drivers.export_hosts import DISK_BYTES, QemuExportHost, checksum
 from tests.drivers.test_kept_changes import FIRST, SECOND, backed_up_vm, start
 from tests.support.lab.lab_host import LabHost
+from tests.support.repositories import DISK, directory_store, open_repository, restored_checksum
 
 pytestmark = pytest.mark.host
 
@@ -291,3 +292,28 @@ async def test_carrier_of_a_migration_that_was_stored_no_longer_counts(
     assert await target.back_up(vm, "two", "one") == [None]
     await target.write(vm, 0, "b")
     assert await target.back_up(vm, "three", "two") == [FIRST]
+
+
+async def test_backup_notices_a_disk_that_was_shrunk_and_enlarged_again(node: QemuExportHost, tmp_path: Path) -> None:
+    """That leaves zeros which no bitmap marks."""
+    vm, repository, snapshots = await node.create_vm(), open_repository(directory_store(tmp_path)), {}
+    content = node.written[vm.disks[0].path]
+
+    async def is_incremental(backup: str, previous: str | None = None) -> bool:
+        with open_disk((await node.begin(vm, backup, previous)).disks[0]) as source:
+            summary = repository.write_snapshot({DISK: source}, {}, snapshots.get(previous))
+        assert await node.drivers.disk_exports.finish(vm.id, succeeded=True)
+        assert restored_checksum(repository, summary.snapshot_id) == checksum(bytes(content))
+        snapshots[backup] = summary.snapshot_id
+        return summary.is_incremental
+
+    await node.write(vm, 0, "a", 0, 5 * MIB)
+    await is_incremental("one")
+    await node.qemu_io(vm, 0, f"write -z -u 0 {MIB}")
+    content[:MIB] = bytes(MIB)
+    assert await is_incremental("two", "one")
+    await node.call(vm, lambda domain: domain.blockResize("vda", 2 * 1024 + 512, 0))
+    await node.call(vm, lambda domain: domain.blockResize("vda", DISK_BYTES // 1024, 0))
+    content[5 * MIB // 2 :] = bytes(DISK_BYTES - 5 * MIB // 2)
+    assert not await is_incremental("three", "two")
+    assert await is_incremental("four", "three")

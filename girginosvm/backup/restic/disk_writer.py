@@ -15,8 +15,8 @@ from girginosvm.core.backup.disks import ByteRange, DiskSource
 class DiskWriter:
     """Each chunk is taken from the previous backup, known to be zeros, or read.
 
-    The previous backup counts only if the size is the same, the source knows its changes, and the repository still has
-    every chunk of it. Otherwise all data is read, and still only new chunks are sent.
+    The previous backup counts only if the size is the same, the source knows its changes, its zeros do not contradict
+    them, and the repository still has every chunk. Otherwise all data is read, and still only new chunks are sent.
     """
 
     def __init__(self, source: DiskSource, previous: ChunkList | None, stored: BlobTable) -> None:
@@ -25,11 +25,13 @@ class DiskWriter:
         self._zero_chunks = self.chunks.zero_chunks()
         is_usable = previous is not None and previous.size_bytes == source.size_bytes and previous.has_fixed_chunks
         changes = source.changed_ranges() if previous is not None and is_usable and has_all(stored, previous) else None
-        self.is_incremental = changes is not None
-        if previous is None or changes is None:
-            self._to_read = self._mark(source.data_ranges())
-        else:
-            self._to_read = self._take_unchanged(previous, self._mark(changes))
+        self.is_incremental = False
+        self._to_read = has_data = self._mark(source.data_ranges())
+        if previous is not None and changes is not None:
+            changed = self._mark(changes)
+            if not self._has_unlisted_zeros(previous, changed, has_data):
+                self.is_incremental = True
+                self._to_read = self._take_unchanged(previous, changed, has_data)
 
     @property
     def bytes_to_read(self) -> int:
@@ -54,9 +56,13 @@ class DiskWriter:
             if chunk in self.chunks.ids:  # restic knows no holes, and needs the chunk
                 blobs.add("data", data)
 
-    def _take_unchanged(self, previous: ChunkList, changed: bytearray) -> bytearray:
+    def _has_unlisted_zeros(self, previous: ChunkList, changed: bytearray, has_data: bytearray) -> bool:
+        """Whether data has vanished without a listed change, as when a disk was shrunk and enlarged again."""
+        unchanged_holes = (number for number, marks in enumerate(map(max, changed, has_data)) if not marks)
+        return any(previous[number] not in self._zero_chunks for number in unchanged_holes)
+
+    def _take_unchanged(self, previous: ChunkList, changed: bytearray, has_data: bytearray) -> bytearray:
         """Copy the IDs of unchanged chunks, and return the chunks to read. A discarded chunk need not be read."""
-        has_data = self._mark(self._source.data_ranges()) if any(changed) else changed
         for number, is_changed in enumerate(changed):
             if not is_changed:
                 self.chunks[number] = previous[number]

@@ -119,6 +119,21 @@ def test_holes_and_discarded_ranges_of_a_large_disk_are_not_read(repository, tmp
     assert [(at, checksum.digest()) for at, checksum in written] == [(100 << 30, hashlib.sha256(data).digest())]
 
 
+@pytest.mark.parametrize("changed", [[], [(0, MIB)]])
+def test_data_that_has_vanished_beside_the_list_of_changes_ends_the_list(repository, tmp_path, changed):
+    path = tmp_path / "disk"
+    path.write_bytes(os.urandom(4 * MIB))
+    with FileSource(path) as source:
+        parent = repository.write_snapshot({DISK: source}, {}).snapshot_id
+    os.truncate(path, 2 * MIB + 512)
+    os.truncate(path, 4 * MIB)
+    with FileSource(path, changed) as source:
+        summary = repository.write_snapshot({DISK: source}, {}, parent)
+
+    assert (summary.is_incremental, summary.has_met_loss) == (False, False)
+    assert restored_checksum(repository, summary.snapshot_id) == hashlib.sha256(path.read_bytes()).hexdigest()
+
+
 def test_a_second_attempt_sends_only_the_rest(store, monkeypatch):
     monkeypatch.setattr(packs, "PACK_BYTES", MIB)
     monkeypatch.setattr(blob_writer, "INDEX_AFTER_BYTES", 4 * MIB)

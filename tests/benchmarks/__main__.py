@@ -14,6 +14,7 @@ from pathlib import Path
 
 from tests.benchmarks import (
     alert_rules,
+    backup_history,
     balance,
     center_backup,
     ceph,
@@ -91,6 +92,7 @@ BENCHMARKS = {
     "copy": "live migrations of 4 GiB, beside virsh migrate: processor time; a guest that keeps changing its memory",
     "transfer": "a stopped VM's move, beside qemu-img convert; bytes on the link for a VM with snapshots",
     "backup": "backup and restore of a disk, beside restic and borg; of a center with 100,000 VMs; a frozen guest",
+    "history": "a backup, its copy and a scan after 100 and after 1,000 backups of one VM",
     "import": "a disk file, beside qemu-img convert; the last pass over SSH, beside a full copy",
     "hosts": "three hosts patched, beside a script; encryption between nodes, beside WireGuard by hand",
     "update": "an update of three hosts, beside the same by hand; a failed update; the alert for a lost node",
@@ -111,6 +113,7 @@ _IN_FOLDER = (
     ("tenants", portal_cost),
     ("crowd", vm_pages),
     ("level", level_change),
+    ("history", backup_history),
 )
 _WITHOUT_FOLDER = (
     ("alerts", alert_rules),

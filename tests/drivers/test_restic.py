@@ -15,6 +15,7 @@ from girginosvm.core.backup.check_jobs import WHOLE, Examination, ExamineReposit
 from girginosvm.core.backup.destinations import DestinationSpec, RepositorySpec
 from girginosvm.core.errors import HostError
 from girginosvm.daemon.worker.jobs import backup_checks
+from tests.support.backup_history import CountedStore, add_history, back_up, scan
 from tests.support.backup_servers import run_server
 from tests.support.repositories import (
     DISK,
@@ -80,6 +81,22 @@ def test_restic_checks_lists_dumps_and_restores(backups, tmp_path):
     restic(backups.store, "restore", "latest", "--verify", "--target", str(tmp_path / "out"))
     assert hashlib.sha256((tmp_path / "out" / DISK).read_bytes()).hexdigest() == backups.disk.checksum
     assert (tmp_path / "out/vm.json").read_bytes() == b'{"name": "web"}'
+
+
+def test_restic_does_not_mind_bundles_and_its_prune_deletes_them(tmp_path):
+    store = CountedStore(tmp_path)
+    first, *kept = add_history(store, 30)
+    kept.append(back_up(store, kept[-1]))
+    assert len(store.list("index")) > 31
+    said = restic(store, "check", "--read-data")
+    assert (b"no errors were found" in said, b"non-critical" in said) == (True, False)
+
+    open_repository(store).forget([first])
+    program.prune(store, PASSWORD)
+    assert len(store.list("index")) == 1
+    kept.append(back_up(store, kept[-1]))
+    assert open_repository(store).find_incomplete(kept) == []
+    assert scan(store).manifests.keys() == set(kept)
 
 
 def test_a_mount_shows_the_disks_and_keeps_a_prune_away(backups, tmp_path):

@@ -12,7 +12,7 @@ from pathlib import Path
 from girginosvm.backup.restic.repository import Repository
 from girginosvm.backup.stores import Destination
 from girginosvm.backup.stores.directory import DirectoryFiles, create_marker
-from girginosvm.core.backup.destinations import Store
+from girginosvm.core.backup.destinations import DestinationMode, Store
 
 MIB = 1 << 20
 PASSWORD = "AGE-SECRET-KEY-1TESTONLY"
@@ -66,10 +66,10 @@ class WatchedStore:
         return getattr(self._store, name)
 
 
-def directory_store(root: Path) -> Store:
+def directory_store(root: Path, mode: DestinationMode = "normal") -> Store:
     """Return the store of the repository ``root/repository``."""
     create_marker(root)
-    return Destination("test", DirectoryFiles(root), retry_s=0).repository("repository")
+    return Destination("test", DirectoryFiles(root), retry_s=0, mode=mode).repository("repository")
 
 
 def open_repository(store: Store, *, create: bool = True) -> Repository:

@@ -9,7 +9,8 @@ from typing import Final
 
 from girginosvm.backup.restic.crypto import Buffer
 from girginosvm.backup.restic.files import Documents, save_file
-from girginosvm.backup.restic.index import Index, IndexFile
+from girginosvm.backup.restic.index import Index
+from girginosvm.backup.restic.index_files import IndexFile
 from girginosvm.backup.restic.locks import SharedLock
 from girginosvm.backup.restic.packs import BlobType, Pack, PackBuilder, SealedBlob, blob_id, seal_blob
 

@@ -59,7 +59,10 @@ class Documents:
 
     def load(self, kind: FileKind, name: str, document_type: type[T]) -> T | None:
         """Return a document, or None if it is damaged. Raises FileMissing."""
-        data = load_file(self.store, kind, name)
+        return self.decode(load_file(self.store, kind, name), document_type)
+
+    def decode(self, data: bytes | None, document_type: type[T]) -> T | None:
+        """Return the document in the content of a file, or None if it is damaged."""
         plain = self.key.unseal(data) if data else None
         if plain is None:
             return None

@@ -9,20 +9,14 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-import msgspec
-
 from girginosvm.backup.restic.crypto import OVERHEAD_BYTES
 from girginosvm.backup.restic.files import Documents
+from girginosvm.backup.restic.index_files import IndexFile, IndexFiles, next_bundle
 from girginosvm.backup.restic.packs import BlobType, Pack, read_header
 from girginosvm.backup.restic.threads import THREADS
-from girginosvm.core.backup.destinations import FileMissing
 
 _RECORD: Final = struct.Struct("<32sIIII")  # the ID, and a Location
 _PREFIX_BYTES: Final = 2
-
-
-class IndexFile(msgspec.Struct):
-    packs: list[Pack] | None = None
 
 
 class Location(NamedTuple):
@@ -74,6 +68,7 @@ class Index:
     broken: list[str] = field(default_factory=list)
     recovered: list[Pack] = field(default_factory=list)
     has_lost_packs: bool = False  # some that the files list are missing or too short, and were left out
+    due_bundle: IndexFile | None = None  # a writer saves it, so that the next reader needs fewer requests
 
     def add(self, pack: Pack) -> None:
         number = len(self.packs)
@@ -83,37 +78,32 @@ class Index:
             table.add(bytes.fromhex(blob.id), number, blob.offset, blob.length, blob.uncompressed_length)
 
 
-def load_index(documents: Documents, *, check_packs: bool, without: Collection[str] = ()) -> Index:
+def load_index(
+    documents: Documents, *, check_packs: bool, without: Collection[str] = (), uses_bundles: bool = True
+) -> Index:
     """Load all index files, except for the packs ``without``.
 
     ``check_packs`` also leaves out packs that are missing or too short, so that a new backup does not rely on them.
+    With ``uses_bundles``, a changed byte is not noticed in a file of which a bundle has an intact copy.
     """
     store = documents.store
-    names = sorted(store.list("index"))
-    sizes = store.list("data") if check_packs and names else None  # after the index, which is written after its packs
-    index = Index(frozenset(names))
-
-    def load(name: str) -> IndexFile | None:
-        try:
-            return documents.load("index", name, IndexFile)
-        except FileMissing:
-            return None
-
-    with ThreadPoolExecutor(THREADS) as pool:
-        for start in range(0, len(names), THREADS):  # in steps, so that few files are in memory
-            step = names[start : start + THREADS]
-            for name, file in zip(step, pool.map(load, step), strict=True):
-                if file is None:
-                    index.broken.append(name)
-                    continue
-                for pack in file.packs or ():
-                    if sizes is not None and sizes.get(pack.id, 0) <= _end_of_blobs(pack):
-                        index.has_lost_packs = True
-                    elif pack.id not in without:
-                        index.add(pack)
-        if index.broken:
-            sizes = sizes or store.list("data")
-            unlisted = sorted(sizes.keys() - {*index.packs, *without})
+    listed = store.list("index")
+    sizes = store.list("data") if check_packs and listed else None  # after the index, which is written after its packs
+    index, files = Index(frozenset(listed)), IndexFiles(documents, listed, uses_bundles=uses_bundles)
+    for name, file in files.read():
+        if file is None:
+            index.broken.append(name)
+            continue
+        for pack in file.packs or ():
+            if sizes is not None and sizes.get(pack.id, 0) <= _end_of_blobs(pack):
+                index.has_lost_packs = True
+            elif pack.id not in without:
+                index.add(pack)
+    index.due_bundle = next_bundle(files.loose) if uses_bundles else None
+    if index.broken:
+        sizes = sizes or store.list("data")
+        unlisted = sorted(sizes.keys() - {*index.packs, *without})
+        with ThreadPoolExecutor(THREADS) as pool:
             headers = pool.map(lambda name: read_header(store, documents.key, name, sizes[name]), unlisted)
             index.recovered = [pack for pack in headers if pack]
     for pack in index.recovered:

@@ -23,6 +23,7 @@ from girginosvm.core.backup.disks import DiskSource
 from girginosvm.core.errors import HostError, Problem
 
 _HOSTNAME: Final = "girginosvm"  # the same on all nodes, because restic groups snapshots by it
+_REPEATED_FILES: Final = ("vm.json",)  # also in the file of the snapshot, so that a scan needs neither index nor tree
 
 
 class Snapshot(msgspec.Struct, frozen=True):
@@ -79,8 +80,7 @@ class Repository:
         with locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
             index = load_index(self.documents, check_packs=True)
             writers, is_parent_lost = self._plan_disks(index, disks, parent)
-            blobs = BlobWriter(self.documents, index, lock)
-            self._remove_broken_files(index, blobs, lock)
+            blobs = self._begin_writing(index, lock)
             read_bytes = sum(writer.bytes_to_read for writer in writers.values())
             progress = Progress(read_bytes, on_progress)
             for writer in writers.values():
@@ -91,7 +91,8 @@ class Repository:
             blobs.flush()
             size_bytes = sum(chunks.size_bytes for chunks in content.values())
             totals = SnapshotTotals(size_bytes, blobs.sent_bytes)
-            snapshot = SnapshotFile(time, tree.hex(), ("/",), _HOSTNAME, parent, tuple(tags) or None, totals)
+            repeated = {name: files[name] for name in _REPEATED_FILES if name in files}
+            snapshot = SnapshotFile(time, tree.hex(), ("/",), _HOSTNAME, parent, tuple(tags) or None, totals, repeated)
             snapshot_id = self._commit(snapshot, lock)
         is_incremental = bool(writers) and all(writer.is_incremental for writer in writers.values())
         return Summary(
@@ -110,14 +111,16 @@ class Repository:
                 raise errors.same_place()
             file = source.documents.require("snapshots", snapshot, SnapshotFile)
             index = load_index(self.documents, check_packs=True)
-            blobs = BlobWriter(self.documents, index, lock)
-            self._remove_broken_files(index, blobs, lock)
+            blobs = self._begin_writing(index, lock)
             if not lock.others():  # another writer lists its packs itself
                 for pack in copying.unindexed_packs(self.documents, index):
                     index.add(pack)
                     blobs.add_to_index([pack])
-            read_bytes = copying.copy_tree(reader, bytes.fromhex(file.tree), index.blobs["data"], blobs, on_progress)
-            same = [each.id for each in self.snapshots() if each.tree == file.tree]
+            tree = bytes.fromhex(file.tree)
+            # Each snapshot has a tree of its own. Without that tree, only a loss can have left an earlier copy here.
+            may_have_it = tree in index.blobs["tree"] or index.has_lost_packs or bool(index.broken) or not index.packs
+            read_bytes = copying.copy_tree(reader, tree, index.blobs["data"], blobs, on_progress)
+            same = [each.id for each in self.snapshots() if each.tree == file.tree] if may_have_it else []
             lock.confirm()
             snapshot_id = same[0] if same else self._commit(msgspec.structs.replace(file, parent=None), lock)
         size_bytes = (file.summary or SnapshotTotals()).total_bytes_processed
@@ -146,6 +149,36 @@ class Repository:
         with self.open_disk(snapshot, name) as file:
             return file.read(0, file.size_bytes)
 
+    def read_from_each(self, snapshots: Iterable[str], name: str, max_bytes: int) -> dict[str, bytes | HostError]:
+        """Return the beginning of a small file of each snapshot, or why it is damaged or locked.
+
+        That the other files of a snapshot can be read does not follow. One that was deleted meanwhile is left out.
+        """
+        found: dict[str, bytes | HostError] = {}
+        in_trees: list[str] = []
+        has_index = bool(self.documents.store.list("index"))
+
+        def load(snapshot: str) -> None:
+            with suppress(FileMissing):
+                file = self.documents.load("snapshots", snapshot, SnapshotFile)
+                if file is None:
+                    found[snapshot] = errors.file_changed("snapshots", snapshot)
+                elif has_index and name in file.repeated:
+                    found[snapshot] = file.repeated[name][:max_bytes]
+                else:
+                    in_trees.append(snapshot)
+
+        for_each(snapshots, load)
+        if in_trees:
+            try:
+                with self._reading() as reader:
+                    found |= {snapshot: _beginning(reader, snapshot, name, max_bytes) for snapshot in in_trees}
+            except HostError as error:
+                if error.code != errors.LOCKED:
+                    raise
+                found |= dict.fromkeys(in_trees, error)
+        return dict(sorted(found.items()))
+
     @contextmanager
     def open_disk(self, snapshot: str, name: str) -> Iterator[StoredDisk]:
         """Open a disk for reading at any position. The repository is not pruned meanwhile."""
@@ -171,8 +204,15 @@ class Repository:
     def remove_broken_files(self) -> None:
         """Delete index files and snapshots that were cut off or changed. restic refuses to work beside them."""
         with locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
-            index = load_index(self.documents, check_packs=False)
-            self._remove_broken_files(index, BlobWriter(self.documents, index, lock), lock)
+            self._begin_writing(load_index(self.documents, check_packs=False, uses_bundles=False), lock)
+            store, broken = self.documents.store, []
+
+            def examine(name: str) -> None:
+                if is_broken(store, "snapshots", name):
+                    broken.append(name)
+
+            for_each(store.list("snapshots"), examine)
+            self._delete_broken("snapshots", broken, lock)
 
     @contextmanager
     def _reading(self) -> Iterator[BlobReader]:
@@ -192,19 +232,20 @@ class Repository:
         unchecked = (file for name, file in previous.items() if name not in writers or not writers[name].is_incremental)
         return writers, bool(parent) and not (previous and all(has_all(stored, file) for file in unchecked))
 
-    def _remove_broken_files(self, index: Index, blobs: BlobWriter, lock: locks.SharedLock) -> None:
-        store = self.documents.store
+    def _begin_writing(self, index: Index, lock: locks.SharedLock) -> BlobWriter:
+        """Replace the broken index files, add a bundle if one is due, and return the writer of new blobs."""
+        blobs = BlobWriter(self.documents, index, lock)
         blobs.add_to_index(index.recovered)
         blobs.flush()
-        broken: list[tuple[FileKind, str]] = [("index", name) for name in index.broken]
+        self._delete_broken("index", index.broken, lock)
+        if index.due_bundle is not None:
+            self.documents.save("index", index.due_bundle)
+        return blobs
 
-        def examine(name: str) -> None:
-            if is_broken(store, "snapshots", name):
-                broken.append(("snapshots", name))
-
-        for_each(store.list("snapshots"), examine)
-        if broken and store.mode == "normal" and not lock.others():  # another writer may be uploading the file
-            for kind, name in broken:
+    def _delete_broken(self, kind: FileKind, names: list[str], lock: locks.SharedLock) -> None:
+        store = self.documents.store
+        if names and store.mode == "normal" and not lock.others():  # another writer may be uploading the file
+            for name in names:
                 if is_broken(store, kind, name):  # that writer may have completed it, and ended
                     store.delete(kind, name)
 
@@ -218,6 +259,16 @@ class Repository:
                 self.forget([name])
             raise
         return name
+
+
+def _beginning(reader: BlobReader, snapshot: str, name: str, max_bytes: int) -> bytes | HostError:
+    try:
+        file = StoredDisk(reader, name, reader.read_tree(snapshot).get(name))
+        return file.read(0, min(file.size_bytes, max_bytes))
+    except HostError as error:
+        if error.code != errors.DAMAGED:
+            raise
+        return error
 
 
 def _intact_tree(reader: BlobReader, snapshot: str) -> dict[str, ChunkList] | None:

@@ -28,6 +28,8 @@ class SnapshotTotals(msgspec.Struct):
 
 
 class SnapshotFile(msgspec.Struct, omit_defaults=True):
+    """``repeated`` is our addition: a second copy of small files of the tree. restic drops it when it rewrites this."""
+
     time: datetime
     tree: str
     paths: tuple[str, ...] | None = None
@@ -35,6 +37,7 @@ class SnapshotFile(msgspec.Struct, omit_defaults=True):
     parent: str | None = None
     tags: tuple[str, ...] | None = None
     summary: SnapshotTotals | None = None
+    repeated: dict[str, bytes] = msgspec.field(default={}, name="girginosvm_files")
 
 
 @dataclass(frozen=True)

@@ -41,6 +41,7 @@ def write_backup(job: WriteBackup, progress: ReportProgress) -> WrittenBackup:
         repository = Repository.open(destination.repository(spec.path), spec.password, create=True)
         if job.is_repeated and spec.destination.may_delete:
             repository.forget(snapshot.id for snapshot in repository.snapshots() if tag in snapshot.tags)
+            repository.remove_broken_files()  # the earlier attempt may have ended within the file of its snapshot
         disks = {name: stack.enter_context(open_disk(disk)) for name, disk in job.disks.items()}
         summary = repository.write_snapshot(disks, job.files, job.parent, (f"vm={job.vm_name}", tag), progress)
         return describe_written(repository, summary)
@@ -119,19 +120,18 @@ def read_repositories(job: ReadRepositories, progress: ReportProgress) -> list[F
 
 def _read_repository(job: ReadRepositories, store: Store, path: str) -> FoundRepository:
     snapshots = tuple(sorted(store.list("snapshots")))
-    key, manifests, problem, repository = "", {}, None, None
-    for snapshot in sorted(set(snapshots).difference(job.known[path])):
-        try:
-            if repository is None:
-                repository, key = _open_with_any(store, path, job.keys)
-            with repository.open_disk(snapshot, job.manifest_name) as file:
-                manifests[snapshot] = file.read(0, min(file.size_bytes, _MAX_MANIFEST_BYTES))
-        except HostError as error:
-            if error.code not in (_WRONG_KEY, errors.DAMAGED, errors.LOCKED):
-                raise
-            problem = error.body()
-            if repository is None or error.code == errors.LOCKED:
-                break
+    new = sorted(set(snapshots).difference(job.known[path]))
+    if not new:
+        return FoundRepository(path=path, snapshots=snapshots)
+    try:
+        repository, key = _open_with_any(store, path, job.keys)
+    except HostError as error:
+        if error.code not in (_WRONG_KEY, errors.DAMAGED):
+            raise
+        return FoundRepository(path=path, snapshots=snapshots, problem=error.body())
+    found = repository.read_from_each(new, job.manifest_name, _MAX_MANIFEST_BYTES)
+    manifests = {snapshot: content for snapshot, content in found.items() if isinstance(content, bytes)}
+    problem = next((error.body() for error in found.values() if isinstance(error, HostError)), None)
     return FoundRepository(path=path, snapshots=snapshots, key=key, manifests=manifests, problem=problem)
 
 

@@ -12,7 +12,7 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.deleted import service as deleted
-from girginosvm.features.backup.deleted.records import deleted_in, find_deleted
+from girginosvm.features.backup.deleted.records import DeletedRow, find_deleted
 from girginosvm.features.backup.destination.commands import destination_at
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import places
@@ -33,6 +33,8 @@ from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 MAX_ROWS: Final = 100  # of each kind in one report
+_DELETED_AT: Final = """SELECT * FROM deleted_backup WHERE destination = ? AND repository = ? AND taken_at_ms = ?
+ORDER BY id"""
 
 
 def _marked_so_far(tx: Tx, scan: BackupScan) -> int:
@@ -153,8 +155,8 @@ class ReportScan(Command, frozen=True, kw_only=True):
             if (row.damage, row.snapshot) == (NOT_FOUND, backup.snapshot):
                 clear_damage(tx, (row.id,))
             return False
-        for each in deleted_in(tx, self.destination, backup.repository):
-            if each.taken_at_ms == backup.taken_at_ms and places.original_of(tx, each.id) == backup.id:
+        for each in tx.load(DeletedRow, _DELETED_AT, (self.destination, backup.repository, backup.taken_at_ms)):
+            if places.original_of(tx, each.id) == backup.id:
                 if each.is_inherited:
                     deleted.bring_back(tx, each)
                     self._add(tx, backup)

@@ -127,11 +127,15 @@ def test_the_next_backup_replaces_a_damaged_config(backup):
 
 @pytest.mark.parametrize("kind", ["index", "snapshots"])
 def test_a_cut_off_file_is_deleted_unless_another_writer_is_at_work(backup, kind):
+    """A backup reads no other snapshot than its parent. Those are examined before each prune and repair."""
+    clean_up = backup.back_up_again if kind == "index" else open_repository(backup.store).remove_broken_files
     backup.store.save(kind, "a" * 64, b"cut off")
     with open_repository(backup.store).open_disk(backup.snapshot, DISK):
         backup.back_up_again()
+        clean_up()
     assert "a" * 64 in backup.store.list(kind)
-    assert len(open_repository(backup.store).snapshots()) == 2
+    assert "a" * 64 not in [each.id for each in open_repository(backup.store).snapshots()]
 
+    clean_up()
     assert backup.back_up_again().is_incremental
     assert "a" * 64 not in backup.store.list(kind)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from girginosvm.backup.restic.index import IndexFile
+from girginosvm.backup.restic.index_files import IndexFile
 from girginosvm.backup.restic.packs import Pack, PackedBlob
 from girginosvm.backup.restic.trees import ChunkList
 from tests.support.repositories import DISK, MIB, directory_store, open_repository
@@ -26,9 +26,10 @@ class LargeDisk:
         self._ranges = [(0, changed_bytes)]
 
     def data_ranges(self):
-        return self._ranges
+        return [(0, TIB)]
 
-    changed_ranges = data_ranges
+    def changed_ranges(self):
+        return self._ranges
 
     def read(self, offset, length):
         return os.urandom(length)

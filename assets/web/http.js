@@ -101,7 +101,7 @@ export const hasNoIdempotencyKey = (path, method = "") =>
   /^\/v1\/(auth\/(?!settings)|admin\/|host\/|witness$|selftest$|cluster\/(recover|replace-database)$|installations(\/host-key)?$|membership\/(join|leave|admit)$)/.test(path) ||
   /^\/v1\/(pools\/[^/]+\/(check|claim|disks)|removed-pools\/[^/]+\/release|disks\/retain)$/.test(path) ||
   /^\/v1\/(import-(uploads|links|previews|hosts\/(scan|start))|images\/download$)/.test(path) ||
-  /^\/v1\/(backup-keys\/show|backup-destinations\/[^/]+\/test|backups\/(restore|[^/]+\/download))$/.test(path) ||
+  /^\/v1\/(backup-keys\/show|backup-policy-previews|backup-destinations\/[^/]+\/test|backups\/(restore|[^/]+\/download))$/.test(path) ||
   /^\/v1\/(vms\/[^/]+\/console|(alert-channels|identity-providers)\/[^/]+\/test|update\/bundles)$/.test(path);
 
 /** Send a command. Sent twice with the same `key`, it runs once. `why` is stored in the event log. */

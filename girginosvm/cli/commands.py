@@ -230,6 +230,11 @@ def takes_empty_disks(command: CliCommand) -> bool:
     return command["name"] in ("storage pool add", "storage pool extend")
 
 
+def can_confirm(command: CliCommand) -> bool:
+    """Return whether a command has --yes and --dry-run. A changed backup policy can delete backups in its next run."""
+    return bool(command.get("destructive")) or takes_empty_disks(command) or command["name"] == "backup policy set"
+
+
 class Invocation:
     """A parsed command line: the command, the values of its fields, and the options that every command has."""
 

@@ -100,6 +100,11 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
 
         if not pool_disks.prepare(invocation, client, console):
             return 0
+    elif command["name"] == "backup policy set":
+        from girginosvm.cli.display import policy_change  # rarely needed
+
+        if not policy_change.prepare(invocation, client, console):
+            return 0
     elif command.get("destructive"):
         if options._dry_run:
             return confirmation.dry_run([invocation], client, console)

@@ -24,7 +24,16 @@ from tests.integration.test_vm_backups import BackupNode
 from tests.panel.test_three_nodes import go
 from tests.support import center_archives
 from tests.support.accessibility import LOOK_PARAMS, LOOKS, check
-from tests.support.panel_sessions import MARKUP, add_users, choose, expect_toast, panel_sessions, press, submit
+from tests.support.panel_sessions import (
+    MARKUP,
+    add_users,
+    choose,
+    expect_toast,
+    panel_sessions,
+    press,
+    send_dialog,
+    submit,
+)
 
 pytestmark = pytest.mark.web
 PAGES = ("", "/status", "/report", "/policies", "/destinations", "/center", "/deleted", "/key")
@@ -294,6 +303,28 @@ def test_policy_is_created_changed_run_and_deleted(open_panel: Any, node: Backup
     choose(line, "Delete…")
     submit(page)
     expect(line).to_have_count(0)
+
+
+def test_shorter_retention_is_saved_only_after_its_deletions_are_confirmed(open_panel: Any, node: BackupNode) -> None:
+    path, vm = "/v1/backup-policies/short", node.create_vm("books")
+    node.call("POST", "/v1/backup-policies", {"name": "short", "destination": "nas", "vms": [vm], "keep_last": 5})
+    node.call("POST", f"{path}/run", {})
+    node.wait_for(path, lambda policy: policy["state"] == "waiting")
+    page = open_panel("#/backups/policies")
+    choose(page.locator(".entry-line", has_text="short"), "Edit…")
+    send_dialog(page, keep_last="1")
+    question = page.locator("dialog", has_text="This change deletes backups")
+    expect(question).to_contain_text(re.compile(r"the next run .* will delete: 1 \(nas: 1\)"))
+    page.keyboard.press("Enter")
+    expect(page.locator("dialog")).to_contain_text("The policy was not changed.")
+    assert node.call("GET", path)["keep_last"] == 5
+    send_dialog(page)
+    press(question, "Save anyway")
+    expect(page.locator("dialog")).to_have_count(0)
+    assert node.call("GET", path)["keep_last"] == 1
+    node.call("DELETE", path)
+    node.finish("DELETE", f"/v1/vms/{vm}", force=True, purge=True)
+    node.finish("DELETE", f"/v1/vm-backups/{node.listed(vm)[0]}")
 
 
 def test_report_names_a_vm_without_a_policy_and_is_sent_to_a_channel(open_panel: Any, node: BackupNode) -> None:

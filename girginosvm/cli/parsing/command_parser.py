@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final, NoReturn
 
-from girginosvm.cli.commands import HOST_RUNS, CliCommand, CommandField, takes_empty_disks
+from girginosvm.cli.commands import HOST_RUNS, CliCommand, CommandField, can_confirm
 from girginosvm.cli.display.output import FORMATS
 from girginosvm.cli.errors import usage_error
 from girginosvm.cli.parsing import aliases
@@ -274,7 +274,7 @@ def _add_request_options(group: argparse._ArgumentGroup, command: CliCommand) ->
     timeout_help = "stop waiting after this time (exit code 11; the operation continues)"
     group.add_argument("--timeout", dest="_timeout", type=parse_seconds, metavar="SECONDS", help=timeout_help)
     _add_idempotency_options(group, command)
-    if command.get("destructive") or takes_empty_disks(command):
+    if can_confirm(command):
         has_confirm_field = any(field["name"] == "confirm" for field in command["fields"])
         flags = ("--yes",) if has_confirm_field else ("--yes", "--confirm")
         scripts = " (required in scripts)" if command.get("preview_path") else ""

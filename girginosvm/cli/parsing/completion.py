@@ -13,9 +13,9 @@ from girginosvm.cli.commands import (
     LOCAL_COMMANDS,
     CliCommand,
     CommandField,
+    can_confirm,
     match_command,
     subcommands,
-    takes_empty_disks,
 )
 from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import FORMATS
@@ -138,7 +138,7 @@ def _flags(command: CliCommand) -> list[tuple[str, str]]:
         ]
     if command.get("idempotent"):
         flags += [("--key", "idempotency key"), ("--why", "reason, shown in the event log")]
-    if command.get("destructive") or takes_empty_disks(command):
+    if can_confirm(command):
         flags += [("--yes", "do not ask for confirmation"), ("--dry-run", "show the effect, change nothing")]
     return flags + [(flag, "") for flag in global_flags()] + [("--help", "")]
 

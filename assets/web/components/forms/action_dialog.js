@@ -12,7 +12,8 @@ import { form } from "./form.js";
  * command line. `formOptions`: as in `form`. `adjust(values)`: the values to send. `isReady(values)`:
  * whether they change something. `done(answer, values)` is called after the request. `alsoWatch`: a list in the store
  * that the notes and `isReady` depend on. `extraFields`: schemas of fields that the action does not have. They
- * are not in the body; `why` goes to the event log. `details`: elements below `text`. `others` are those of `confirm`.
+ * are not in the body; `why` goes to the event log. `details`: elements below `text`. `beforeSending(body)` is awaited, and
+ * prevents the request by throwing a Problem. `others` are those of `confirm`.
  */
 export async function actionDialog({
   action,
@@ -25,6 +26,7 @@ export async function actionDialog({
   isReady = () => true,
   alsoWatch = "",
   extraFields = {},
+  beforeSending,
   done,
   ...others
 }) {
@@ -52,6 +54,7 @@ export async function actionDialog({
     showFaults: fields.showErrors,
     async action() {
       const values = readValues();
+      await beforeSending?.(bodyOf(values));
       done(await send(method, pathOf(values), bodyOf(values), newKey(), extraFields.why && values.why), values);
     },
     ...others,

@@ -13,6 +13,7 @@ import { timesText } from "../vm/schedule_times.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { withDestinations } from "./backup_dialog.js";
 import { backupPage } from "./backup_frame.js";
+import { confirmDeletions } from "./policy_deletions.js";
 import { TIME_FIELDS, windowTimes } from "./policy_times.js";
 
 await loadTexts("checklist");
@@ -59,7 +60,7 @@ function formOf(policy, choices, times) {
     }
   overrides.destination.choices = choices;
   overrides.copy_to.choices = [["", t("policy.no-copies")], ...choices];
-  // A restore or an upgrade switches these on, and the form only lets the user switch them off.
+  // A restore, another destination or an upgrade switches these on, and the form only lets the user switch them off.
   const without = ["keep_inherited", "keep_utc_days"].filter((name) => !policy[name]);
   const only = ["name", ...Object.values(FIELDS_BY_GROUP).flat()];
   const { consequences, onChange } = times;
@@ -135,6 +136,7 @@ async function change(policy, choices) {
     formOptions: formOf(policy, choices, times),
     adjust: (changes) => withSelection(policy, times.adjust(changes)),
     isReady: (values) => Object.keys(values).length > 0 && values.cron !== "",
+    beforeSending: confirmDeletions,
   });
   times.showFields();
 }

@@ -8,6 +8,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.policy import (
     commands,
     deleted_vms,
+    preview,
     queries,
     records,
     report,
@@ -40,6 +41,7 @@ MANIFEST: Final = Feature(
         queries.ShowBackupPolicy,
         status.ListBackupStatus,
         report.ShowBackupReport,
+        preview.PreviewBackupPolicy,
         commands.SetBackupPolicy,
         commands.RunBackupPolicy,
         commands.RemoveBackupPolicy,

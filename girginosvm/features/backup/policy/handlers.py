@@ -1,4 +1,4 @@
-"""Looks up the time zone of a policy, on the node that gets the request."""
+"""Looks up the time zone of a policy and previews its change, on the node that gets the request."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.features.backup.policy.commands import SetBackupPolicy
+from girginosvm.features.backup.policy.preview import BackupPolicyPreview, PreviewBackupPolicy, preview_change
 from girginosvm.features.shared.context import NodeContext
 
 ZONE_DATA: Final = Path("/usr/share/zoneinfo")
@@ -18,6 +19,15 @@ _NO_ZONES: Final = ("localtime", "posixrules", "posix", "right")
 async def add_zone_rule(context: NodeContext, command: SetBackupPolicy, _: Actor) -> SetBackupPolicy:
     """Return the command with the rule of its time zone. The command itself refuses a zone that has got none."""
     return msgspec.structs.replace(command, time_zone=look_up(command.time_zone)) if command.time_zone else command
+
+
+async def preview(context: NodeContext, request: PreviewBackupPolicy, _: Actor) -> BackupPolicyPreview:
+    """See ``PreviewBackupPolicy``."""
+    if request.time_zone:
+        request = msgspec.structs.replace(request, time_zone=look_up(request.time_zone))
+    # The time of the log stands still in a quiet cluster.
+    now_ms = await context.read(lambda reader: context.log_clock.now_ms(reader.log_time_ms))
+    return await preview_change(context.read, request, now_ms)
 
 
 def look_up(text: str) -> str:
@@ -36,4 +46,4 @@ def look_up(text: str) -> str:
     return f"{path.relative_to(ZONE_DATA)} {content.splitlines()[-1].decode(errors='replace')}"
 
 
-HANDLERS: Final[dict[type, Any]] = {SetBackupPolicy: add_zone_rule}
+HANDLERS: Final[dict[type, Any]] = {SetBackupPolicy: add_zone_rule, PreviewBackupPolicy: preview}

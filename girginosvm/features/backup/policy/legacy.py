@@ -1,15 +1,20 @@
-"""What backup policies do differently below feature level 4. Old log entries must give the same rows."""
+"""What backup policies do differently at lower feature levels. Old log entries must give the same rows."""
 
-from girginosvm.features.backup.policy.records import Settings
+from girginosvm.features.backup.policy.records import Policy, Settings
 from girginosvm.features.backup.policy.retention import Dating, by_own_time
-from girginosvm.state.tx import Tx
+from girginosvm.state.records import Database
 
 
-def datings(tx: Tx, settings: Settings) -> list[Dating]:
+def datings(db: Database, settings: Settings) -> list[Dating]:
     """Count each backup only for the day on which it was made."""
     return [by_own_time]
 
 
-def defaults(tx: Tx, settings: Settings, *, keeps_last: bool) -> Settings:
+def defaults(db: Database, settings: Settings, *, keeps_last: bool) -> Settings:
     """Store nothing about the counting of days in a new policy."""
+    return settings
+
+
+def without_inherited(db: Database, old: Policy, destination: str, settings: Settings, index: int) -> Settings:
+    """Apply the retention to all backups of the policy at a destination that it gets."""
     return settings

@@ -26,7 +26,8 @@ class BackupPolicy(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: `waiting` for ``next_at``, `running` until ``ends_at``, `disabled`, or `paused` after a restore of the
     center. ``vms``: the single VMs that it names, as project/name. ``restore_test``: the time between two
     restore tests of a VM, or `off`. ``keep_deleted``: how long backups outlive the deletion of their VM, or `forever`.
-    ``keep_inherited``: it deletes no backup from before the last restore of the center.
+    ``keep_inherited``: it deletes no backup from before the last restore of the center, or none that a destination had
+    before the policy got it.
     ``last_result``: `done`, `incomplete` or `missed` for the window that began at ``last_at``, or empty."""
 
     name: str
@@ -112,7 +113,7 @@ def describe(db: Database, policy: Policy) -> BackupPolicy:
         keep_weekly=settings.retention.weekly,
         keep_monthly=settings.retention.monthly,
         keep_deleted=format_duration(settings.keep_deleted_ms // 1000) or "forever",
-        keep_inherited=bool(policy.inherited_index),
+        keep_inherited=policy.keeps_inherited,
         restore_test=format_duration(settings.restore_test_ms // 1000) or "off",
         enabled=settings.enabled,
         next_at=rfc3339(policy.next_ms) if state in ("waiting", "running") else None,

@@ -34,6 +34,7 @@ class CopySettings(msgspec.Struct, frozen=True):
 
     destination: str
     retention: Retention | None = None
+    arrival_index: int | msgspec.UnsetType = msgspec.UNSET  # as in ``Settings``, for the second destination
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,11 +54,17 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     time_zone: str | msgspec.UnsetType = msgspec.UNSET  # of the retention, as ``parse_zone`` takes it; unset: UTC
     verify: bool | msgspec.UnsetType = msgspec.UNSET  # each new backup of a VM is read back; not stored if false
     copy: CopySettings | msgspec.UnsetType = msgspec.UNSET
+    # The log index at which the policy got its destination, as long as the backups that were there before are kept.
+    arrival_index: int | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def zone(self) -> TimeZone:
         """The time zone of the retention."""
         return parse_zone(self.time_zone or "")
+
+    def deleted_before_ms(self, opened_ms: int) -> int:
+        """Return the time before which a VM has to be deleted, for its backups to expire in a window; 0: never."""
+        return opened_ms - self.keep_deleted_ms if self.keep_deleted_ms else 0
 
 
 class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_json": "settings"}):
@@ -85,13 +92,26 @@ class Policy(Record, frozen=True, kw_only=True, dict=True, rename={"settings_jso
         """The log index up to which it deletes no backup: those are of a former policy, or are inherited."""
         return max(self.created_index, self.inherited_index)
 
+    @property
+    def arrival_index(self) -> int:
+        """The log index up to which it deletes nothing that was listed at its destination."""
+        return self.settings.arrival_index or 0
+
+    @property
+    def keeps_inherited(self) -> bool:
+        """Whether it spares backups from before a restore of the center, or from before it got a destination."""
+        copy = self.settings.copy
+        return bool(self.inherited_index or self.arrival_index or (copy and copy.arrival_index))
+
     def for_copies(self) -> Policy | None:
         """Return the policy as its retention sees the second destination, or None if it has none."""
         if not (copy := self.settings.copy):
             return None
         own = self.settings.retention
         retention = msgspec.structs.replace(copy.retention or own, within_ms=own.within_ms)
-        settings = msgspec.structs.replace(self.settings, retention=retention, verify=msgspec.UNSET)
+        settings = msgspec.structs.replace(
+            self.settings, retention=retention, verify=msgspec.UNSET, arrival_index=copy.arrival_index
+        )
         encoded = msgspec.json.encode(settings).decode()
         return Policy(**msgspec.structs.asdict(self) | {"destination": copy.destination, "settings_json": encoded})
 
@@ -117,6 +137,14 @@ def get_policy(db: Database, name: str) -> Policy:
         detail = phrase("there is no backup policy named {name}", name=name)
         raise NotFound("backup-policy-missing", detail, hint="girginosvm backup policy list")
     return policy
+
+
+def count_backups(db: Database, policy: str, destination: str) -> int:
+    """Return how many backups of VMs and archives of the center a policy has at a destination."""
+    rows = "SELECT count(*) FROM {} WHERE policy = ?1 AND destination = ?2"
+    return int(
+        db.value(f"SELECT ({rows.format('vm_backup')}) + ({rows.format('center_backup')})", (policy, destination))
+    )
 
 
 def resolve(db: Database, text: str) -> str | None:

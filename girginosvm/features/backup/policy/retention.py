@@ -41,6 +41,7 @@ class Candidate(NamedTuple):
     taken_at_ms: int
     is_damaged: bool = False
     is_protected: bool = False
+    is_verified: bool = False
 
 
 # Takes the time of a backup, and returns a time of the day for which it counts.

@@ -7,7 +7,8 @@ twice, too early or from several nodes changes nothing.
 from __future__ import annotations
 
 import contextlib
-from typing import Annotated, Final
+from collections.abc import Sequence
+from typing import Annotated
 
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import InUse, Problem
@@ -17,24 +18,28 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.center_backup import service as center_backups
 from girginosvm.features.backup.center_backup.records import StoredBackup as StoredArchive
-from girginosvm.features.backup.center_backup.records import select_backups
 from girginosvm.features.backup.check.wishes import add_wish
 from girginosvm.features.backup.copies.service import request_copy
 from girginosvm.features.backup.destination.service import may_write
-from girginosvm.features.backup.policy import legacy, selection, windows
-from girginosvm.features.backup.policy.records import CENTER, Policy, Settings, find_policy
-from girginosvm.features.backup.policy.retention import Candidate, Dating, by_own_time, expired
+from girginosvm.features.backup.policy import selection, windows
+from girginosvm.features.backup.policy.records import CENTER, Policy, find_policy
+from girginosvm.features.backup.policy.retention import Dating
+from girginosvm.features.backup.policy.superfluous import (
+    COPY_DATINGS,
+    MAX_DELETIONS,
+    as_candidates,
+    counted_from,
+    datings_of,
+    own_archives,
+    own_copied_archives,
+    own_vm_backups,
+    superfluous,
+)
 from girginosvm.features.backup.vm_backup import service as vm_backups
-from girginosvm.features.backup.vm_backup.places import first_index
-from girginosvm.features.backup.vm_backup.records import StoredBackup, backups_of
 from girginosvm.features.cluster.node.service import require_own_node
-from girginosvm.features.shared.restore_pause import is_paused, restored_at_ms
-from girginosvm.features.vm.schedule.cron import parse_cron
+from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
-from girginosvm.state.versions import since
-
-MAX_DELETIONS: Final = 20  # in one entry
 
 Answer = dict[str, bool]
 PolicyName = Annotated[str, field("Name of the policy.", max_length=63)]
@@ -186,13 +191,14 @@ class ApplyRetention(Command, frozen=True, kw_only=True):
         )
         if policy is None or attempt is None:
             return {"changed": False}
+        datings = datings_of(tx, policy.settings)
         if not may_write(tx, policy.destination):
             pass  # it has become read-only since the backup
         elif self.vm == CENTER:
             center_backups.remove_replaced(tx, attempt["subject_id"], policy.opened_ms)
-            _delete_center_backups(tx, policy, _own_archives(tx, policy), attempt["subject_id"])
+            _delete_archives(tx, policy, own_archives(tx, policy), attempt["subject_id"], datings)
         else:
-            _delete_vm_backups(tx, policy, self.vm, attempt["created_at_ms"])
+            _delete_vm_backups(tx, policy, self.vm, attempt["created_at_ms"], datings)
         tx.execute("DELETE FROM backup_attempt WHERE policy = ? AND vm = ?", (self.policy, self.vm))
         if copy := policy.settings.copy:
             request_copy(
@@ -216,74 +222,30 @@ def apply_retention_to_copies(tx: Tx, name: str, destination: str, vm: str) -> N
         return
     if vm == CENTER:
         _delete_copied_archives(tx, policy, first.destination)
-    elif past := [each for each in _own_vm_backups(tx, policy, vm) if each.taken_at_ms <= tx.log_time_ms]:
-        _delete_vm_backups(tx, policy, vm, past[-1].taken_at_ms)
+    elif past := [each for each in own_vm_backups(tx, policy, vm) if each.taken_at_ms <= tx.log_time_ms]:
+        _delete_vm_backups(tx, policy, vm, past[-1].taken_at_ms, COPY_DATINGS)
 
 
 def _delete_copied_archives(tx: Tx, policy: Policy, source: str) -> None:
-    """A copy is spared like its original. One that this window has replaced goes when its successor has arrived."""
-    originals = "policy = ? AND destination = ? AND state = 'ready' AND created_index <= ?"
-    spared = {row.name for row in select_backups(tx, originals, policy.name, source, str(policy.spared_index))}
-    inherited_ms = restored_at_ms(tx) if policy.inherited_index else 0
-    own = [
-        row
-        for row in _own_archives(tx, policy)
-        if inherited_ms < row.taken_at_ms <= tx.log_time_ms and row.name not in spared
-    ]
+    """A copy that this window has replaced goes when its successor has arrived."""
+    own = own_copied_archives(tx, policy, source, tx.log_time_ms)
     present = {row.name for row in center_backups.backups_of_policy(tx, policy.name, source)}
     replaced = [row for row in own[1:] if row.taken_at_ms >= policy.opened_ms and row.name not in present]
     for row in replaced:
         center_backups.remove_center_backup(tx, row)
     if own:
-        _delete_center_backups(tx, policy, [row for row in own if row not in replaced], own[0].id)
+        _delete_archives(tx, policy, [row for row in own if row not in replaced], own[0].id, COPY_DATINGS)
 
 
-@since(version=2, before=legacy.datings)
-def _datings(tx: Tx, settings: Settings) -> list[Dating]:
-    """Count a backup for the day on which its window opened: across midnight, two nights would share a day."""
-    cron, zone = parse_cron(settings.cron), settings.zone
-
-    def by_window(taken_at_ms: int) -> int:
-        return zone.local_ms(cron.opening_of_window(taken_at_ms, settings.window_ms))
-
-    return [by_window] if settings.keep_utc_days is False else [by_window, by_own_time]
-
-
-def _superfluous(tx: Tx, policy: Policy, candidates: list[Candidate], new: str) -> list[str]:
-    settings = policy.settings
-    offset_ms = settings.zone.offset_ms(tx.log_time_ms)
-    return expired(candidates, settings.retention, new, _datings(tx, settings), offset_ms=offset_ms)[:MAX_DELETIONS]
-
-
-def _own_vm_backups(tx: Tx, policy: Policy, vm: str) -> list[StoredBackup]:
-    """Return the backups that the policy may delete, the oldest first. A copy is spared like its original."""
-    return [
-        backup
-        for backup in backups_of(tx, vm)
-        if (backup.policy, backup.destination, backup.deleter) == (policy.name, policy.destination, "")
-        and first_index(tx, backup) > policy.spared_index
-    ]
-
-
-def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int) -> None:
-    own = _own_vm_backups(tx, policy, vm)
-    new = next((backup.id for backup in own if backup.taken_at_ms >= requested_ms), "")
-    if new and policy.settings.verify:  # a backup that nobody has read yet replaces none
-        past = [backup for backup in own if backup.taken_at_ms <= tx.log_time_ms]  # nor does one with a future date
-        new = next((backup.id for backup in reversed(past) if backup.verified_at_ms and not backup.damage), "")
-    candidates = [Candidate(backup.id, backup.taken_at_ms, bool(backup.damage), backup.protected) for backup in own]
-    for backup in _superfluous(tx, policy, candidates, new):
+def _delete_vm_backups(tx: Tx, policy: Policy, vm: str, requested_ms: int, datings: Sequence[Dating]) -> None:
+    own = own_vm_backups(tx, policy, vm)
+    new = counted_from(policy, own, requested_ms, tx.log_time_ms)
+    for backup in superfluous(policy, own, new, datings, tx.log_time_ms)[:MAX_DELETIONS]:
         with contextlib.suppress(InUse):  # raised before any change
             vm_backups.remove_backup(tx, backup)
 
 
-def _own_archives(tx: Tx, policy: Policy) -> list[StoredArchive]:
-    condition = "policy = ? AND destination = ? AND state = 'ready' AND created_index > ?"
-    return select_backups(tx, condition, policy.name, policy.destination, str(policy.spared_index))
-
-
-def _delete_center_backups(tx: Tx, policy: Policy, archives: list[StoredArchive], new: str) -> None:
-    own = {row.id: row for row in archives}
-    candidates = [Candidate(backup.id, backup.taken_at_ms) for backup in own.values()]
-    for backup in _superfluous(tx, policy, candidates, new):
-        center_backups.remove_center_backup(tx, own[backup])
+def _delete_archives(tx: Tx, policy: Policy, own: list[StoredArchive], new: str, datings: Sequence[Dating]) -> None:
+    rows = {row.id: row for row in own}
+    for archive in superfluous(policy, as_candidates(own), new, datings, tx.log_time_ms)[:MAX_DELETIONS]:
+        center_backups.remove_center_backup(tx, rows[archive])

@@ -11,10 +11,9 @@ from girginosvm.state.tx import Tx
 
 def open_window(tx: Tx, policy: Policy, ends_ms: int) -> None:
     """Let every selected VM get a new backup until that time, and let the backups of deleted VMs expire."""
-    keep_ms = policy.settings.keep_deleted_ms
     tx.execute(
         "UPDATE backup_policy SET opened_ms = ?, ends_ms = ?, deleted_before_ms = ? WHERE name = ?",
-        (tx.log_time_ms, ends_ms, tx.log_time_ms - keep_ms if keep_ms else 0, policy.name),
+        (tx.log_time_ms, ends_ms, policy.settings.deleted_before_ms(tx.log_time_ms), policy.name),
     )
     text = event_text("backup.policy-started", name=policy.name, time=rfc3339(ends_ms))
     tx.event("backup.policy-started", RESOURCE, policy.name, text)

@@ -16,7 +16,7 @@ from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, wait_for_operation
 from girginosvm.cli.errors import CliError
 
-_PREVIEW_COLUMNS = ("name", "project", "backup_at", "backup", "disks", "problem")
+_PREVIEW_COLUMNS = ("name", "project", "action", "backup_at", "backup", "disks", "problem")
 _RESULTS_INTERVAL_S = 2.0
 _MAX_ASKED_VMS = 20  # each costs a request, to learn whether it waits for its start order
 
@@ -66,11 +66,15 @@ def restore_all(invocation: Invocation, client: Client, console: Console, send: 
     """Ask, wait for all VMs, and list what has become of each. Raises CliError ``batch-failed`` if one has failed."""
     options = invocation.options
     if options._dry_run:
-        console.print_result(_preview_all(invocation, client), invocation)
+        _print_plan(invocation, console, _preview_all(invocation, client))
         console.print_message("dry run: nothing was changed")
         return 0
     if not options._yes:
         _ask_for_all(invocation, client, console)
+    else:
+        with contextlib.suppress(CliError):  # the command itself says what is wrong
+            for item in _preview_all(invocation, client).get("left_out", ()):
+                console.print_message(_with_remarks(item, "left out"))
     return follow_batch(invocation, client, console, send(), "restored")
 
 
@@ -151,23 +155,40 @@ def _preview_all(invocation: Invocation, client: Client) -> dict[str, Any]:
     given = {name: value for name, value in invocation.parameters.items() if name != "start"}
     query = {name: ",".join(value) if isinstance(value, list | tuple) else value for name, value in given.items()}
     preview: dict[str, Any] = client.get(invocation.command["preview_path"], query).value
-    if invocation.is_table:
-        has_disks = any(item.get("disks") for item in preview["items"])
-        columns = [name for name in _PREVIEW_COLUMNS if name != "disks" or has_disks]
-        items = (item | {"disks": " ".join(item.get("disks", ()))} for item in preview["items"])
-        return {"items": [{name: item.get(name) for name in columns} for item in items]}
     return preview
+
+
+def _with_remarks(item: dict[str, Any], outcome: str) -> str:
+    remarks = "".join(f"\n  {remark['says']}" for remark in item.get("remarks", ()))
+    return f"{item['project']}/{item['name']} ({item['id']}): {outcome}{remarks}"
+
+
+def _print_plan(invocation: Invocation, console: Console, preview: dict[str, Any]) -> None:
+    """Print the VMs, and below them each one that is left out, replaced or changed, with the reasons."""
+    left_out = preview.get("left_out", [])
+    if not invocation.is_table:
+        console.print_result(preview, invocation)
+        for item in left_out:
+            console.print_message(_with_remarks(item, "left out"))
+        return
+    items = [item | {"disks": " ".join(item.get("disks", ()))} for item in (*preview["items"], *left_out)]
+    columns = [name for name in _PREVIEW_COLUMNS if name != "disks" or any(item["disks"] for item in items)]
+    console.print_result({"items": [{name: item.get(name) for name in columns} for item in items]}, invocation)
+    for item in (item for item in items if item.get("remarks")):
+        console.print_line(_with_remarks(item, item["action"]))
 
 
 def _ask_for_all(invocation: Invocation, client: Client, console: Console) -> None:
     if not confirmation.can_ask(console):
         detail = f"{invocation.command['name']} needs confirmation, but stdin is not a terminal"
         raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
-    items = _preview_all(invocation, client)["items"]
-    for item in items:
+    preview = _preview_all(invocation, client)
+    for item in preview.get("left_out", ()):
+        console.stderr.write(_with_remarks(item, "left out") + "\n")
+    for item in preview["items"]:
         source = "its intact disks, with all its writes" if item.get("disks") else f"backup of {item['backup_at']}"
         outcome = f"will be refused: {item['problem']}" if item["problem"] else source
-        console.stderr.write(f"{item['project']}/{item['name']}: {outcome}\n")
+        console.stderr.write(_with_remarks(item, outcome) + "\n")
     console.stderr.write("\nIf their originals still run, these VMs will run twice. Restore them? [y/N] ")
     console.stderr.flush()
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):

@@ -28,6 +28,7 @@ MANIFEST: Final = Feature(
     holdings=(
         Holding("batch_result", vm=Keep(), node=Keep(), backup=LEFT_OUT, customer_change=Keep()),
         Holding("batch_restore", restore=Delete()),
+        Holding("batch_step", restore=Delete()),
     ),
     reconcilers=restores.NEXT_PARTS.reconcilers,
     handlers=_handlers,

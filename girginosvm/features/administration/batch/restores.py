@@ -18,48 +18,33 @@ from girginosvm.features.backup.recovery.plan import for_batch
 from girginosvm.features.backup.recovery.records import RecoveryRequest
 from girginosvm.features.backup.recovery.responses import RecoveryStarted
 from girginosvm.features.backup.recovery.service import start_recovery
-from girginosvm.features.backup.second_site import absent_vms
-from girginosvm.features.backup.second_site.absent_vms import AbsentVm, LeftOut, Networks, Pools
+from girginosvm.features.backup.second_site import absent_vms, existing_vms
+from girginosvm.features.backup.second_site.absent_vms import LeftOut, Networks, Pools
+from girginosvm.features.backup.second_site.left_out import to_ids
+from girginosvm.features.backup.second_site.order import RestoreOrder, Step
 from girginosvm.features.backup.second_site.records import Mapping, find_site
+from girginosvm.features.backup.second_site.restore_plan import Action, Plan, PlannedVm, plan_restores
 from girginosvm.features.backup.vm_restore.commands import DESPITE_DISKS
-from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan, return_from_disks
-from girginosvm.features.backup.vm_restore.request import RestoreStarted
-from girginosvm.features.backup.vm_restore.service import start_restore
+from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan
+from girginosvm.features.backup.vm_restore.request import Remark, as_remarks
 from girginosvm.features.cluster.chore.runner import Chore, Findings
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.network.network.leases import former
 from girginosvm.features.shared.timestamps import parse_time_ms, rfc3339
-from girginosvm.features.vm.vm.records import find_vm
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 VMS_IN_AN_ENTRY: Final = 10  # each is placed among all nodes, and no other entry is applied meanwhile
 Source = Annotated[
     str,
-    field("Take all VMs that have a backup here; empty: those that were lost.", resource="destination", max_length=63),
+    field("Take the VMs of the cluster that backs up here; empty: lost VMs.", resource="destination", max_length=63),
 ]
+_REPLACE_HELP: Final = "Replace VMs that exist here if their cluster has newer backups. Their disks are retained."
 Before = Annotated[str, field("Take only backups from before this time, such as 2026-05-18T03:00:00Z.", max_length=40)]
-
-
-class _Order(Mapping, frozen=True, kw_only=True, tag="restore"):
-    """What a batch does with each of its VMs."""
-
-    destination: str
-    start: bool
-    before_ms: int
-    despite_disks: bool | msgspec.UnsetType = msgspec.UNSET  # it is stored only if it is set
-
-    def begin(self, tx: Tx, vm: str) -> RestoreStarted:
-        """Begin the restore of one VM."""
-        if present := find_vm(tx, vm):  # the restore would make a copy
-            raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=present.name))
-        lines, despite_disks = Lines(tx, self.before_ms), bool(self.despite_disks or self.before_ms)
-        way = absent_vms.choose_way(tx, lines, vm, self.destination, self, despite_disks=despite_disks)
-        if isinstance(way, ReturnPlan):
-            return return_from_disks(tx, way, start=self.start)
-        return start_restore(tx, msgspec.structs.replace(way, start=way.start and self.start))
 
 
 class RecoveryOrder(msgspec.Struct, frozen=True, kw_only=True, tag="recover"):
@@ -84,32 +69,42 @@ def _parse_before(text: str) -> int:
         raise Invalid("body-invalid", detail, errors=(field_error("/before", detail),)) from error
 
 
-def _to_mapping(db: Database, request: RestoreVms | PreviewRestores) -> Mapping:
+def _to_order(db: Reader | Tx, request: RestoreVms | PreviewRestores) -> RestoreOrder:
     """Return the options of a request on top of those that a second site has stored."""
     site = find_site(db, request.destination)
     stored = site.settings if site else Mapping()
-    networks, pools, left_out = (
-        tuple(value.split(",")) if isinstance(value, str) else value or ()
-        for value in (request.networks, request.pools, request.left_out)
-    )
-    absent_vms.require_known(db, request.destination, absent_vms.parse_names(left_out))
-    return Mapping(
+    networks, pools, left_out = (_as_tuple(value) for value in (request.networks, request.pools, request.left_out))
+    left_out = absent_vms.parse_names(left_out)
+    absent_vms.require_known(db, request.destination, left_out)
+    with_deleted = stored.with_deleted if request.with_deleted is None else request.with_deleted
+    return RestoreOrder(
+        destination=request.destination,
         networks=stored.networks | absent_vms.parse_pairs("/networks", networks),
         pools=stored.pools | absent_vms.parse_pairs("/pools", pools),
-        left_out=(*stored.left_out, *absent_vms.parse_names(left_out)),
+        left_out=(*stored.left_out, *to_ids(db, request.destination, left_out)),
         other_lines=request.other_lines or stored.other_lines,
+        with_deleted=with_deleted or msgspec.UNSET,
+        before_ms=_parse_before(request.before),
+        despite_disks=request.despite_disks or msgspec.UNSET,
     )
 
 
-def _wanted(db: Database, destination: str, mapping: Mapping, only: Sequence[str]) -> list[AbsentVm]:
-    """Return the VMs to restore. Raises NotFound if there are none."""
-    chosen = Mapping(left_out=absent_vms.parse_names(tuple(only)))
-    absent_vms.require_known(db, destination, chosen.left_out, "/only")
-    vms = [vm for vm in absent_vms.absent_vms(db, destination) if not mapping.leaves_out(vm.id, vm.name, vm.project)]
-    vms = [vm for vm in vms if not chosen.left_out or chosen.leaves_out(vm.id, vm.name, vm.project)]
-    if not vms:
-        raise absent_vms.nothing_to_restore(db, destination)
-    return vms
+def _as_tuple(value: str | tuple[str, ...] | None) -> tuple[str, ...]:
+    return tuple(value.split(",")) if isinstance(value, str) else value or ()
+
+
+def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRestores) -> Plan:
+    """Raises NotFound if there is no VM to restore."""
+    only = absent_vms.parse_names(_as_tuple(request.only))
+    absent_vms.require_known(db, order.destination, only, "/only")
+    plan = plan_restores(db, order, only, may_replace=request.replace)
+    if plan.wanted:
+        return plan
+    if deleted := [each.vm.name for each in plan.vms if each.action == "deleted"]:
+        why = phrase("all that are absent were deleted or are left out, such as {name}", name=deleted[0])
+        detail = phrase("there is no VM to restore: {reason}", reason=why)
+        raise NotFound("vm-backup-missing", detail, hint=phrase("to restore deleted VMs, add --with-deleted"))
+    raise absent_vms.nothing_to_restore(db, order.destination)
 
 
 @action(
@@ -127,13 +122,15 @@ def _wanted(db: Database, destination: str, mapping: Mapping, only: Sequence[str
         "girginosvm vm backup restore-all --dry-run",
         "girginosvm vm backup restore-all --pool fast=default --network public=lan",
         "girginosvm vm backup restore-all --destination s3-prod --start",
+        "girginosvm vm backup restore-all --destination s3-prod --with-deleted --only web01",
     ),
 )
 class RestoreVms(Command, frozen=True, kw_only=True):
     """A VM whose disks are still on Ceph or NFS gets those, with all its writes. Any other one comes from its newest
-    intact backup. Each has its ID, its name, its settings and, where they are free, its addresses. All nodes work at
-    once. If one VM fails, the others continue, and the command can be repeated. A second site adds its stored networks
-    and pools. Make sure that the originals are off, or the VMs run twice."""
+    intact backup at any destination. Each has its ID, its name, its settings and, where they are free, its addresses.
+    Deleted VMs are left out. If two VMs had one name or address, the one with the newer backup gets it. All nodes work
+    at once. If one VM fails, the others continue, and the command can be repeated. A second site adds its stored
+    networks and pools. Make sure that the originals are off, or the VMs run twice."""
 
     destination: Source = ""
     networks: Networks = None
@@ -144,27 +141,28 @@ class RestoreVms(Command, frozen=True, kw_only=True):
     start: Annotated[bool, field("Start each VM that was on at the time of its backup.")] = False
     only: absent_vms.Only = None
     despite_disks: Annotated[bool, field(DESPITE_DISKS, since=2)] = False
+    with_deleted: Annotated[bool | None, field(absent_vms.WITH_DELETED_HELP, since=2)] = None
+    replace: Annotated[bool, field(_REPLACE_HELP, since=2)] = False
 
     def apply(self, tx: Tx) -> BatchStarted:
-        mapping = _to_mapping(tx, self)
+        order = msgspec.structs.replace(_to_order(tx, self), start=self.start)
         given = Mapping(
             networks=absent_vms.parse_pairs("/networks", self.networks or ()),
             pools=absent_vms.parse_pairs("/pools", self.pools or ()),
         )
         absent_vms.require_targets(tx, given)  # a stored name that is gone concerns only the VMs that need it
-        vms = _wanted(tx, self.destination, mapping, self.only or ())
-        order = _Order(
-            destination=self.destination,
-            start=self.start,
-            before_ms=_parse_before(self.before),
-            despite_disks=self.despite_disks or msgspec.UNSET,
-            **msgspec.structs.asdict(mapping),
-        )
-        tx.event("cluster.restore-all-asked", "cluster", "", event_text("cluster.restore-all-asked", count=len(vms)))
-        return start_batch(tx, self, {vm.id: vm.name for vm in vms}, order)
+        plan = _plan(tx, order, self)
+        wanted = plan.wanted
+        text = event_text("cluster.restore-all-asked", count=len(wanted))
+        tx.event("cluster.restore-all-asked", "cluster", "", text)
+        for network, address in plan.addresses:
+            former.hold_back(tx, network, address)
+        return start_batch(tx, self, {each.vm.id: each.vm.name for each in wanted}, order, wanted)
 
 
-def start_batch(tx: Tx, command: Command, vms: dict[str, str], order: _Order | RecoveryOrder) -> BatchStarted:
+def start_batch(
+    tx: Tx, command: Command, vms: dict[str, str], order: RestoreOrder | RecoveryOrder, plan: Sequence[PlannedVm] = ()
+) -> BatchStarted:
     """Start a batch for these VMs, which are names by ID, and begin with the first of them."""
     name = f"{len(vms)} VM{'s' * (len(vms) > 1)}"
     batch = operations.start(
@@ -174,8 +172,38 @@ def start_batch(tx: Tx, command: Command, vms: dict[str, str], order: _Order | R
     for number, vm in enumerate(vms):
         tx.insert("batch_result", batch=batch, n=number, vm=vm, name=vms[vm], state="running", **empty)
     tx.insert("batch_restore", batch=batch, position=0, options=msgspec.json.encode(order, order="sorted").decode())
-    refused = _continue(tx, command, batch)
+    refused = _store_plan(tx, batch, plan) + _continue(tx, command, batch)
     return BatchStarted(batch, len(vms) - refused, refused)
+
+
+@since(level=5, before=lambda *_: 0)
+def _store_plan(tx: Tx, batch: str, plan: Sequence[PlannedVm]) -> int:
+    """Store the step of each VM, and delete the VMs that it displaces. Returns the number of refused VMs."""
+    refused = 0
+    for number, planned in enumerate(plan):
+        try:
+            if planned.refusal:
+                raise planned.refusal
+            with tx.savepoint():
+                for vm in planned.step.displaces if planned.step else ():
+                    existing_vms.delete(tx, vm)
+        except Problem as problem:
+            _refuse(tx, (batch, number), problem)
+            refused += 1
+        else:
+            tx.insert("batch_step", batch=batch, n=number, step=msgspec.json.encode(planned.step).decode())
+    return refused
+
+
+def _find_step(db: Database, batch: str, number: int) -> Step | None:
+    text = db.value("SELECT step FROM batch_step WHERE batch = ? AND n = ?", (batch, number))
+    return msgspec.json.decode(text, type=Step) if text else None
+
+
+def _waits(db: Database, batch: str, number: int) -> bool:
+    """Return whether a VM of a batch has to wait until the VMs that it displaces are gone."""
+    step = _find_step(db, batch, number)
+    return step is not None and any(existing_vms.is_going(db, vm) for vm in step.displaces)
 
 
 @action(
@@ -202,12 +230,14 @@ def _continue(tx: Tx, command: Command, batch: str) -> int:
     row = tx.one("SELECT * FROM batch_restore WHERE batch = ?", (batch,))
     if row is None:
         return 0
-    order = msgspec.json.decode(row["options"], type=_Order | RecoveryOrder)
+    order = msgspec.json.decode(row["options"], type=RestoreOrder | RecoveryOrder)
     end = row["position"] + VMS_IN_AN_ENTRY
     is_running = tx.one("SELECT 1 FROM operation WHERE id = ? AND state = 'running'", (batch,))
     numbers = (batch, row["position"], end if is_running else 0)
-    vms = tx.mapping("SELECT n, vm FROM batch_result WHERE batch = ? AND n >= ? AND n < ? ORDER BY n", numbers)
-    refused = sum(not _begin(tx, command, (batch, number), vm, order) for number, vm in vms.items())
+    sql = "SELECT n, vm FROM batch_result WHERE batch = ? AND n >= ? AND n < ? AND problem_code = '' ORDER BY n"
+    vms = tx.mapping(sql, numbers)
+    end = next((number for number in vms if _waits(tx, batch, number)), end)
+    refused = sum(not _begin(tx, command, (batch, number), vm, order) for number, vm in vms.items() if number < end)
     tx.execute("UPDATE batch_restore SET position = ? WHERE batch = ?", (end, batch))
     if not is_running:
         give_up(tx, batch)
@@ -216,22 +246,28 @@ def _continue(tx: Tx, command: Command, batch: str) -> int:
     return refused
 
 
-def _begin(tx: Tx, command: Command, key: tuple[str, int], vm: str, order: _Order | RecoveryOrder) -> bool:
+def _begin(tx: Tx, command: Command, key: tuple[str, int], vm: str, order: RestoreOrder | RecoveryOrder) -> bool:
     try:
         with tx.savepoint():
-            started = order.begin(tx, vm)
+            started = (
+                order.begin(tx, vm) if isinstance(order, RecoveryOrder) else order.begin(tx, vm, _find_step(tx, *key))
+            )
             tx.check_changes(command)
     except Problem as problem:
-        refusal = msgspec.json.encode(problem.stored_body(tx.level)).decode()
-        tx.execute(
-            "UPDATE batch_result SET state = 'failed', problem_code = ?, problem = ?, refusal = ?, finished_at_ms = ? "
-            "WHERE batch = ? AND n = ?",
-            (problem.code, problem.detail, refusal, tx.log_time_ms, *key),
-        )
+        _refuse(tx, key, problem)
         return False
     sql = "UPDATE batch_result SET operation = ?, node = ? WHERE batch = ? AND n = ?"
     tx.execute(sql, (started.operation, started.node, *key))
     return True
+
+
+def _refuse(tx: Tx, key: tuple[str, int], problem: Problem) -> None:
+    refusal = msgspec.json.encode(problem.stored_body(tx.level)).decode()
+    tx.execute(
+        "UPDATE batch_result SET state = 'failed', problem_code = ?, problem = ?, refusal = ?, finished_at_ms = ? "
+        "WHERE batch = ? AND n = ?",
+        (problem.code, problem.detail, refusal, tx.log_time_ms, *key),
+    )
 
 
 def give_up(tx: Tx, batch: str) -> bool:
@@ -250,6 +286,8 @@ class PlannedRestore(msgspec.Struct, frozen=True, kw_only=True):
     """A VM and the backup that it would come from. ``problem``: why it would be refused, apart from a lack of room.
 
     ``disks``: the paths of its intact disks in shared pools, if it would get those in place of a backup.
+    ``action``: `restore`; `replace` for a VM that exists here; and for one that is left out `left-out`, `deleted` or
+    `present`. ``remarks`` say why it is left out or replaced, and what it does not get back.
     """
 
     name: str
@@ -260,12 +298,15 @@ class PlannedRestore(msgspec.Struct, frozen=True, kw_only=True):
     problem: str
     problem_said: Message | None
     id: str
+    action: Action = "restore"
+    remarks: list[Remark] = []
 
 
 class PlannedRestores(msgspec.Struct, frozen=True):
-    """By name."""
+    """By name. ``items`` has the wanted VMs, and ``left_out`` the others."""
 
     items: list[PlannedRestore]
+    left_out: list[PlannedRestore] = []
 
 
 @action(
@@ -286,16 +327,19 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
     before: Before = ""
     only: Annotated[str, field("The only VMs that are wanted, separated by commas.", max_length=8192)] = ""
     despite_disks: Annotated[bool, field(DESPITE_DISKS)] = False
+    with_deleted: Annotated[bool | None, field(absent_vms.WITH_DELETED_HELP)] = None
+    replace: Annotated[bool, field(_REPLACE_HELP)] = False
 
     def fetch(self, reader: Reader) -> PlannedRestores:
-        mapping, lines, items = _to_mapping(reader, self), Lines(reader, _parse_before(self.before)), []
-        despite_disks = self.despite_disks or bool(self.before)
-        for vm in _wanted(reader, self.destination, mapping, self.only.split(",")):
-            result = absent_vms.foresee(reader, lines, vm.id, self.destination, mapping, despite_disks=despite_disks)
+        order, answer = _to_order(reader, self), PlannedRestores([], [])
+        lines = Lines(reader, order.before_ms)
+        for planned in _plan(reader, order, self).vms:
+            vm, step = planned.vm, planned.step
+            result = planned.refusal or (step and order.foresee(reader, lines, vm.id, step))
             disks = [disk.path for disk in result.disks.values()] if isinstance(result, ReturnPlan) else []
-            backup = None if disks else absent_vms.newest_backup(lines, vm.id, self.destination, mapping)
+            backup = None if disks else planned.backup
             refusal = result if isinstance(result, Problem) else None
-            items.append(
+            (answer.items if step else answer.left_out).append(
                 PlannedRestore(
                     name=vm.name,
                     project=vm.project,
@@ -305,15 +349,20 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
                     problem=refusal.detail if refusal else "",
                     problem_said=phrase("{reason}", reason=refusal.cause) if refusal else None,
                     id=vm.id,
+                    action=planned.action,
+                    remarks=as_remarks(planned.remarks),
                 )
             )
-        return PlannedRestores(items)
+        return answer
 
 
 def _due_parts(reader: Reader, node: str, now_ms: int) -> Findings:
     """Each entry changes the row of its batch, which starts the next round."""
-    for batch in reader.column("SELECT batch FROM batch_restore ORDER BY batch"):
-        yield ContinueRestores(batch=batch, node=node)
+    for batch, position in reader.mapping("SELECT batch, position FROM batch_restore ORDER BY batch").items():
+        if not _waits(reader, batch, position):
+            yield ContinueRestores(batch=batch, node=node)
 
 
-NEXT_PARTS: Final = Chore("batch-restores", on="cluster", tables=("batch_restore",), every_s=60, due=_due_parts)
+NEXT_PARTS: Final = Chore(
+    "batch-restores", on="cluster", tables=("batch_restore", "vm", "node_away"), every_s=60, due=_due_parts
+)

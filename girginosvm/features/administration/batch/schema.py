@@ -2,6 +2,7 @@
 
 Triggers end the operation of a batch with that of its last VM, whichever command ends that one. ``batch_restore`` has
 the restores of all VMs in which those from ``position`` on have not begun.
+``batch_step`` has what the plan of such a restore has decided for each VM.
 """
 
 from typing import Final
@@ -45,5 +46,17 @@ CREATE TABLE batch_restore (
 ) STRICT, WITHOUT ROWID;
 """,
         level=4,
+    ),
+    SchemaChange(
+        3,
+        """
+CREATE TABLE batch_step (
+  batch TEXT NOT NULL, n INTEGER NOT NULL, step TEXT NOT NULL, PRIMARY KEY (batch, n)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER batch_restore_ended AFTER DELETE ON batch_restore BEGIN
+  DELETE FROM batch_step WHERE batch = old.batch;
+END;
+""",
+        level=5,
     ),
 )

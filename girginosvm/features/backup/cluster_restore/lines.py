@@ -7,7 +7,7 @@ begins a *line*, which is named after its time, and each backup and archive name
 from __future__ import annotations
 
 import itertools
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, Literal
 
 import msgspec
@@ -26,6 +26,7 @@ from girginosvm.state.versions import since
 OtherLines = Literal["refuse", "skip", "use"]
 # If the original of a new line still runs, it has made a backup by the end of this time.
 _DOUBT_MS: Final = 2 * 86_400_000
+_IS_SILENT: Final = "destination IN (SELECT destination FROM scan_result WHERE NOT has_answered)"
 
 
 def line_name(line_s: int | None) -> str:
@@ -69,7 +70,7 @@ class Lines:
     """What one state of the database says about lines. With ``before_ms``, only older backups are chosen."""
 
     def __init__(self, db: Database, before_ms: int = 0) -> None:
-        self._db, self._before_ms = db, before_ms
+        self._db, self.before_ms = db, before_ms
         self._cluster = own_cluster(db)
         self._own = db.mapping("SELECT line_s, until_ms FROM line_ancestor ORDER BY line_s") | {present_line(db): 0}
         seen = db.all("SELECT cluster, line_s, last_ms FROM line_seen ORDER BY cluster, line_s")
@@ -91,23 +92,32 @@ class Lines:
             return (cluster, line_s) in self._doubted
         return line_s not in self._own or 0 < self._own[line_s] < taken_at_ms
 
-    def newest(self, vm: str, destination: str = "") -> tuple[NewestBackup | None, NewestBackup | None]:
-        """Return the newest intact backup of a VM that is of no other line, and a newer one that is."""
+    def newest(
+        self, vm: str, destination: str = "", clusters: Sequence[str] = ()
+    ) -> tuple[NewestBackup | None, NewestBackup | None]:
+        """Return the newest intact backup of a VM that is of no other line, and a newer one that is.
+
+        With ``clusters``, their backups at all destinations count, and ``destination`` is only preferred. Those at a
+        destination that has not answered its last scan come last: it may be lost with its site.
+        """
         other = None
-        for backup in self._intact_backups(vm, destination):
+        for backup in self._backups(vm, destination, clusters, f"AND damage = '' ORDER BY {_IS_SILENT},"):
             if not self.is_other(backup.cluster, backup.line_s, backup.taken_at_ms):
                 return backup, other
             other = other or backup
         return None, other
 
-    def _intact_backups(self, vm: str, destination: str) -> Iterable[NewestBackup]:
-        """Those at a destination that has not answered its last scan come last: it may be lost with its site."""
+    def last_listed(self, vm: str, destination: str = "", clusters: Sequence[str] = ()) -> NewestBackup | None:
+        """Return the newest backup of a VM that is of no other line, even if it cannot be read."""
+        backups = self._backups(vm, destination, clusters, "ORDER BY")
+        return next((each for each in backups if not self.is_other(each.cluster, each.line_s, each.taken_at_ms)), None)
+
+    def _backups(self, vm: str, destination: str, clusters: Sequence[str], order: str) -> Iterable[NewestBackup]:
         ids = self._db.column(
-            "SELECT id FROM vm_backup INDEXED BY vm_backup_vm WHERE vm = ? AND ? IN ('', destination) AND damage = '' "
-            "AND deleter = '' AND taken_at_ms < ? "
-            "ORDER BY destination IN (SELECT destination FROM scan_result WHERE NOT has_answered), "
-            "taken_at_ms DESC, id DESC",
-            (vm, destination, self._before_ms or 2**62),
+            "SELECT id FROM vm_backup INDEXED BY vm_backup_vm WHERE vm = ?1 AND deleter = '' AND taken_at_ms < ?3 "
+            "AND iif(?4 = '[]', ?2 IN ('', destination), cluster IN (SELECT value FROM json_each(?4))) "
+            f"{order} taken_at_ms DESC, destination <> ?2, id DESC",
+            (vm, destination, self.before_ms or 2**62, msgspec.json.encode(clusters).decode()),
         )
         sql = (
             "SELECT id, cluster, vm_name, project, taken_at_ms, spec ->> 'line_s' AS line_s FROM vm_backup WHERE id = ?"

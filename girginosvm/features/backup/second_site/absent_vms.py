@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Annotated, Final
+from typing import Annotated, Final, NamedTuple
 
 import msgspec
 
-from girginosvm.core.errors import Invalid, NotFound, Problem, SafetyCheckFailed, field_error
+from girginosvm.core.errors import Invalid, NotFound, SafetyCheckFailed, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
@@ -16,9 +16,9 @@ from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.second_site.records import Mapping, all_sites
 from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.backup.vm_backup.scan_results import scan_failure
+from girginosvm.features.backup.vm_restore.assignment import Assignment
 from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan, plan_from_disks
 from girginosvm.features.backup.vm_restore.intact_disks import find_intact_disks, require_pools_seen
-from girginosvm.features.backup.vm_restore.new_vm_plan import plan_new_vm
 from girginosvm.features.backup.vm_restore.request import RestoreRequest
 from girginosvm.features.storage.shared_pool.records import shared_pools
 from girginosvm.state.reader import Reader
@@ -38,6 +38,7 @@ LeftOut = Annotated[
 ]
 ONLY_HELP: Final = "Take only these VMs, by name, project/name or ID."
 Only = Annotated[_Pairs | None, field(ONLY_HELP, separated=True, since=2)]
+WITH_DELETED_HELP: Final = "Also restore deleted VMs. They get no name and no address that a living VM has."
 OTHER_LINES_HELP: Final = (
     "If a rehearsal or another restored cluster has a newer backup of a VM: refuse, skip or use that."
 )
@@ -60,6 +61,13 @@ _IS_KNOWN: Final = """SELECT 1 FROM vm_backup WHERE vm = ?1
     AND ?1 IN (vm, content ->> 'name', lower(content ->> 'project') || '/' || (content ->> 'name')) LIMIT 1"""
 _KEPT: Final = """SELECT vm AS id, content ->> 'name' AS name, content ->> 'project' AS project FROM lost_row
   WHERE part = 'vm' AND vm NOT IN (SELECT id FROM vm) ORDER BY vm"""
+
+
+class Source(NamedTuple):
+    """Which backups of a VM count: all, those at a destination, or with ``clusters`` theirs at any destination."""
+
+    destination: str = ""
+    clusters: tuple[str, ...] = ()
 
 
 class AbsentVm(Record, frozen=True, kw_only=True):
@@ -140,15 +148,15 @@ def require_targets(db: Database, mapping: Mapping) -> None:
             raise NotFound("pool-missing", phrase("there is no storage pool {name}", name=name))
 
 
-def newest_backup(lines: Lines, vm: str, destination: str, mapping: Mapping) -> NewestBackup | None:
+def newest_backup(lines: Lines, vm: str, source: Source, mapping: Mapping) -> NewestBackup | None:
     """Return the backup whose age counts for a VM, or None if it has no intact one."""
-    own, other = lines.newest(vm, destination)
+    own, other = lines.newest(vm, *source)
     return other if other and mapping.other_lines == "use" else own
 
 
-def to_request(db: Database, lines: Lines, vm: str, destination: str, mapping: Mapping) -> RestoreRequest:
+def to_request(db: Database, lines: Lines, vm: str, source: Source, mapping: Mapping) -> RestoreRequest:
     """Return the request that restores a VM and starts it if it was on. Raises why no backup can be taken."""
-    own, other = lines.newest(vm, destination)
+    own, other = lines.newest(vm, *source)
     if other and mapping.other_lines == "refuse":
         detail = phrase(
             "its newest backup is in doubt: {reason}; --other-lines skip takes an older one, and --other-lines use "
@@ -167,12 +175,20 @@ def to_request(db: Database, lines: Lines, vm: str, destination: str, mapping: M
 
 
 def choose_way(
-    db: Reader | Tx, lines: Lines, vm: str, destination: str, mapping: Mapping, *, despite_disks: bool = False
+    db: Reader | Tx,
+    lines: Lines,
+    vm: str,
+    source: Source,
+    mapping: Mapping,
+    assignment: Assignment | None,
+    *,
+    despite_disks: bool,
 ) -> ReturnPlan | RestoreRequest:
     """Return how a VM comes back: with the disks that it has left in shared pools, or else from a backup."""
-    if not despite_disks and (plan := _plan_from_disks(db, lines, vm, destination, mapping)):
+    if not despite_disks and (plan := _plan_from_disks(db, lines, vm, source, mapping, assignment)):
         return plan
-    return msgspec.structs.replace(to_request(db, lines, vm, destination, mapping), despite_disks=despite_disks)
+    request = to_request(db, lines, vm, source, mapping)
+    return msgspec.structs.replace(request, despite_disks=despite_disks, assignment=assignment)
 
 
 def _no_plan(*_: object) -> ReturnPlan | None:
@@ -180,31 +196,13 @@ def _no_plan(*_: object) -> ReturnPlan | None:
 
 
 @since(level=5, before=_no_plan)
-def _plan_from_disks(db: Reader | Tx, lines: Lines, vm: str, destination: str, mapping: Mapping) -> ReturnPlan | None:
+def _plan_from_disks(
+    db: Reader | Tx, lines: Lines, vm: str, source: Source, mapping: Mapping, assignment: Assignment | None
+) -> ReturnPlan | None:
     if not shared_pools(db):
         return None
-    newest = newest_backup(lines, vm, destination, mapping)
+    newest = newest_backup(lines, vm, source, mapping)
     backup = get_backup(db, newest.id) if newest else None
-    request = RestoreRequest(backup="", networks=mapping.networks, pools=mapping.pools)
+    request = RestoreRequest(backup="", networks=mapping.networks, pools=mapping.pools, assignment=assignment)
     require_pools_seen(db, vm, backup.spec if backup else None, request)
     return plan_from_disks(db, vm, backup, request)
-
-
-def foresee(
-    reader: Reader, lines: Lines, vm: str, destination: str, mapping: Mapping, *, despite_disks: bool = False
-) -> ReturnPlan | Problem | None:
-    """Return the plan of a VM that would get its disks, or why it could not return, apart from a lack of room."""
-    try:
-        way = choose_way(reader, lines, vm, destination, mapping, despite_disks=despite_disks)
-        if isinstance(way, ReturnPlan):
-            return way
-        plan_new_vm(reader, get_backup(reader, way.backup), way)
-    except Problem as problem:
-        return problem
-    return None
-
-
-def find_refusal(reader: Reader, lines: Lines, vm: str, destination: str, mapping: Mapping) -> Problem | None:
-    """Return why a VM could not be restored now, apart from a lack of room."""
-    result = foresee(reader, lines, vm, destination, mapping)
-    return result if isinstance(result, Problem) else None

@@ -18,6 +18,7 @@ from girginosvm.features.backup.destination.service import DestinationRef
 from girginosvm.features.backup.restore_test.intervals import refuse_months
 from girginosvm.features.backup.second_site import absent_vms
 from girginosvm.features.backup.second_site.absent_vms import LeftOut, Networks, Pools
+from girginosvm.features.backup.second_site.left_out import to_ids
 from girginosvm.features.backup.second_site.records import SiteSettings, find_site, get_site
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.state.tx import Tx
@@ -50,7 +51,7 @@ def _parse_ms(pointer: str, text: str) -> int:
     summary="Be the second site for a destination of another cluster",
     audit="set the second site for destination {destination}",
     response=dict[str, str],
-    levels=(4,),
+    levels=(4, 5),
     examples=(
         "girginosvm backup site set s3-prod --network public=dr-public --pool fast=default",
         "girginosvm backup site set s3-prod --max-age 8h --leave-out build01",
@@ -71,6 +72,7 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
     restore_test: Annotated[
         str, field("How often a backup of each VM is booted, or off. Default: 30d.", max_length=40)
     ] = ""
+    with_deleted: Annotated[bool | None, field(absent_vms.WITH_DELETED_HELP, since=2)] = None
 
     def validate(self) -> None:
         self._changes()
@@ -93,6 +95,9 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
         absent_vms.require_targets(tx, settings)
         added = [name for name in settings.left_out if old is None or name not in old.settings.left_out]
         absent_vms.require_known(tx, destination.id, added)
+        if self.left_out is not None:
+            ids = to_ids(tx, destination.id, settings.left_out, old.settings.left_out if old else ())
+            settings = msgspec.structs.replace(settings, left_out=ids)
         tx.execute(
             "INSERT INTO second_site VALUES (?, ?, ?, 0) ON CONFLICT DO UPDATE SET settings = excluded.settings",
             (destination.id, tx.log_time_ms, msgspec.json.encode(settings, order="sorted").decode()),
@@ -105,6 +110,8 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
         for name, pairs in (("networks", self.networks), ("pools", self.pools)):
             if pairs is not None:
                 changes[name] = absent_vms.parse_pairs(f"/{name}", pairs)
+        if self.with_deleted is not None:
+            changes["with_deleted"] = self.with_deleted or msgspec.UNSET
         if self.left_out is not None:
             changes["left_out"] = absent_vms.parse_names(self.left_out)
         for name, text in (("scan", self.scan), ("max_age", self.max_age), ("restore_test", self.restore_test)):

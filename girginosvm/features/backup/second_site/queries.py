@@ -3,34 +3,44 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 import msgspec
 
 from girginosvm.core.action import AgentRequest, Query, action
+from girginosvm.core.errors import Problem
 from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import format_duration
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.lines import Lines, OtherLines
 from girginosvm.features.backup.destination.records import get_destination
-from girginosvm.features.backup.second_site.absent_vms import absent_vms, find_refusal, newest_backup, unknown_names
-from girginosvm.features.backup.second_site.records import Site, all_sites, get_site
+from girginosvm.features.backup.second_site.absent_vms import unknown_names
+from girginosvm.features.backup.second_site.known_vms import known_vms
+from girginosvm.features.backup.second_site.left_out import by_name
+from girginosvm.features.backup.second_site.order import RestoreOrder
+from girginosvm.features.backup.second_site.records import Mapping, Site, all_sites, get_site
+from girginosvm.features.backup.second_site.restore_plan import plan_restores
 from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.backup.vm_backup.scan_results import scan_failure, unreachable_destinations
+from girginosvm.features.backup.vm_restore.request import Remark, as_remarks
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
 
+SiteState = Literal["ready", "old", "blocked", "test-failed", "left-out", "deleted", "present", "outdated"]
+_FINE: Final = ("ready", "left-out", "deleted", "present")
+
 
 class SiteVm(msgspec.Struct, frozen=True, kw_only=True):
     """A VM of the other cluster. ``state``: `ready`; `old`; `blocked` if ``problem`` would prevent its restore;
-    `test-failed`; or `left-out`. ``age`` is that of its newest intact backup, ``backup``. ``restore_test``: the
-    result of its last test here, or empty."""
+    `test-failed`; `left-out`; `deleted`; `present` if it exists here; or `outdated` if it exists here, and its cluster
+    has a newer backup. ``age`` is that of its newest intact backup, ``backup``. ``restore_test``: the result of its
+    last test here, or empty. ``remarks``: why a takeover would leave it out, or what it would change."""
 
     name: str
     project: str
-    state: Literal["ready", "old", "blocked", "test-failed", "left-out"]
+    state: SiteState
     age: str
     backup_at: str | None
     restore_test: str
@@ -40,10 +50,11 @@ class SiteVm(msgspec.Struct, frozen=True, kw_only=True):
     destination: str
     backup: str
     id: str
+    remarks: list[Remark] = []
 
 
 class SiteVms(msgspec.Struct, frozen=True):
-    """By name. VMs that exist in this cluster are not listed. ``warnings``: why the list may be incomplete or wrong."""
+    """By name. ``warnings``: why the list may be incomplete or wrong."""
 
     items: list[SiteVm]
     warnings: list[str]
@@ -51,7 +62,7 @@ class SiteVms(msgspec.Struct, frozen=True):
 
 class SecondSite(msgspec.Struct, frozen=True, kw_only=True):
     """``scanned_at``: the end of the last scan, if that has succeeded. ``problem``: why the site does not know all
-    backups. ``vms``: how many VMs it has found that are wanted and do not exist here. ``networks`` and ``pools`` are
+    backups. ``vms``: how many VMs it has found that a takeover would restore. ``networks`` and ``pools`` are
     pairs OLD=NEW."""
 
     destination: str
@@ -66,6 +77,7 @@ class SecondSite(msgspec.Struct, frozen=True, kw_only=True):
     pools: list[str]
     left_out: list[str]
     other_lines: OtherLines
+    with_deleted: bool = False
 
 
 class SecondSites(msgspec.Struct, frozen=True):
@@ -91,8 +103,7 @@ def unready_sites(reader: Reader, now_ms: int) -> tuple[str, ...]:
     return tuple(
         get_destination(reader, site.destination).name
         for site in all_sites(reader)
-        if site_problem(reader, site)
-        or any(vm.state not in ("ready", "left-out") for vm in site_vms(reader, site, now_ms))
+        if site_problem(reader, site) or any(vm.state not in _FINE for vm in site_vms(reader, site, now_ms))
     )
 
 
@@ -101,6 +112,9 @@ def _warnings(reader: Reader, site: Site) -> Iterator[str]:
         yield problem.text
     if unknown := unknown_names(reader, site.destination, site.settings.left_out):
         yield f"--leave-out names VMs that have no backup: {', '.join(unknown)}"
+    vms = by_name(reader, site.destination) if site.settings.left_out else {}
+    if shared := [name for name in site.settings.left_out if len(vms.get(name, ())) > 1]:
+        yield f"--leave-out has names of several VMs, and hides them all; use IDs for: {', '.join(shared)}"
 
 
 def site_vms(reader: Reader, site: Site, now_ms: int) -> Iterator[SiteVm]:
@@ -109,14 +123,22 @@ def site_vms(reader: Reader, site: Site, now_ms: int) -> Iterator[SiteVm]:
     sql = "SELECT vm, tested_ms, result FROM restore_test_status WHERE destination = ? AND tested_ms > 0"
     tests = {row["vm"]: row for row in reader.all(sql, (site.destination,))}
     outage = scan_failure(reader, site.destination) if site.destination in unreachable_destinations(reader) else None
-    for vm in absent_vms(reader, site.destination):
-        backup, test = newest_backup(lines, vm.id, site.destination, settings), tests.get(vm.id)
+    options = {option: getattr(settings, option) for option in Mapping.__struct_fields__}
+    order = RestoreOrder(destination=site.destination, **options)
+    for planned in plan_restores(reader, order).vms:
+        if planned.vm.is_at_other_site:
+            continue
+        vm, backup, test = planned.vm, planned.backup, tests.get(planned.vm.id)
         age_ms, problem = max(0, now_ms - backup.taken_at_ms) if backup else 0, None
-        state: Literal["ready", "old", "blocked", "test-failed", "left-out"] = "left-out"
-        if not settings.leaves_out(vm.id, vm.name, vm.project):
-            refusal = find_refusal(reader, lines, vm.id, site.destination, settings)
-            if problem := outage or (phrase("{reason}", reason=refusal.cause) if refusal else None):
-                state = "blocked"
+        state: SiteState
+        if planned.action in ("left-out", "deleted", "present"):
+            state = planned.action
+        else:
+            refusal = planned.refusal or (planned.step and order.foresee(reader, lines, vm.id, planned.step))
+            if problem := outage or (
+                phrase("{reason}", reason=refusal.cause) if isinstance(refusal, Problem) else None
+            ):
+                state = "outdated" if vm.here and not outage else "blocked"
             elif age_ms > settings.max_age_ms:
                 state = "old"
             else:
@@ -134,6 +156,7 @@ def site_vms(reader: Reader, site: Site, now_ms: int) -> Iterator[SiteVm]:
             destination=name,
             backup=backup.id if backup else "",
             id=vm.id,
+            remarks=as_remarks(planned.remarks),
         )
 
 
@@ -141,9 +164,10 @@ def describe(reader: Reader, site: Site) -> SecondSite:
     """Return a second site as the API shows it."""
     settings, problem = site.settings, site_problem(reader, site)
     scanned_ms = reader.value("SELECT ended_at_ms FROM scan_result WHERE destination = ?", (site.destination,))
+    vms = known_vms(reader, Lines(reader), site.destination, settings)
     return SecondSite(
         destination=get_destination(reader, site.destination).name,
-        vms=sum(not settings.leaves_out(vm.id, vm.name, vm.project) for vm in absent_vms(reader, site.destination)),
+        vms=sum(vm.is_asked and not vm.reason_to_skip(settings) for vm in vms),
         scanned_at=rfc3339(scanned_ms) if scanned_ms and not scan_failure(reader, site.destination) else None,
         problem=problem.text if problem else "",
         problem_said=problem,
@@ -154,6 +178,7 @@ def describe(reader: Reader, site: Site) -> SecondSite:
         pools=[f"{old}={new}" for old, new in settings.pools.items()],
         left_out=list(settings.left_out),
         other_lines=settings.other_lines,
+        with_deleted=bool(settings.with_deleted),
     )
 
 
@@ -218,7 +243,8 @@ class ListOriginals(Query, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Originals:
         lines = Lines(reader)
-        newest = (each for vm in absent_vms(reader, self.destination) for each in lines.newest(vm.id, self.destination))
+        vms = known_vms(reader, lines, self.destination, Mapping())
+        newest = (each for vm in vms if vm.is_asked for each in lines.newest(vm.id, *vm.source))
         networks, pools = set[str](), set[str]()
         for spec in (get_backup(reader, backup.id).spec for backup in newest if backup):
             networks.update(nic.network for nic in spec.nics if nic.network)

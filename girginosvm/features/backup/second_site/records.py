@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import msgspec
 
 from girginosvm.core.errors import NotFound
@@ -11,20 +13,26 @@ from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.state.records import Database, Record
 
 
+def is_named(names: Collection[str], vm: str, name: str, project: str) -> bool:
+    """Return whether a list of VMs by name, project/name or ID has this VM."""
+    return any(each in names for each in (vm, name, f"{project}/{name}".lower()))
+
+
 class Mapping(msgspec.Struct, frozen=True, kw_only=True):
     """How many VMs are restored. ``networks`` and ``pools`` have the name here for each name in the backups.
 
-    ``left_out`` has VMs, by name, project/name or ID.
+    ``left_out`` has VMs, by name, project/name or ID. ``with_deleted``: deleted VMs are wanted, too.
     """
 
     networks: dict[str, str] = {}
     pools: dict[str, str] = {}
     left_out: tuple[str, ...] = ()
     other_lines: OtherLines = "refuse"
+    with_deleted: bool | msgspec.UnsetType = msgspec.UNSET  # it is stored only if it is set
 
     def leaves_out(self, vm: str, name: str, project: str) -> bool:
         """Return whether a VM is not wanted."""
-        return not {vm, name, f"{project}/{name}".lower()}.isdisjoint(self.left_out)
+        return is_named(self.left_out, vm, name, project)
 
 
 class SiteSettings(Mapping, frozen=True, kw_only=True):

@@ -13,7 +13,8 @@ from girginosvm.core.fields import field
 from girginosvm.features.backup.cluster_restore.lines import Lines
 from girginosvm.features.backup.restore_test.records import RETRY_MS, is_any_running
 from girginosvm.features.backup.restore_test.service import attempt_test
-from girginosvm.features.backup.second_site.absent_vms import absent_vms, newest_backup
+from girginosvm.features.backup.second_site.absent_vms import Source, newest_backup
+from girginosvm.features.backup.second_site.known_vms import known_vms
 from girginosvm.features.backup.second_site.records import Site, all_sites, find_site
 from girginosvm.features.backup.vm_backup.records import find_scan
 from girginosvm.features.backup.vm_backup.scan_commands import ScanDestination
@@ -21,6 +22,7 @@ from girginosvm.features.backup.vm_backup.scan_results import unreachable_destin
 from girginosvm.features.cluster.chore.runner import Chore
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.shared.restore_pause import is_paused
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
@@ -52,13 +54,13 @@ class ContinueSecondSite(Command, frozen=True, kw_only=True):
             tx.execute("UPDATE second_site SET asked_ms = ? WHERE destination = ?", (tx.log_time_ms, site.destination))
             return {"changed": True}
         if self.vm and not is_any_running(tx) and _due_since(tx, site, self.vm, tx.log_time_ms) is not None:
-            if backup := newest_backup(Lines(tx), self.vm, site.destination, site.settings):
+            if backup := newest_backup(Lines(tx), self.vm, Source(site.destination), site.settings):
                 attempt_test(tx, backup.id)
             return {"changed": backup is not None}
         return {"changed": False}
 
 
-def due_steps(db: Database, node: str, now_ms: int) -> Iterator[ContinueSecondSite]:
+def due_steps(db: Reader, node: str, now_ms: int) -> Iterator[ContinueSecondSite]:
     """Yield the scans that have to begin now, and the restore test that has waited longest."""
     sites = all_sites(db)
     if not sites or is_paused(db):
@@ -81,11 +83,11 @@ def _is_scan_due(db: Database, site: Site, now_ms: int) -> bool:
     return is_due and find_scan(db, site.destination) is None
 
 
-def _due_tests(db: Database, site: Site, now_ms: int) -> Iterator[tuple[int, str, str]]:
+def _due_tests(db: Reader, site: Site, now_ms: int) -> Iterator[tuple[int, str, str]]:
     settings, lines = site.settings, Lines(db)
-    for vm in absent_vms(db, site.destination) if settings.restore_test_ms else ():
-        last_ms = None if settings.leaves_out(vm.id, vm.name, vm.project) else _due_since(db, site, vm.id, now_ms)
-        if last_ms is not None and newest_backup(lines, vm.id, site.destination, settings):
+    for vm in known_vms(db, lines, site.destination, settings) if settings.restore_test_ms else ():
+        last_ms = None if vm.reason_to_skip(settings) else _due_since(db, site, vm.id, now_ms)
+        if last_ms is not None and newest_backup(lines, vm.id, Source(site.destination), settings):
             yield last_ms, site.destination, vm.id
 
 

@@ -24,7 +24,7 @@ _MAX_DISKS: Final = 64
 NewName = Annotated[
     str,
     field(
-        "Name of the new VM; empty: the name in the backup.",
+        "Name for a copy with a new ID; empty: the name in the backup.",
         pattern=r"^([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)?$",
         pattern_help="lowercase letters, digits and hyphens, no hyphen at either end, at most 63 characters",
         max_length=63,
@@ -99,10 +99,11 @@ def with_disks(request: RestoreRequest, disks: tuple[int, ...]) -> RestoreReques
     ),
 )
 class RestoreBackup(Command, frozen=True, kw_only=True):
-    """While the VM of the backup exists, this creates a copy with new addresses, switched off. A VM that was deleted
-    gets its ID back, and its addresses if they are free. With `--replace` the VM runs until the new disks are complete,
-    is then powered off, and starts from them. If a restore fails or is cancelled, everything is as before. With
-    `--live` a new VM starts before its data has arrived; only the deletion of that VM cancels its restore."""
+    """While the VM of the backup exists, this creates a copy with new addresses, switched off. So does another name.
+    Otherwise a deleted VM gets its ID back, and its addresses if they are free. With `--replace` the VM runs until the
+    new disks are complete, is then powered off, and starts from them. If a restore fails or is cancelled, everything is
+    as before. With `--live` a new VM starts before its data has arrived; only the deletion of that VM cancels its
+    restore."""
 
     backup: BackupRef
     name: NewName = ""

@@ -52,6 +52,7 @@ MANIFEST: Final = Feature(
             backup=LEFT_OUT,
             customer_change=Delete(),
         ),
+        Holding("vm_origin", vm=Delete(), clone=LEFT_OUT, join=LEFT_OUT, backup=LEFT_OUT, customer_change=Keep()),
         # If the former standby node is gone, another one is chosen.
         Holding(
             "restore_replication",

@@ -11,6 +11,7 @@ from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, V
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_backup.service import needed_node
 from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
+from girginosvm.features.backup.vm_restore.origin import record_origin
 from girginosvm.features.backup.vm_restore.ownership import may_return_login, require_same_customer
 from girginosvm.features.backup.vm_restore.request import (
     RestoreRequest,
@@ -106,6 +107,8 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
             self.restore_system(tx, vm)
         else:
             take_user_data(tx, vm.id)
+        if not self.kept:
+            record_origin(tx, find_backup(tx, self.backup), is_created=False)
         code = "vm.restored.purged" if self.purge else "vm.restored.in-place"
         text = event_text(code, name=vm.name, backup=self.backup)
         if self.kept:

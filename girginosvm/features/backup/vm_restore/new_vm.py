@@ -16,6 +16,7 @@ from girginosvm.features.backup.vm_backup.manifest import SavedNic, VmSpec
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
 from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan, placement_inputs, plan_new_vm
+from girginosvm.features.backup.vm_restore.origin import record_origin
 from girginosvm.features.backup.vm_restore.ownership import (
     has_changed_hands,
     may_inherit_login,
@@ -34,9 +35,11 @@ from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.ha.guest_probe.service import set_probe
 from girginosvm.features.network.firewall import service as firewalls
+from girginosvm.features.network.network import expected_leases
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.leases import macs
 from girginosvm.features.network.network.leases.changes import regain_secondary
+from girginosvm.features.network.network.leases.former import is_address
 from girginosvm.features.network.network.projects import check_project
 from girginosvm.features.network.network.records import Network
 from girginosvm.features.shared.restore_pause import is_rehearsal
@@ -127,6 +130,7 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     insert_planned_vm(tx, vm, generation, replace(plan, spec=spec), placement, new_disks(tx, vm, plan.pools))
     task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
     if plan.returns:
+        record_origin(tx, backup, is_created=True)
         remarks = complete_return(tx, plan, backup.taken_at_ms)
     else:
         assign_missing(tx, vm, spec.options.plan)  # a VM that returns is not refused for want of free addresses
@@ -150,7 +154,11 @@ def insert_planned_vm(
     forget_recovery_from_own_node(tx, vm)
     for disk in disks:
         rows.insert_disk(tx, disk)
-    for nic, network in plan.networks.items():
+    for saved, network in plan.networks.items():
+        nic = _wanted(plan, saved)
+        if plan.assignment and plan.returns:  # a missing VM may have had these addresses before this one
+            addresses = tuple(filter(is_address, (nic.address, nic.address6, *nic.secondary)))
+            expected_leases.give_way(tx, network.id, nic.mac, addresses)
         lease = _lease(tx, vm, plan, nic, network)
         tap = tap_name(vm, nic.number)
         rows.insert_nic(tx, Nic(vm=vm, n=nic.number, network=network.id, mac=lease.mac, address=lease.address, tap=tap))
@@ -166,10 +174,12 @@ def complete_return(tx: Tx, plan: NewVmPlan, at_ms: int, except_for: Sequence[Me
     Returns all remarks for the user, except for the given ones.
     """
     spec = plan.spec
-    remarks = [*plan.remarks, *_lost_trunks(tx, plan), *_lost_addresses(tx, spec)]
+    remarks = [*plan.remarks, *_lost_trunks(tx, plan), *_lost_addresses(tx, plan)]
     remarks += [
         each for each in lost_settings.give_to_restored(tx, spec.id, spec.settings, at_ms) if each not in except_for
     ]
+    if plan.assignment:
+        plan.assignment.give_up_forwards(tx, spec.id)
     lost_settings.record_remarks(tx, spec.id, remarks)
     if spec.nics and is_rehearsal(tx):
         remarks.append(phrase("it has the addresses of its original: start it only in a network that is cut off"))
@@ -194,6 +204,10 @@ def _insert_vm(tx: Tx, vm: str, spec: VmSpec, node: str, generation: int) -> Non
     )
 
 
+def _wanted(plan: NewVmPlan, nic: SavedNic) -> SavedNic:
+    return plan.assignment.granted(nic) if plan.assignment else nic
+
+
 def _lease(tx: Tx, vm: str, plan: NewVmPlan, nic: SavedNic, network: Network) -> networks.Lease:
     """Give an interface of a VM that returns each of its former addresses that is free, and new ones otherwise."""
     mac = ""
@@ -212,11 +226,11 @@ def _lease(tx: Tx, vm: str, plan: NewVmPlan, nic: SavedNic, network: Network) ->
     return lease("", "")
 
 
-def _lost_addresses(tx: Tx, spec: VmSpec) -> list[Message]:
-    present = {nic.number: (nic.address, nic.address6, *nic.secondary) for nic in saved_nics(tx, spec.id)}
+def _lost_addresses(tx: Tx, plan: NewVmPlan) -> list[Message]:
+    present = {nic.number: (nic.address, nic.address6, *nic.secondary) for nic in saved_nics(tx, plan.spec.id)}
     return [
         phrase("its former address {address} is not available; girginosvm vm show has the new one", address=address)
-        for nic in spec.nics
+        for nic in (_wanted(plan, saved) for saved in plan.spec.nics)
         for address in (nic.address, nic.address6, *nic.secondary)
         if address and address not in present[nic.number]
     ]

@@ -16,6 +16,7 @@ from girginosvm.features.access.customer.vm_external_ids import taken_remark
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import needed_node
+from girginosvm.features.backup.vm_restore.assignment import Assignment
 from girginosvm.features.backup.vm_restore.intact_disks import require_no_newer_disks
 from girginosvm.features.backup.vm_restore.live_requirements import require_possible
 from girginosvm.features.backup.vm_restore.ownership import (
@@ -69,6 +70,7 @@ class NewVmPlan(msgspec.Struct, frozen=True, kw_only=True):
     remarks: tuple[Message, ...]
     locations: tuple[str, ...] = ()
     is_trial: bool = False
+    assignment: Assignment | None = None
 
     @property
     def processor(self) -> ProcessorSettings:
@@ -90,7 +92,7 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     remarks = [] if is_copy else require_same_customer(db, backup, is_allowed=request.other_customer)
     returns = not is_of_other_customer(db, backup) and _returns(db, spec, request)
     spec = replace(spec, name=request.name or spec.name, project=backup.project)
-    _require_free_name(db, spec, returns=returns)
+    spec = _with_free_name(db, spec, request.assignment, returns=returns)
     if not returns:
         spec = replace(spec, external_id="", anti_affinity="", anti_affinity_soft=False, schedules=(), guest_probe="")
     if request.is_isolated:
@@ -109,7 +111,7 @@ def plan_return(db: Reader | Tx, spec: VmSpec, request: RestoreRequest, remarks:
     """The same for a lost VM with these settings, whose disks exist."""
     require_uefi(spec.firmware, spec.options)
     _returns(db, spec, request)
-    _require_free_name(db, spec, returns=True)
+    spec = _with_free_name(db, spec, request.assignment, returns=True)
     return _fit_into_cluster(db, spec, request, remarks, returns=True)
 
 
@@ -142,9 +144,15 @@ def _fit_into_cluster(
         spec=spec,
         returns=returns,
         is_trial=request.is_isolated,
+        assignment=request.assignment,
         pools=pools,
         networks=_choose_networks(db, spec, request.networks),
-        remarks=(*remarks, *about_location, *lacking_disks(spec)),
+        remarks=(
+            *(request.assignment.remarks if request.assignment else ()),
+            *remarks,
+            *about_location,
+            *lacking_disks(spec),
+        ),
     )
 
 
@@ -205,7 +213,7 @@ def _required_node(db: Reader | Tx, backup: StoredBackup, chosen: str) -> str:
 
 
 def _returns(db: Reader | Tx, spec: VmSpec, request: RestoreRequest) -> bool:
-    """Return whether the VM gets its ID back. While the original may still come back, another name gives a copy.
+    """Return whether the VM gets its ID back. Another name gives a copy.
 
     A tenant does not bring back what a billing system has sold and ended.
     """
@@ -220,7 +228,13 @@ def _returns(db: Reader | Tx, spec: VmSpec, request: RestoreRequest) -> bool:
             phrase("node {node} still has VM {name}, or a part of it", node=node, name=spec.name),
             hint=phrase("see girginosvm vm list --foreign, or restore a copy with --name"),
         )
-    return not (is_renamed and find_expected(db, spec.id))
+    return not (is_renamed and _is_copy_under_other_name(db, spec.id))
+
+
+@since(level=5, before=lambda db, vm: find_expected(db, vm) is not None)
+def _is_copy_under_other_name(db: Reader | Tx, vm: str) -> bool:
+    """With the ID of its original, a look at old data would count as the return of that VM."""
+    return True
 
 
 def _no_hint(*_: object) -> Message | None:
@@ -235,6 +249,20 @@ def _recovery_hint(db: Reader | Tx, name: str, node: str) -> Message | None:
     return phrase(
         "its node is unreachable; to run it elsewhere: girginosvm vm recover {name}; for a copy, use --name", name=name
     )
+
+
+def _with_free_name(db: Reader | Tx, spec: VmSpec, assignment: Assignment | None, *, returns: bool) -> VmSpec:
+    """An assignment has considered the names of missing VMs, and of the VMs that it displaces."""
+    if assignment is None:
+        _require_free_name(db, spec, returns=returns)
+        return spec
+    external_id = "" if spec.external_id in assignment.withheld else spec.external_id
+    spec = replace(spec, name=assignment.name, external_id=external_id)
+    holder = db.value("SELECT id FROM vm WHERE project = ? AND name = ?", (spec.project, spec.name))
+    if holder and holder not in assignment.displaces:
+        detail = phrase("project {project} already has a VM named {name}", project=spec.project, name=spec.name)
+        raise Conflict("name-taken", detail, hint=phrase("rename that VM, and repeat the command"))
+    return spec
 
 
 def _require_free_name(db: Reader | Tx, spec: VmSpec, *, returns: bool) -> None:

@@ -12,6 +12,7 @@ from girginosvm.core.host.pool_paths import disk_path
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic
+from girginosvm.features.backup.vm_restore.assignment import Assignment
 from girginosvm.features.storage.pool.records import Pool, find_pool_by_name
 from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.vm.options import VmOptions
@@ -28,6 +29,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     ``disks`` has the numbers of the only disks that a restore in place replaces. ``other_customer`` allows a backup
     that the VM's present or last customer does not own. ``for_tenant``: the restore must not change what was sold.
     ``despite_disks`` allows the backup of a lost VM that has left newer disks in shared pools.
+    ``assignment`` has the name and the addresses of a VM that returns together with others.
     """
 
     backup: str
@@ -45,6 +47,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     other_customer: bool = False
     for_tenant: bool = False
     despite_disks: bool = False
+    assignment: Assignment | None = None
 
 
 class Remark(msgspec.Struct, frozen=True):

@@ -48,7 +48,7 @@ def _describe(vm: SiteVm) -> Message | None:
         return phrase(
             "the copy of VM {name} at this second site is old: it is of {time}", name=vm.name, time=vm.backup_at
         )
-    if vm.state == "blocked":
+    if vm.state in ("blocked", "outdated"):
         return phrase("this second site could not restore VM {name}: {reason}", name=vm.name, reason=vm.problem_said)
     if vm.state == "test-failed":
         return phrase("the last restore test of VM {name} has failed", name=vm.name)

@@ -145,7 +145,7 @@ def test_one_command_restores_all_vms_and_starts_those_that_were_on(engine, site
     sql = """SELECT vm.name, task ->> 'start' AS starts, network.name AS network FROM vm JOIN vm_task t ON t.vm = vm.id
       JOIN vm_nic n ON n.vm = vm.id JOIN network ON network.id = n.network ORDER BY vm.name"""
     assert [tuple(row.values()) for row in engine.rows(sql)] == [("spare", 0, "default"), ("web", 1, "default")]
-    assert site.states() == {"gone": "left-out"}
+    assert site.states() == {"gone": "left-out", "spare": "present", "web": "present"}
 
 
 def test_line_that_ran_beside_the_original_is_no_copy_until_a_user_says_so(site):

@@ -1,0 +1,205 @@
+"""A takeover plans all VMs together: who is left out, who gets a name or an address, and who is replaced."""
+
+from __future__ import annotations
+
+import json
+import uuid
+
+import pytest
+from msgspec.structs import replace
+
+from girginosvm.core.backup.destinations import DestinationSettings
+from girginosvm.core.errors import Problem
+from girginosvm.features.administration.batch.restores import NEXT_PARTS, PreviewRestores, RestoreVms
+from girginosvm.features.backup.destination.commands import StoreDestination
+from girginosvm.features.backup.second_site.queries import ListSecondSites, ListSiteVms, unready_sites
+from girginosvm.features.backup.vm_backup.manifest import SavedNic
+from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
+from girginosvm.features.backup.vm_restore.commands import RestoreBackup
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.tasks import ReportTask
+from tests.support.feature_engine import NODE
+from tests.support.policy_cluster import DAY_MS, HOUR_MS
+from tests.unit.features.backup.second_site.test_second_site import MAPPING, SecondSite
+
+
+def id_of(vm):
+    return str(uuid.uuid5(uuid.NAMESPACE_DNS, vm))
+
+
+class Takeover(SecondSite):
+    """A VM has a label, which gives its ID and by default its name."""
+
+    def __init__(self, engine):
+        super().__init__(engine)
+        self.watch(**MAPPING, restore_test="off")
+        self.first = self.value("SELECT range_start FROM network WHERE name = 'default'")
+
+    def address(self, number):
+        return ".".join(map(str, (self.first + number).to_bytes(4, "big")))
+
+    def saved(self, vm, *addresses, name="", port=0, days=0, mac="", **changes):
+        nics = tuple(
+            SavedNic(number=n, network="public", mac=mac or f"52:54:00:0{n}:{id_of(vm)[:2]}:{id_of(vm)[2:4]}", address=a)
+            for n, a in enumerate(map(self.address, addresses))
+        )
+        settings = {"port_forward": [{"protocol": "tcp", "port": port, "nic": 0, "vm_port": 22}]} if port else {}
+        backup = self.backup(vm, age_ms=days * DAY_MS, nics=nics, settings=settings, **changes)
+        return replace(backup, spec=replace(backup.spec, name=name or vm))
+
+    def find(self, *found, deleted=(), at=None):
+        destination = at or self.far
+        self.engine.run(ScanDestination(destination=destination, node=NODE))
+        index = self.value("SELECT created_index FROM backup_scan")
+        records = tuple(self.deletion(vm) for vm in deleted)
+        report = ReportScan(destination=destination, node=NODE, scan=index, found=found, is_last=True)
+        self.engine.run(replace(report, records=records) if records else report)
+
+    def plan(self, **options):
+        answer = PreviewRestores(destination=self.far, **options).fetch(self.engine.reader)
+        return {item.id: item for item in (*answer.items, *answer.left_out)}
+
+    def take_over(self, **options):
+        """Return the error code for each VM of the batch, when the node has done all."""
+        batch = self.engine.run(RestoreVms(destination=self.far, **{"start": True} | options))["operation"]
+        self.settle()
+        rows = self.engine.rows("SELECT vm, problem_code FROM batch_result WHERE batch = ?", (batch,))
+        return {row["vm"]: row["problem_code"] for row in rows}
+
+    def settle(self):
+        for _ in range(3):
+            for task in self.engine.rows("SELECT vm, created_index AS task FROM vm_task"):
+                self.engine.run(ReportTask(node=NODE, **task, result={}))
+            for vm in self.engine.rows("SELECT * FROM vm"):
+                state = "gone" if vm["doomed"] else "running" if vm["power"] == "on" else "stopped"
+                self.engine.run(ReportVm(vm=vm["id"], node=NODE, state=state, observed_generation=vm["generation"]))
+            for command in list(NEXT_PARTS.due(self.engine.reader, NODE, self.now_ms)):
+                self.engine.run(command)
+
+    def has(self, vm):
+        """Return name, power and the numbers of the addresses of a VM here, or None."""
+        leases = self.engine.rows("SELECT address FROM lease WHERE vm = ? ORDER BY nic", (id_of(vm),))
+        rows = self.engine.rows("SELECT name, power FROM vm WHERE id = ?", (id_of(vm),))
+        return (*rows[0].values(), *(row["address"] - self.first for row in leases)) if rows else None
+
+    def state(self, vm):
+        return {vm.id: vm.state for vm in ListSiteVms().answer(self.engine.reader, self.now_ms).items}[id_of(vm)]
+
+    def data_ms(self, vm):
+        return self.engine.reader.value("SELECT taken_at_ms FROM vm_origin WHERE vm = ?", (id_of(vm),))
+
+
+@pytest.fixture
+def site(engine):
+    return Takeover(engine)
+
+
+def says(item):
+    return " ".join(remark.says for remark in item.remarks)
+
+
+@pytest.mark.parametrize(("older", "newer"), [("a", "b"), ("b", "a")])
+def test_vm_with_the_newer_backup_gets_name_address_and_port_and_the_other_is_not_lost(site, older, newer):
+    both = {"name": "web", "port": 2222, "mac": "52:54:00:00:00:01"}
+    site.find(site.saved(older, 0, days=1, **both), site.saved(newer, 0, **both), site.saved("zoo", 1, days=2))
+    plan = site.plan()
+    for lost in ("the name web", site.address(0), "tcp-2222", both["mac"]):
+        assert lost in says(plan[id_of(older)])
+    assert says(plan[id_of(newer)]) == ""
+    site.take_over(only=(id_of(older),))  # the others keep their claims
+    assert set(site.take_over().values()) == {""}
+    assert site.has(older) == (f"web-{id_of(older)[:8]}", "off", 2)
+    assert (site.has(newer), site.has("zoo")) == (("web", "on", 0), ("zoo", "on", 1))
+    assert site.value("SELECT vm FROM port_forward") == id_of(newer)
+    assert site.value("SELECT vm FROM vm_nic WHERE mac = '52:54:00:00:00:01'") == id_of(newer)
+
+
+def test_new_address_is_none_that_a_later_vm_keeps(site):
+    site.find(site.saved("a", 5, 0, days=1), site.saved("b", 6, 1, days=1), site.saved("c", 5, 6))
+    site.take_over()
+    assert [site.has(vm)[2:] for vm in "abc"] == [(2, 0), (3, 1), (5, 6)]
+
+
+def test_leave_out_stores_ids_and_refuses_a_name_of_two_vms(engine, site):
+    site.watch(left_out=("web",))  # before the first scan
+    site.find(site.saved("a", 0, name="web", days=1), site.saved("b", 1, name="web"), site.saved("build", 2))
+    site.watch(left_out=("web", "build"))
+    assert ListSecondSites().fetch(engine.reader).items[0].left_out == ["web", id_of("build")]
+    assert (site.state("a"), site.state("b")) == ("left-out", "left-out")
+    assert "several VMs" in ListSiteVms().answer(engine.reader, site.now_ms).warnings[0]
+    site.find(site.saved("later", 3, name="build"))
+    assert site.state("later") == "ready"
+    site.watch(left_out=())
+    for request in (site.watch, site.take_over):
+        with pytest.raises(Problem, match=id_of("a")):
+            request(left_out=("web",))
+
+
+def test_another_name_gives_a_copy(engine, site):
+    backup = site.saved("db", 3)
+    site.find(backup)
+    pool = site.value("SELECT id FROM pool")
+    copy = engine.run(RestoreBackup(backup=backup.id, name="db-check", pool=pool, networks=MAPPING["networks"]))
+    assert (copy["vm"] != id_of("db"), site.state("db")) == (True, "ready")
+    site.take_over()
+    assert site.has("db") == ("db", "on", 3)
+
+
+def test_vm_of_a_drill_is_a_problem_and_is_replaced_only_on_request(engine, site):
+    site.find(site.saved("db", 0), site.saved("web", 1))
+    site.take_over()
+    assert (site.state("db"), unready_sites(engine.reader, site.now_ms)) == ("present", ())
+    site.wait(DAY_MS)
+    newer = site.saved("db", 4, name="data")
+    site.find(newer)
+    assert (site.state("db"), unready_sites(engine.reader, site.now_ms)) == ("outdated", ("far",))
+    assert (site.take_over(), site.has("db")) == ({id_of("db"): "vm-brought"}, ("db", "on", 0))
+    assert [item.action for item in site.plan(replace=True).values()] == ["replace", "present"]
+    assert site.take_over(replace=True) == {id_of("db"): ""}
+    assert (site.has("db"), site.data_ms("db")) == (("data", "on", 4), newer.taken_at_ms)
+    assert site.value("SELECT count(*) FROM disk_kept") == 1
+    with pytest.raises(Problem, match="no VM to restore"):
+        site.take_over(replace=True)
+
+
+def test_vm_that_has_taken_over_is_replaced_only_by_name_when_a_late_scan_finds_a_newer_backup(site):
+    site.find(site.saved("db", 0, days=2))
+    site.take_over()
+    site.find(site.saved("db", 0, days=1))
+    assert "may be in production" in site.plan(replace=True)[id_of("db")].problem
+    assert (site.take_over(replace=True), site.value("SELECT count(*) FROM disk_kept")) == ({id_of("db"): "vm-brought"}, 0)
+    assert site.take_over(replace=True, only=("db",)) == {id_of("db"): ""}
+
+
+def test_vm_of_a_drill_makes_way_for_the_vm_that_has_its_name_now(site):
+    site.find(site.saved("a", 0, name="web"))
+    site.take_over()
+    site.wait(DAY_MS)
+    site.find(site.saved("b", 0, name="web"))
+    refused = {id_of("b"): "vm-brought"}
+    assert site.state("b") == "blocked"
+    assert site.take_over() == refused
+    assert site.take_over(replace=True, left_out=(id_of("a"),)) == refused
+    assert site.take_over(replace=True) == {id_of("a"): "", id_of("b"): ""}
+    assert (site.has("a"), site.has("b")) == ((f"web-{id_of('a')[:8]}", "off", 1), ("web", "on", 0))
+
+
+def test_no_vm_is_deleted_for_a_restore_that_cannot_work(site):
+    site.find(site.saved("db", 0))
+    site.take_over()
+    site.wait(DAY_MS)
+    site.find(site.saved("db", 0))
+    site.watch(pools=())
+    assert (site.take_over(replace=True), site.has("db")) == ({id_of("db"): "pool-missing"}, ("db", "on", 0))
+
+
+def test_vm_comes_from_any_destination_with_the_name_of_its_last_backup(engine, site):
+    settings = DestinationSettings(kind="local", path="/srv/usb", shared=True, read_only=True)
+    usb = engine.run(StoreDestination(name="usb", settings=settings))["destination"]
+    lost, intact = site.saved("db", 2, name="data"), site.saved("db", 0, days=1)
+    site.find(lost)
+    site.find(intact, site.saved("new", 1), replace(site.saved("stranger", 3), cluster="third"), at=usb)
+    site.damage(lost)
+    assert "is damaged" in says(site.plan()[id_of("db")])
+    assert site.take_over() == {id_of("db"): "", id_of("new"): ""}
+    assert (site.has("db"), site.data_ms("db")) == (("data", "on", 2), intact.taken_at_ms)

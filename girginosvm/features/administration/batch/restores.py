@@ -8,7 +8,7 @@ from typing import Annotated, Final
 import msgspec
 
 from girginosvm.core.action import Command, Query, action
-from girginosvm.core.errors import Conflict, Invalid, Problem, field_error
+from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase

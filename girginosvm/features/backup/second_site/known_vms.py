@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Final, Literal
 
 import msgspec
@@ -77,7 +78,10 @@ def known_vms(db: Reader | Tx, lines: Lines, destination: str, mapping: Mapping)
     """Return the lost VMs, or with a destination all VMs of the clusters that have backups there. They are by name."""
     vms = _of_clusters(db, lines, destination, mapping) if destination else _absent_only(db, lines, "", mapping)
     trusts = mapping.other_lines == "use"
-    deletions = recorded_deletions(db, lines.before_ms, destination=destination, trusts_other_lines=trusts)
+    find = partial(recorded_deletions, db, lines.before_ms, destination=destination, trusts_other_lines=trusts)
+    # The backups that this cluster makes of the VM of a drill do not keep the original alive.
+    deletions = find(vms=[vm.id for vm in vms if not vm.here])
+    deletions |= find(vms=[vm.id for vm in vms if vm.here], only_others=True)
     vms = [msgspec.structs.replace(vm, deleted_at_ms=vm.deleted_at_ms or deletions.get(vm.id, 0)) for vm in vms]
     return sorted(vms, key=lambda vm: (vm.name, vm.project, vm.id))
 

@@ -226,6 +226,8 @@ def _label(vm: KnownVm) -> str:
 
 
 def _why_skipped(vm: KnownVm, reason: Action) -> Message:
+    if reason == "deleted" and vm.here:
+        return phrase("it exists here, but its cluster has deleted it at {time}", time=rfc3339(vm.deleted_at_ms))
     if reason == "deleted":
         return phrase("it was deleted at {time}; --with-deleted restores it", time=rfc3339(vm.deleted_at_ms))
     if reason == "present":

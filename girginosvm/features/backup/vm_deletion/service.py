@@ -56,12 +56,14 @@ def recorded_deletions(
     destination: str = "",
     trusts_other_lines: bool = False,
     vms: Collection[str] | None = None,
+    only_others: bool = False,
 ) -> dict[str, int]:
     """Return the time of the deletion of each VM that has not lived since, by the VM's ID.
 
     With ``before_ms``, the answer is that of this time. A record from any destination counts, unless ``destination``
     shows a bucket as it was at some time: then only its own records do. A record that may be of a rehearsal counts
-    only with ``trusts_other_lines``. ``vms`` limits the answer to these VMs.
+    only with ``trusts_other_lines``. ``vms`` limits the answer to these VMs. With ``only_others``, what this cluster
+    has done with a VM does not count.
     """
     ids = db.column(_ALL_VMS) if vms is None else list(vms)
     row = find_destination(db, destination) if destination else None
@@ -69,12 +71,14 @@ def recorded_deletions(
     values = own_cluster(db), min(before_ms or _NEVER, past_ms)
     events: dict[str, list[_Event]] = defaultdict(list)
     for event in db.load(_Event, _EVENTS, (_json(ids), *values, past)) if ids else ():
-        events[event.vm].append(event)
+        if not (only_others and event.cluster == values[0]):
+            events[event.vm].append(event)
     if not events:
         return {}
     backups: dict[str, list[_Backups]] = defaultdict(list)
     for group in db.load(_Backups, _BACKUPS, (_json(events), *values)):
-        backups[group.vm].append(group)
+        if not (only_others and group.cluster == values[0]):
+            backups[group.vm].append(group)
     is_other = (lambda *_: False) if trusts_other_lines else Lines(db).is_other
     times = {vm: _deleted_at_ms(db, events[vm], backups[vm], is_other) for vm in sorted(events)}
     return {vm: at_ms for vm, at_ms in times.items() if at_ms}

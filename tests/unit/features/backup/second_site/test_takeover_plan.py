@@ -47,13 +47,17 @@ class Takeover(SecondSite):
         backup = self.backup(vm, age_ms=days * DAY_MS, nics=nics, settings=settings, **changes)
         return replace(backup, spec=replace(backup.spec, name=name or vm))
 
-    def find(self, *found, deleted=(), at=None):
+    def find(self, *found, at=None):
         destination = at or self.far
         self.engine.run(ScanDestination(destination=destination, node=NODE))
         index = self.value("SELECT created_index FROM backup_scan")
-        records = tuple(self.deletion(vm) for vm in deleted)
         report = ReportScan(destination=destination, node=NODE, scan=index, found=found, is_last=True)
-        self.engine.run(replace(report, records=records) if records else report)
+        self.engine.run(report)
+
+    def lose(self, backup):
+        self.engine.run(ScanDestination(destination=self.far, node=NODE))
+        index = self.value("SELECT created_index FROM backup_scan")
+        self.engine.run(ReportScan(destination=self.far, node=NODE, scan=index, missing=(backup.id,), is_last=True))
 
     def plan(self, **options):
         answer = PreviewRestores(destination=self.far, **options).fetch(self.engine.reader)
@@ -63,7 +67,7 @@ class Takeover(SecondSite):
         """Return the error code for each VM of the batch, when the node has done all."""
         batch = self.engine.run(RestoreVms(destination=self.far, **{"start": True} | options))["operation"]
         self.settle()
-        rows = self.engine.rows("SELECT vm, problem_code FROM batch_result WHERE batch = ?", (batch,))
+        rows = self.engine.rows("SELECT vm, problem_code FROM batch_result WHERE batch = ?", batch)
         return {row["vm"]: row["problem_code"] for row in rows}
 
     def settle(self):
@@ -78,8 +82,8 @@ class Takeover(SecondSite):
 
     def has(self, vm):
         """Return name, power and the numbers of the addresses of a VM here, or None."""
-        leases = self.engine.rows("SELECT address FROM lease WHERE vm = ? ORDER BY nic", (id_of(vm),))
-        rows = self.engine.rows("SELECT name, power FROM vm WHERE id = ?", (id_of(vm),))
+        leases = self.engine.rows("SELECT address FROM lease WHERE vm = ? ORDER BY nic", id_of(vm))
+        rows = self.engine.rows("SELECT name, power FROM vm WHERE id = ?", id_of(vm))
         return (*rows[0].values(), *(row["address"] - self.first for row in leases)) if rows else None
 
     def state(self, vm):
@@ -199,7 +203,8 @@ def test_vm_comes_from_any_destination_with_the_name_of_its_last_backup(engine, 
     lost, intact = site.saved("db", 2, name="data"), site.saved("db", 0, days=1)
     site.find(lost)
     site.find(intact, site.saved("new", 1), replace(site.saved("stranger", 3), cluster="third"), at=usb)
-    site.damage(lost)
+    site.wait(HOUR_MS)
+    site.lose(lost)
     assert "is damaged" in says(site.plan()[id_of("db")])
     assert site.take_over() == {id_of("db"): "", id_of("new"): ""}
     assert (site.has("db"), site.data_ms("db")) == (("data", "on", 2), intact.taken_at_ms)

@@ -138,6 +138,9 @@ CREATE TABLE balance_vm (
   vm TEXT NOT NULL, move INTEGER NOT NULL, operation TEXT NOT NULL, PRIMARY KEY (vm, move)
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX balance_vm_move ON balance_vm (move);
+CREATE TRIGGER batch_restore_ended AFTER DELETE ON batch_restore BEGIN
+  DELETE FROM batch_step WHERE batch = old.batch;
+END;
 CREATE TABLE batch_restore (
   batch TEXT PRIMARY KEY, position INTEGER NOT NULL, options TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -156,6 +159,9 @@ CREATE TABLE batch_result (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX batch_result_operation ON batch_result (operation);
 CREATE INDEX batch_result_state ON batch_result (batch, state);
+CREATE TABLE batch_step (
+  batch TEXT NOT NULL, n INTEGER NOT NULL, step TEXT NOT NULL, PRIMARY KEY (batch, n)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE ca (
   generation INTEGER PRIMARY KEY, certificate TEXT NOT NULL, sealed_key TEXT NOT NULL, sealed_cluster_key TEXT NOT NULL,
   phase TEXT NOT NULL CHECK (phase IN ('offered', 'used', 'old')), born_index INTEGER NOT NULL, at_ms INTEGER NOT NULL
@@ -1795,6 +1801,9 @@ CREATE TRIGGER vm_load_removed AFTER DELETE ON vm BEGIN
   UPDATE node_load SET memory_bytes = memory_bytes - old.memory_bytes, vcpus = vcpus - old.vcpu, vms = vms - 1
     WHERE node = old.node;
 END;
+CREATE TRIGGER vm_origin_started AFTER UPDATE OF power ON vm WHEN new.power = 'on' BEGIN
+  UPDATE vm_origin SET has_run = 1 WHERE vm = new.id AND NOT has_run;
+END;
 CREATE TRIGGER vm_parts_deleted AFTER DELETE ON vm BEGIN
   DELETE FROM vm_task WHERE vm = old.id;
   DELETE FROM vm_option WHERE vm = old.id;
@@ -2238,6 +2247,10 @@ CREATE TRIGGER usage_vm_option_deleted AFTER DELETE ON vm_option WHEN true BEGIN
   INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE vm_option (vm TEXT PRIMARY KEY, options TEXT NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE vm_origin (
+  vm TEXT PRIMARY KEY, taken_at_ms INTEGER NOT NULL, restored_at_ms INTEGER NOT NULL, is_created INTEGER NOT NULL,
+  has_run INTEGER NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER owner_left AFTER DELETE ON vm_owner BEGIN
   UPDATE vm SET ssh_keys = '[]', user_data = '' WHERE id = old.vm;
   DELETE FROM user_data_draft WHERE vm = old.vm;

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import json
 import uuid
+from contextlib import closing
 
+import apsw
 import pytest
 from msgspec.structs import replace
 
@@ -19,7 +20,7 @@ from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.features.vm.vm.tasks import ReportTask
 from tests.support.feature_engine import NODE
-from tests.support.policy_cluster import DAY_MS, HOUR_MS
+from tests.support.policy_cluster import DAY_MS
 from tests.unit.features.backup.second_site.test_second_site import MAPPING, SecondSite
 
 
@@ -40,7 +41,9 @@ class Takeover(SecondSite):
 
     def saved(self, vm, *addresses, name="", port=0, days=0, mac="", **changes):
         nics = tuple(
-            SavedNic(number=n, network="public", mac=mac or f"52:54:00:0{n}:{id_of(vm)[:2]}:{id_of(vm)[2:4]}", address=a)
+            SavedNic(
+                number=n, network="public", mac=mac or f"52:54:00:0{n}:{id_of(vm)[:2]}:{id_of(vm)[2:4]}", address=a
+            )
             for n, a in enumerate(map(self.address, addresses))
         )
         settings = {"port_forward": [{"protocol": "tcp", "port": port, "nic": 0, "vm_port": 22}]} if port else {}
@@ -53,11 +56,6 @@ class Takeover(SecondSite):
         index = self.value("SELECT created_index FROM backup_scan")
         report = ReportScan(destination=destination, node=NODE, scan=index, found=found, is_last=True)
         self.engine.run(report)
-
-    def lose(self, backup):
-        self.engine.run(ScanDestination(destination=self.far, node=NODE))
-        index = self.value("SELECT created_index FROM backup_scan")
-        self.engine.run(ReportScan(destination=self.far, node=NODE, scan=index, missing=(backup.id,), is_last=True))
 
     def plan(self, **options):
         answer = PreviewRestores(destination=self.far, **options).fetch(self.engine.reader)
@@ -171,7 +169,10 @@ def test_vm_that_has_taken_over_is_replaced_only_by_name_when_a_late_scan_finds_
     site.take_over()
     site.find(site.saved("db", 0, days=1))
     assert "may be in production" in site.plan(replace=True)[id_of("db")].problem
-    assert (site.take_over(replace=True), site.value("SELECT count(*) FROM disk_kept")) == ({id_of("db"): "vm-brought"}, 0)
+    assert (site.take_over(replace=True), site.value("SELECT count(*) FROM disk_kept")) == (
+        {id_of("db"): "vm-brought"},
+        0,
+    )
     assert site.take_over(replace=True, only=("db",)) == {id_of("db"): ""}
 
 
@@ -203,8 +204,8 @@ def test_vm_comes_from_any_destination_with_the_name_of_its_last_backup(engine, 
     lost, intact = site.saved("db", 2, name="data"), site.saved("db", 0, days=1)
     site.find(lost)
     site.find(intact, site.saved("new", 1), replace(site.saved("stranger", 3), cluster="third"), at=usb)
-    site.wait(HOUR_MS)
-    site.lose(lost)
+    with closing(apsw.Connection(str(engine.path))) as db:
+        db.execute("UPDATE vm_backup SET damage = 'a byte has changed' WHERE id = ?", (lost.id,))
     assert "is damaged" in says(site.plan()[id_of("db")])
     assert site.take_over() == {id_of("db"): "", id_of("new"): ""}
     assert (site.has("db"), site.data_ms("db")) == (("data", "on", 2), intact.taken_at_ms)

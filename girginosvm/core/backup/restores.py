@@ -21,6 +21,7 @@ class RestoreDisks(Job[dict[str, bytes]], frozen=True, kw_only=True):
     """Writes and flushes ``disks``. The result has the content of those ``files`` that the backup has.
 
     With ``only_zeros`` the data is left out. qcow2 files get marks for the zeros, so that no backing file is asked.
+    The chunks in the packs ``suspects`` are read before all others, so that known damage costs no hours.
     """
 
     function = "restore.restore_disks"
@@ -30,3 +31,4 @@ class RestoreDisks(Job[dict[str, bytes]], frozen=True, kw_only=True):
     disks: tuple[TargetDisk, ...]
     files: tuple[str, ...]
     only_zeros: bool = False
+    suspects: tuple[str, ...] = ()

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 from weakref import WeakKeyDictionary
 
+from girginosvm.core.backup.destinations import RepositorySpec
 from girginosvm.core.backup.guest_files import Question, ServeGuestFiles, frame
 from girginosvm.core.errors import HostError, Problem, Unavailable, as_problem
 from girginosvm.core.host.host_types import Acceleration
@@ -15,7 +16,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import disk_file
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
-from girginosvm.features.backup.vm_backup.repositories import answering_place, repository_of
+from girginosvm.features.backup.vm_backup.repositories import read_backup
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
@@ -60,7 +61,7 @@ class _OpenBackup:
             async with asyncio.TaskGroup() as group:
                 watching = group.create_task(self._close_when_due())
                 try:
-                    await self._serve()
+                    await read_backup(self._context, self.backup, self._serve)
                 except Exception as error:
                     self.failure = as_problem(error)
                     self._context.log.warning("backup.files-failed", backup=self.backup.id, detail=self.failure.detail)
@@ -69,11 +70,11 @@ class _OpenBackup:
             self.is_closing = True
             self.has_started.set()
 
-    async def _serve(self) -> None:
+    async def _serve(self, place: StoredBackup, repository: RepositorySpec) -> None:
         node = await self._context.read(lambda reader: find_node(reader, self._context.node))
-        self._place = await answering_place(self._context, self.backup)
+        self._place = place
         job = ServeGuestFiles(
-            repository=await repository_of(self._context, self._place),
+            repository=repository,
             snapshot=self._place.snapshot,
             disks=tuple(disk_file(disk.number) for disk in self.backup.spec.disks),
             socket=self.socket,
@@ -88,6 +89,8 @@ class _OpenBackup:
         except TimeoutError:
             reason = phrase("no answer within {seconds} s", seconds=OPEN_S)
             raise HostError("program-timeout", phrase("libguestfs has failed: {reason}", reason=reason)) from None
+        finally:
+            self.has_started.clear()  # requests wait for the next place
 
     async def _close_when_due(self) -> None:
         """Give way to the backup's deletion and to a repair at once, and to a prune between two questions.
@@ -147,6 +150,8 @@ async def ask_worker(
                 stack.callback(writer.close)
                 writer.write(frame(question))
                 first = await reader.read(_CHUNK_BYTES)
+                if not first:  # the worker has met damage; the repetition gets the next place, or the error
+                    raise _try_again(reason)
         except OSError:  # the time is over, or the worker has just ended
             raise _try_again(reason) from None
         yield _chunks(first, reader)

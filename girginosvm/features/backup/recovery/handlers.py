@@ -21,7 +21,7 @@ from girginosvm.features.backup.recovery.records import RecoveryRequest, find_pe
 from girginosvm.features.backup.recovery.responses import PlannedRecoveries, PlannedRecovery
 from girginosvm.features.backup.recovery.tasks import LiveRecoveryTask, RecoveryTask
 from girginosvm.features.backup.vm_backup.records import StoredBackup, backups_of
-from girginosvm.features.backup.vm_backup.repositories import repository_of
+from girginosvm.features.backup.vm_backup.repositories import look_for
 from girginosvm.features.backup.vm_backup.service import needed_node
 from girginosvm.features.backup.vm_restore.handlers import HANDLERS as RESTORE_HANDLERS
 from girginosvm.features.backup.vm_restore.new_vm import LiveTask, NewVmTask
@@ -68,8 +68,7 @@ async def with_silent_destinations(context: NodeContext, vms: Iterable[str], avo
     async def answers(backup: StoredBackup) -> bool:
         with contextlib.suppress(Problem, TimeoutError):
             async with asyncio.timeout(_ANSWER_TIMEOUT_S):
-                await context.workers.run(FindSnapshot(await repository_of(context, backup), backup.snapshot))
-                return True
+                return await look_for(context, backup) is not None
         return False
 
     samples = await context.read(load)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.recovery import former_node
@@ -18,6 +20,7 @@ from girginosvm.features.backup.recovery.responses import RecoveryStarted
 from girginosvm.features.backup.recovery.tasks import LiveRecoveryTask, RecoveryTask
 from girginosvm.features.backup.vm_restore.in_place import system_of
 from girginosvm.features.backup.vm_restore.request import as_remarks, new_disks
+from girginosvm.features.backup.vm_restore.task import Fallback, as_stored
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.ha.failover.commands import PromoteReplica
@@ -50,7 +53,8 @@ def start_recovery(tx: Tx, vm: str, request: RecoveryRequest) -> RecoveryStarted
     if isinstance(plan, Return):
         operation = set_desired(tx, row, "vm.restore", power=row.power)
         return RecoveryStarted(vm=vm, operation=operation, node=row.node, way="return")
-    operation, backup = _restore(tx, row, plan), plan.backup
+    fallback = None if request.backup else Fallback(avoided=request.avoided)
+    operation, backup = _restore(tx, row, plan, fallback), plan.backup
     names = {"name": row.name, "old": nodes.node_name(tx, row.node), "node": nodes.node_name(tx, plan.node)}
     tx.event("vm.recovery-asked", "vm", vm, event_text("vm.recovery-asked", backup=backup.id, **names))
     _log_remarks(tx, row, plan.remarks)
@@ -82,7 +86,7 @@ def take_over(tx: Tx, vm: Vm, plan: Takeover) -> RecoveryStarted:
     )
 
 
-def _restore(tx: Tx, vm: Vm, plan: Restoration) -> str:
+def _restore(tx: Tx, vm: Vm, plan: Restoration, fallback: Fallback | None) -> str:
     """Move a VM to the node of the plan, with new disks. Returns the operation that fills them."""
     power, demand, excluded = tasks.kept_power(tx, vm), pinnings.demand_of(tx, vm), excluded_disks(tx, vm.id)
     old = nodes.node_name(tx, vm.node)
@@ -104,4 +108,4 @@ def _restore(tx: Tx, vm: Vm, plan: Restoration) -> str:
     forget_tpm(tx, vm.id)
     kind = LiveRecoveryTask if plan.live else RecoveryTask
     task = kind(backup=plan.backup.id, start=False, generation=vm.generation, system=system, old=old)
-    return tasks.start_task(tx, vm, task).operation
+    return tasks.start_task(tx, vm, replace(task, fallback=as_stored(tx, fallback))).operation

@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Self
+
+from msgspec.structs import replace
+
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.backup.recovery import former_node
+from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_restore.in_place import InPlaceTask, keep_user_data, take_user_data
 from girginosvm.features.backup.vm_restore.new_vm import LiveTask, NewVmTask
 from girginosvm.features.cluster.node import service as nodes
@@ -23,6 +28,10 @@ class RecoveryTask(NewVmTask, frozen=True, kw_only=True):
 
     system: InPlaceTask
     old: str
+
+    def take_system(self, tx: Tx, vm: Vm, backup: StoredBackup, system: InPlaceTask) -> Self:
+        _record_backup(tx, vm, backup)
+        return replace(self, system=system)
 
     def receive_user_data(self, tx: Tx, vm: Vm, user_data: str) -> None:
         keep_user_data(tx, vm.id, user_data)
@@ -44,6 +53,10 @@ class LiveRecoveryTask(LiveTask, frozen=True, kw_only=True):
     system: InPlaceTask
     old: str
 
+    def take_system(self, tx: Tx, vm: Vm, backup: StoredBackup, system: InPlaceTask) -> Self:
+        _record_backup(tx, vm, backup)
+        return replace(self, system=system)
+
     def receive_user_data(self, tx: Tx, vm: Vm, user_data: str) -> None:
         if not self.has_disks:
             keep_user_data(tx, vm.id, user_data)
@@ -58,6 +71,12 @@ class LiveRecoveryTask(LiveTask, frozen=True, kw_only=True):
             super().cancel(tx, vm)
         else:
             _give_up(tx, vm)
+
+
+def _record_backup(tx: Tx, vm: Vm, backup: StoredBackup) -> None:
+    sql = """UPDATE vm_recovered SET backup_at_ms = ?1
+      WHERE vm = ?2 AND at_ms = (SELECT max(at_ms) FROM vm_recovered WHERE vm = ?2)"""
+    tx.execute(sql, (backup.taken_at_ms, vm.id))
 
 
 def _commit(tx: Tx, vm: Vm, system: InPlaceTask) -> None:

@@ -28,7 +28,7 @@ _RESTORE: Final = cast(TaskHandler, restores.HANDLERS[NewVmTask])
 async def _test(work: TaskContext, task: RestoreTestTask) -> TaskResult:
     """It never calls ``work.commit``: nothing of the VM is kept, so a user can end the test at any time."""
     if not await _has_guest(work):  # a guest outlives the agent
-        files = await restores.fill_new_vm(work, task)
+        _, files = await restores.fill_new_vm(work, task)
         if firmware.has_firmware_state(work.vm):
             await firmware.install_files(work, work.vm, files)
         await _start(work)

@@ -1,4 +1,4 @@
-"""What follows when a destination turns out to lack backups, whether a scan, a backup or a copy has noticed it."""
+"""What follows when a destination turns out to lack backups, whoever has noticed it."""
 
 from __future__ import annotations
 

@@ -1,17 +1,25 @@
-"""Gives a worker the repository of a backup, at a place that answers."""
+"""Reads a backup from the first of its places that can be read, and reports each loss on the way."""
 
 from __future__ import annotations
 
-import contextlib
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
 
 from girginosvm.core.backup.destinations import RepositorySpec
 from girginosvm.core.backup.vm_jobs import FindSnapshot
-from girginosvm.core.errors import HostError, NotFound
+from girginosvm.core.errors import HostError, NotFound, Problem
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination.service import load_destination, load_key
+from girginosvm.features.backup.vm_backup.loss_reports import report_damage
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import needed_node, readable_places
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
+
+T = TypeVar("T")
+DAMAGED: Final = "backup-damaged"
+# The errors that another place need not have. Only the first one says something about the data.
+_FAULTS_OF_A_PLACE: Final = (DAMAGED, "destination-", "repository-", "recovery-key-missing")
 
 
 async def repository_of(context: NodeContext, backup: StoredBackup) -> RepositorySpec:
@@ -20,20 +28,65 @@ async def repository_of(context: NodeContext, backup: StoredBackup) -> Repositor
     return RepositorySpec(destination, backup.repository, key.text)
 
 
-async def answering_place(context: NodeContext, backup: StoredBackup) -> StoredBackup:
-    """Return the first place of a backup at which this node finds it.
+async def read_backup(
+    context: NodeContext, backup: StoredBackup, read: Callable[[StoredBackup, RepositorySpec], Awaitable[T]]
+) -> T:
+    """Call ``read`` with each place of a backup and its repository, until it succeeds. Returns its result.
 
-    If there is none, that is the backup itself: the work then waits for its destination, and fails with its error.
+    A place that does not answer at once is tried last. If none can be read, the error is ``backup-damaged`` if one of
+    them is damaged, and otherwise that of the first one.
     """
 
     def load(reader: Reader) -> list[StoredBackup]:
         return [each for each in readable_places(reader, backup) if needed_node(reader, each) in ("", context.node)]
 
-    places = await context.read(load)
-    for place in places if places != [backup] else ():
-        with contextlib.suppress(HostError, NotFound):
-            if await context.workers.run(FindSnapshot(await repository_of(context, place), place.snapshot)):
-                if place.id != backup.id:
-                    context.log.info("backup.other-place", backup=backup.id, place=place.id)
-                return place
-    return backup
+    places = await context.read(load) or [backup]
+    turns, failures = [(place, len(places) > 1) for place in places], list[Problem]()
+    while turns:
+        place, asks_first = turns.pop(0)
+        is_there = await look_for(context, place) if asks_first else True
+        if is_there is None:
+            turns.append((place, False))
+            continue
+        if not is_there:
+            failures.append(_snapshot_missing(place))
+            continue
+        if place.id != backup.id:
+            context.log.info("backup.other-place", backup=backup.id, place=place.id)
+        try:
+            return await read(place, await repository_of(context, place))
+        except Problem as error:
+            if not error.code.startswith(_FAULTS_OF_A_PLACE):
+                raise
+            failures.append(error)
+            context.log.warning("backup.place-failed", place=place.id, code=error.code, detail=error.detail)
+            if error.code == DAMAGED:
+                await report_damage(context, place)
+    raise _summary(failures)
+
+
+async def look_for(context: NodeContext, place: StoredBackup) -> bool | None:
+    """Return whether a place has its snapshot, and report it if not. None: its destination does not answer."""
+    try:
+        is_there = await context.workers.run(FindSnapshot(await repository_of(context, place), place.snapshot))
+    except (HostError, NotFound):
+        return None
+    if not is_there:
+        await report_damage(context, place)
+    return is_there
+
+
+def _snapshot_missing(place: StoredBackup) -> HostError:
+    reason = phrase("the file {file} is missing at the destination", file=f"snapshots/{place.snapshot}")
+    hint = phrase("Find out which backups are intact: girginosvm vm backup verify BACKUP")
+    return HostError("backup-damaged", phrase("the backup is damaged: {reason}", reason=reason), hint=hint)
+
+
+def _summary(failures: list[Problem]) -> Problem:
+    """Beside damage, name a place that may still be intact, since the user may be able to bring it back."""
+    damage = [failure for failure in failures if failure.code == DAMAGED]
+    others = [failure for failure in failures if failure.code != DAMAGED]
+    if not (damage and others):
+        return failures[0]
+    detail = phrase("{damage}; its copy cannot be read: {reason}", damage=damage[0].cause, reason=others[0].cause)
+    return HostError("backup-damaged", detail, hint=phrase("make that copy readable, and repeat the command"))

@@ -133,6 +133,10 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
     ] = ()
     other_customer: Annotated[bool, field(OTHER_CUSTOMER, since=2)] = False
     despite_disks: Annotated[bool, field(DESPITE_DISKS, since=3)] = False
+    or_older: Annotated[
+        bool,
+        field("If the backup is damaged everywhere, take an older one. The name of a VM implies this.", since=3),
+    ] = False
 
     def validate(self) -> None:
         self._request()
@@ -154,7 +158,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         request = replace(
             request, purge=self.purge, other_customer=self.other_customer, despite_disks=self.despite_disks
         )
-        return with_disks(request, self.disks)
+        return with_disks(replace(request, or_older=self.or_older), self.disks)
 
 
 @action(

@@ -5,7 +5,7 @@ from typing import Any, Final
 from girginosvm.core.holdings import LEFT_OUT, Block, Copy, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.vm_restore import commands, queries, replication, schema
+from girginosvm.features.backup.vm_restore import commands, older_backups, queries, replication, schema
 from girginosvm.features.vm.vm.holdings import WAIT_HINT
 
 
@@ -27,6 +27,7 @@ MANIFEST: Final = Feature(
         queries.PreviewRestore,
         commands.RestoreBackup,
         commands.ReportRestoredDisks,
+        older_backups.TakeOlderBackup,
         replication.ReplicateRestoredVm,
     ),
     schema=schema.CHANGES,
@@ -70,6 +71,7 @@ MANIFEST: Final = Feature(
     event_messages={
         "vm.back-from-disks": "VM {name} is back on {node}, with the disks that it had left in shared pools",
         "vm.restore-asked": "a restore of VM {name} from backup {backup} was requested",
+        "vm.restore-remark": "VM {name} is being restored; {remark}",
         "vm.restored": "VM {name} was created from backup {backup}",
         "vm.restored.purged": "VM {name} was restored from backup {backup}; its old disks are deleted",
         "vm.restored.in-place": "VM {name} was restored from backup {backup}; its old disks are retained",

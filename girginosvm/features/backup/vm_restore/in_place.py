@@ -136,6 +136,19 @@ class InPlaceTask(RestoreTask, frozen=True, kw_only=True):
         for disk in self._take_new_disks(tx, vm):
             rows.discard_disk(tx, vm, disk)
 
+    def book_disks_again(self, tx: Tx, vm: Vm, older: StoredBackup) -> tuple[InPlaceTask, list[Message]]:
+        """Return the task for an older backup, with remarks. Nobody has agreed to lose the old disks for that one."""
+        assert self.fallback
+        request = RestoreRequest(backup=older.id, replace=True, pool=self.fallback.pool, disks=self.fallback.disks)
+        booked = self._take_new_disks(tx, vm)
+        _, task, remarks = _book(tx, older, request)
+        for disk in booked:
+            rows.discard_disk(tx, vm, disk)
+        if self.purge:
+            remarks.append(phrase("the old disks are retained in spite of --purge"))
+        same = {"start": self.start, "generation": self.generation, "fallback": self.fallback}
+        return msgspec.structs.replace(task, **same), remarks
+
     def clean_up_elsewhere(self, tx: Tx, vm: Vm) -> None:
         """Do nothing: the firmware of the backup is at most on the failed node, so the VM need not stay off."""
 
@@ -237,7 +250,7 @@ def plan_in_place(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest
     if request.for_tenant:
         restored, kept = as_sold(db, vm, restored)
     if 0 not in kept:
-        _require_firmware(db, vm, spec)
+        require_firmware(db, vm, spec)
     present = {disk.n: disk.pool for disk in disks_of(db, vm.id)}
     chosen = {disk.number: request.pool or present.get(disk.number, "") for disk in restored}
     pools = choose_pools(db, restored, chosen)
@@ -268,7 +281,8 @@ def _remarks_on_purged_snapshots(db: Reader | Tx) -> list[Message]:
     return [phrase("the VM's snapshots are deleted")]
 
 
-def _require_firmware(db: Reader | Tx, vm: Vm, spec: VmSpec) -> None:
+def require_firmware(db: Reader | Tx, vm: Vm, spec: VmSpec) -> None:
+    """Raise an error unless the node of a VM has the firmware of a backup."""
     require_uefi(spec.firmware, spec.options)
     if reason := missing_firmware(db, vm.node, spec.firmware, spec.options):
         detail = phrase("node {node} {reason}", node=nodes.node_name(db, vm.node), reason=reason.message)
@@ -293,6 +307,10 @@ def book_new_disks(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tup
     """Book the new disks. Returns the VM with the task to start, and the remarks for the user."""
     if find_vm(tx, backup.vm):
         tasks.get_own_vm(tx, backup.vm)
+    return _book(tx, backup, request)
+
+
+def _book(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, InPlaceTask, list[Message]]:
     plan = plan_in_place(tx, backup, request)
     for disk in new_disks(tx, plan.vm.id, plan.pools | plan.copies):
         columns = {name: getattr(disk, name) for name in ("vm", "n", "pool", "path", "format", "size_bytes")}

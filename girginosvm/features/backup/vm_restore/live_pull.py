@@ -9,13 +9,16 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
+
+from girginosvm.core.backup.destinations import RepositorySpec
 from girginosvm.core.backup.live_restores import DataMap, ServeDisks
-from girginosvm.core.errors import as_problem
+from girginosvm.core.errors import HostError, as_problem
 from girginosvm.core.texts.messages import message
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.vm_backup.manifest import disk_file
-from girginosvm.features.backup.vm_backup.records import get_backup
-from girginosvm.features.backup.vm_backup.repositories import answering_place, repository_of
+from girginosvm.features.backup.vm_backup.records import StoredBackup, get_backup
+from girginosvm.features.backup.vm_backup.repositories import DAMAGED, read_backup, repository_of
 from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.vm.vm.desired_state import DesiredDisk
 from girginosvm.features.vm.vm.on_host.task_executor import TaskContext
@@ -24,6 +27,7 @@ _FIRST_PAUSE_S: Final = 1.0
 _MAX_PAUSE_S: Final = 15.0
 # A damaged chunk ends the server each time that the copy reaches it, and that interrupts the guest, too.
 _PAUSE_AFTER_DAMAGE_S: Final = 300.0
+_KEPT_FAILURES: Final = 16
 _LAST_WORDS_S: Final = 10.0  # a server that has failed may take this long to say why
 
 
@@ -36,11 +40,15 @@ class LivePull:
         self._overlays = work.node.host.overlays
         self._complete: set[int] = set()  # numbers of disks
         self._pause_s = _FIRST_PAUSE_S
+        self._damage: list[tuple[str, str]] = []  # the last places that have failed, each with the reason
 
     async def attach(self) -> tuple[ServeDisks, dict[str, DesiredDisk]]:
-        """Base the incomplete disks on the server. Returns its job, and the disks by the names of their exports."""
+        """Base the incomplete disks on the server. Returns its job, and the disks by the names of their exports.
+
+        A running guest knows the socket and these names, so they are the same for all places of the backup.
+        """
         node, vm = self._work.node, self._work.vm
-        backup = await answering_place(node, await node.read(lambda reader: get_backup(reader, self._task.backup)))
+        backup = await self._backup()
         repository = await repository_of(node, backup)
         disks = {_export_name(repository.password, vm.id, disk.number): disk for disk in vm.disks}
         job = ServeDisks(
@@ -56,10 +64,9 @@ class LivePull:
 
     async def run(self) -> None:
         """Return when all disks stand alone. No error ends this, since the disks have what the guest has written."""
-        problem = None
         while True:
             try:
-                await self._attempt(after_damage=problem is not None and problem.code == "backup-damaged")
+                await self._attempt()
             except Exception as error:
                 problem = as_problem(error)
             else:
@@ -70,12 +77,32 @@ class LivePull:
             await asyncio.sleep(self._pause_s)
             self._pause_s = min(2 * self._pause_s, _MAX_PAUSE_S)
 
-    async def _attempt(self, *, after_damage: bool) -> None:
+    async def _backup(self) -> StoredBackup:
+        return await self._work.node.read(lambda reader: get_backup(reader, self._task.backup))
+
+    async def _attempt(self) -> None:
         job, disks = await self.attach()
-        step = message("step.restore-damaged" if after_damage else "step.restoring-live")
-        async with self._work.node.workers.serve(job) as server, self._work.beside_guest(step):
-            delay_s = _PAUSE_AFTER_DAMAGE_S if after_damage else 0
-            await _run_while_served(partial(self._pull, disks, server.ready, delay_s), server.wait)
+        await read_backup(self._work.node, await self._backup(), partial(self._fill_from, job, disks))
+
+    async def _fill_from(
+        self, job: ServeDisks, disks: Mapping[str, DesiredDisk], place: StoredBackup, repository: RepositorySpec
+    ) -> None:
+        """What has arrived stays, so places that are damaged in different parts complete each other."""
+        job, is_stuck = replace(job, repository=repository, snapshot=place.snapshot), self._is_stuck_at(place)
+        step = message("step.restore-damaged" if is_stuck else "step.restoring-live")
+        try:
+            async with self._work.node.workers.serve(job) as server, self._work.beside_guest(step):
+                delay_s = _PAUSE_AFTER_DAMAGE_S if is_stuck else 0
+                await _run_while_served(partial(self._pull, disks, server.ready, delay_s), server.wait)
+        except HostError as error:
+            if error.code == DAMAGED:
+                self._damage = [*self._damage, (place.id, error.detail)][-_KEPT_FAILURES:]
+            raise
+
+    def _is_stuck_at(self, place: StoredBackup) -> bool:
+        """Whether a place will fail at once: it was the last one to fail, or has failed twice for the same reason."""
+        reasons = [reason for each, reason in self._damage if each == place.id]
+        return bool(reasons) and (self._damage[-1][0] == place.id or reasons[-1] in reasons[:-1])
 
     async def _pull(self, disks: Mapping[str, DesiredDisk], maps: Mapping[str, DataMap], delay_s: float) -> None:
         await asyncio.sleep(delay_s)

@@ -14,6 +14,7 @@ from girginosvm.features.backup.vm_backup.service import get_readable_backup
 from girginosvm.features.backup.vm_restore.in_place import book_new_disks
 from girginosvm.features.backup.vm_restore.new_vm import create_vm
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
+from girginosvm.features.backup.vm_restore.task import Fallback, as_stored
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.vm import tasks
 from girginosvm.state.records import Database
@@ -26,13 +27,19 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     backup = get_readable_backup(tx, request.backup)
     request = _for_actor(tx, request)
     vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
-    started = tasks.start_task(tx, vm, task)
+    started = tasks.start_task(tx, vm, replace(task, fallback=as_stored(tx, _fallback(tx, backup, request))))
     if lost_settings.is_lost(tx, vm.id) and not request.replace and not tx.actor.is_confined:
         tx.check_changes(ConfirmRestore())  # the return of a lost VM is part of a recovery, which no quota refuses
     tx.event("vm.restore-asked", "vm", vm.id, event_text("vm.restore-asked", name=vm.name, backup=backup.id))
     return RestoreStarted(
         vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *line_remarks(tx, backup), *remarks])
     )
+
+
+def _fallback(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> Fallback | None:
+    if not request.or_older or request.for_tenant:
+        return None
+    return Fallback(project=backup.project if tx.actor.is_confined else "", pool=request.pool, disks=request.disks)
 
 
 @since(level=4, before=lambda tx, request: request)

@@ -7,15 +7,46 @@ the part that was interrupted is repeated.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING, Self
+
+import msgspec
+
+from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import hold_places
 from girginosvm.features.vm.vm import tasks
+from girginosvm.features.vm.vm.options import forget_removed_disks, get_options, options_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Vm
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+if TYPE_CHECKING:
+    from girginosvm.features.backup.vm_restore.in_place import InPlaceTask
+
+
+class Fallback(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What limits the choice of an older backup. Destinations in ``avoided`` come last.
+
+    ``project`` is the only one that the user may read. ``pool`` and ``disks`` are those of a restore in place.
+    """
+
+    avoided: tuple[str, ...] = ()
+    project: str = ""
+    pool: str = ""
+    disks: tuple[int, ...] = ()
+
+
+@since(level=5, before=lambda *_: msgspec.UNSET)
+def as_stored(tx: Tx, fallback: Fallback | None) -> Fallback | msgspec.UnsetType:
+    """Return the value for ``RestoreTask.fallback``. Nodes of older releases do not store that field."""
+    return fallback or msgspec.UNSET
 
 
 class RestoreTask(tasks.Task, frozen=True, kw_only=True):
-    """``generation`` is that of the VM at the request. ``has_disks``: the first part is done."""
+    """``generation`` is that of the VM at the request. ``has_disks``: the first part is done.
+
+    With a ``fallback`` no user has named the backup, and an older one takes its place if it is damaged.
+    """
 
     is_cancellable = True
     ends_with_power_off = False
@@ -24,6 +55,7 @@ class RestoreTask(tasks.Task, frozen=True, kw_only=True):
     start: bool
     generation: int
     has_disks: bool = False
+    fallback: Fallback | msgspec.UnsetType = msgspec.UNSET
 
     def new_disks(self, db: Database, vm: str) -> list[Disk]:
         """Return the disks that the restore writes."""
@@ -32,6 +64,14 @@ class RestoreTask(tasks.Task, frozen=True, kw_only=True):
     def receive_user_data(self, tx: Tx, vm: Vm, user_data: str) -> None:
         """Take the encrypted user-data of the backup, which comes with the report that ends the first part."""
         raise NotImplementedError
+
+    def take_system(self, tx: Tx, vm: Vm, backup: StoredBackup, system: InPlaceTask) -> Self:
+        """Give a VM that has not run the settings that belong to the disks of another backup. Returns the task."""
+        if backup.vm == vm.id:  # in a copy, cloud-init runs again
+            system.restore_system(tx, vm)
+        store_options(tx, vm.id, get_options(tx, vm.id).taking(options_of("user-data"), system.options))
+        forget_removed_disks(tx, vm.id)
+        return self
 
     def begin(self, tx: Tx, operation: str) -> None:
         hold_places(tx, self.backup, operation)

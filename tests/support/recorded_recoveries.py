@@ -7,6 +7,7 @@ from girginosvm.features.administration.batch.recoveries import RecoverNode
 from girginosvm.features.backup.recovery.commands import RecoverVm
 from girginosvm.features.backup.vm_backup.commands import RunVmBackup
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
+from girginosvm.features.backup.vm_restore.older_backups import TakeOlderBackup
 from girginosvm.features.cluster.node.commands import ConfirmNode, ReportReachability
 from girginosvm.features.storage.pool.commands import ReportPool
 from girginosvm.features.vm.boot_wait.reports import ReportStartWithoutQuorum
@@ -45,11 +46,19 @@ def record_recoveries(log: LogRecorder) -> None:
     vm = cluster.create_vm("recovered")
     log.run(RunVmBackup(vm=vm, destination=cluster.destination))
     cluster.finish(vm)
+    if log.engine.reader.level >= 5:
+        log.run(RunVmBackup(vm=vm, destination=cluster.destination))
+        cluster.finish(vm)
     add_spare_node(log.engine)
     log.expect_refusal("node-answers", RecoverVm(vm=vm))
     log.run(ReportReachability(node=NODE, away=True), node=SPARE)
     for fails in (True, False):
-        log.run(RecoverVm(vm=vm, node=SPARE), node=SPARE)
+        backup = log.run(RecoverVm(vm=vm, node=SPARE), node=SPARE)["backup"]
+        if log.engine.reader.level >= 5:
+            task = log.engine.reader.value("SELECT created_index FROM vm_task WHERE vm = ?", (vm,))
+            assert (
+                log.run(TakeOlderBackup(vm=vm, node=SPARE, task=task, damaged=backup), node=SPARE)["backup"] != backup
+            )
         end_recovery(log.engine, vm, SPARE, fails=fails)
     log.run(ReportReachability(node=NODE, away=False))
     log.run(ReportOldGuest(vm=vm, name="recovered", node=NODE, ended_ago_ms=0))

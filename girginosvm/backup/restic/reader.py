@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final, NamedTuple, TypeAlias
 
 from girginosvm.backup.restic import errors
@@ -131,6 +131,13 @@ class StoredDisk:
         """Raise ``backup-damaged`` if a chunk is not in the index. No chunk is read."""
         for number in self._data_chunks(range(len(self._chunks))):
             self._locate(number)
+
+    def read_packs(self, packs: Collection[str]) -> None:
+        """Read the chunks that the disk has in these packs. Raises ``backup-damaged``."""
+        names = self._reader.index.packs
+        chunks = (self._chunks[number] for number in self._data_chunks(range(len(self._chunks) if packs else 0)))
+        wanted = {chunk for chunk in chunks if names[self._reader.locate(chunk).pack] in packs}
+        for_each(self._reader.group_requests(wanted), lambda group: list(self._reader.read_neighbours(group)))
 
     def copy(self, write: Write, on_progress: OnProgress | None = None) -> None:
         """Pass all chunks that are not zeros to ``write``, from several threads and not in order.

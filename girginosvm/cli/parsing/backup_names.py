@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Any, Final
 from urllib.parse import quote
 
 from girginosvm.cli.client import Client
@@ -46,6 +46,28 @@ def choose_newest(invocation: Invocation, client: Client, console: Console) -> N
     newest = max(complete, key=lambda backup: (backup["taken_at"], not backup.get("copy_of")))
     invocation.values["backup"] = newest["id"]
     console.print_message(f"The newest backup of {name} is {newest['id']}, of {newest['taken_at']}.")
+    if invocation.command["name"] == "vm backup restore" and not (
+        invocation.options._dry_run or "or_older" in invocation.values
+    ):
+        invocation.values["or_older"] = invocation.options._implies_older = True
+
+
+def drop_implied_option(invocation: Invocation, error: CliError) -> bool:
+    """Take back what ``choose_newest`` has added, if an older cluster has refused it. Returns whether that was so."""
+    is_named = "or_older" in error.detail or any(pointer == "/or_older" for pointer, _ in error.field_errors)
+    is_refused = is_named and getattr(invocation.options, "_implies_older", False)
+    return bool(is_refused and invocation.values.pop("or_older", None))
+
+
+def with_backup_taken(answer: dict[str, Any], operation: dict[str, Any]) -> dict[str, Any]:
+    """Return the answer of a restore with the remarks of its operation, and with the backup that it has used."""
+    remarks = list(answer.get("remarks", ()))
+    for said in operation.get("remarks", ()):
+        if said not in remarks:
+            remarks.append(said)
+        if "damaged" in said["values"]:
+            answer = answer | {"backup": said["values"]["backup"], "backup_at": said["values"]["time"]}
+    return answer | {"remarks": remarks} if remarks else answer
 
 
 def _is_vm(name: str, client: Client) -> bool:

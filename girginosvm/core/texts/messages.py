@@ -47,6 +47,7 @@ MESSAGES: Final = {
     "step.import-drivers": "installing virtio drivers",
     "step.restoring-live": "the VM can run; copying the rest of its disks from the backup",
     "step.restore-damaged": "the backup is damaged; the VM can run until it reads a damaged part",
+    "step.restoring-older": "the backup is damaged; writing the disks of an older one",
     "step.restoring": "writing the disks of the backup",
     "step.restore-queued": "waiting until another restore on this node has ended",
     "step.cancelling": "cancelling",

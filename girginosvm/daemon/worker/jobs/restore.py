@@ -12,6 +12,7 @@ from girginosvm.backup.restic.repository import Repository
 from girginosvm.backup.stores import open_destination
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.backup.restores import RestoreDisks, TargetDisk
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.hypervisor.backup.writer import mark_zeros, open_for_writing
 
 # A user waits for the answer, and no work is lost yet. Later, an absent destination gets the usual time to return.
@@ -30,11 +31,14 @@ def restore_disks(job: RestoreDisks, progress: ReportProgress) -> dict[str, byte
         for disk, source in sources.items():
             if source.size_bytes != disk.size_bytes:
                 raise errors.entry_missing(disk.name)
+            source.read_packs(job.suspects)
             if job.only_zeros:
                 source.require_chunks()
                 mark_zeros(disk, source.zero_ranges())
         if not job.only_zeros:
             _copy(sources, progress)
+        elif repository.find_incomplete([job.snapshot]):  # once the guest runs, no other backup can take its place
+            raise errors.damaged(phrase("data that it needs is missing at the destination"))
     return files
 
 

@@ -9,7 +9,7 @@ from girginosvm.core.errors import ErrorInfo, NotFound, ProblemBody
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_text
-from girginosvm.features.cluster.operation.queries import shown_problem
+from girginosvm.features.cluster.operation.queries import restore_remarks, shown_problem
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import Row
 
@@ -36,7 +36,7 @@ class BatchResults(msgspec.Struct, frozen=True):
 
 
 def _remarks(reader: Reader, batch: str) -> dict[str, list[str]]:
-    """Return the remarks of the restores in a batch by VM. They are events of the entry that has begun each."""
+    """Return the remarks of the restores in a batch by VM. Most are events of the entry that has begun each."""
     remarks: dict[str, list[str]] = {}
     for row in reader.all(
         "SELECT r.vm, e.text FROM batch_result r CROSS JOIN operation o ON o.id = r.operation "
@@ -46,6 +46,9 @@ def _remarks(reader: Reader, batch: str) -> dict[str, list[str]]:
         (batch,),
     ):
         remarks.setdefault(row["vm"], []).append(decode_text(row["text"], "event.vm.return-remark"))
+    sql = "SELECT vm, operation FROM batch_result JOIN operation o ON o.id = operation WHERE batch = ? AND o.kind = ?"
+    for vm, operation in reader.mapping(f"{sql} ORDER BY n", (batch, "vm.restore")).items():
+        remarks.setdefault(vm, []).extend(each.says for each in restore_remarks(reader, operation, vm))
     return remarks
 
 

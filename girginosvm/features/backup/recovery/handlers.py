@@ -10,7 +10,6 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from girginosvm.core.access import Actor
-from girginosvm.core.backup.vm_jobs import FindSnapshot
 from girginosvm.core.errors import Problem, SafetyCheckFailed
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination.records import get_destination

@@ -171,7 +171,8 @@ def to_request(db: Database, lines: Lines, vm: str, source: Source, mapping: Map
         )
     spec = get_backup(db, chosen.id).spec
     networks = {nic.network: mapping.networks[nic.network] for nic in spec.nics if nic.network in mapping.networks}
-    return RestoreRequest(backup=chosen.id, networks=networks, pools=mapping.pools, start=spec.was_on is not False)
+    start = spec.was_on is not False
+    return RestoreRequest(backup=chosen.id, networks=networks, pools=mapping.pools, start=start, or_older=True)
 
 
 def choose_way(

@@ -19,13 +19,13 @@ from girginosvm.core.texts.messages import message
 from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, check_manifest, disk_file
 from girginosvm.features.backup.vm_backup.places import original_of
 from girginosvm.features.backup.vm_backup.records import StoredBackup, get_backup
+from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.backup.vm_backup.repositories import DAMAGED, read_backup
 from girginosvm.features.backup.vm_restore import firmware
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
 from girginosvm.features.backup.vm_restore.in_place import InPlaceTask
 from girginosvm.features.backup.vm_restore.live_pull import LivePull
 from girginosvm.features.backup.vm_restore.new_vm import LiveTask, NewVmTask
-from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.backup.vm_restore.older_backups import TakeOlderBackup
 from girginosvm.features.backup.vm_restore.task import RestoreTask
 from girginosvm.features.storage.pool.service import get_pool
@@ -158,7 +158,9 @@ async def _take_older_backup(work: TaskContext, task: RestoreTask) -> bool:
     if not task.fallback:
         return False
     try:
-        await deliver(work.node, TakeOlderBackup(vm=work.vm.id, node=work.node.node, task=work.index, damaged=task.backup))
+        await deliver(
+            work.node, TakeOlderBackup(vm=work.vm.id, node=work.node.node, task=work.index, damaged=task.backup)
+        )
     except NotFound:
         return False
     if not task.has_incomplete_disks:
@@ -217,7 +219,9 @@ async def _read_files(work: TaskContext, task: RestoreTask) -> dict[str, bytes]:
 
 
 def _files_job(place: StoredBackup, repository: RepositorySpec) -> RestoreDisks:
-    return RestoreDisks(repository=repository, snapshot=place.snapshot, disks=(), files=(MANIFEST_FILE, *FIRMWARE_FILES))
+    return RestoreDisks(
+        repository=repository, snapshot=place.snapshot, disks=(), files=(MANIFEST_FILE, *FIRMWARE_FILES)
+    )
 
 
 async def _run(work: TaskContext, job: RestoreDisks) -> dict[str, bytes]:

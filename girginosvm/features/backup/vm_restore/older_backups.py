@@ -35,6 +35,7 @@ from girginosvm.features.vm.vm.options import get_options, store_options
 from girginosvm.features.vm.vm.records import Vm, disks_of
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _MAX_TRIES: Final = 20  # of backups that do not fit the VM's node; no other entry is applied meanwhile
 
@@ -108,9 +109,25 @@ def _continue_with(tx: Tx, vm: Vm, task: RestoreTask, damaged: StoredBackup, old
         backup=older.id,
         time=rfc3339(older.taken_at_ms),
     )
-    for remark in (taken, *remarks):
+    log_remarks(tx, vm, operation, [taken, *remarks])
+
+
+def log_remarks(tx: Tx, vm: Vm, operation: str, remarks: list[Message]) -> None:
+    """Write an event for each remark on the choice of a backup. The operation shows them, too."""
+    for remark in remarks:
         text = event_text("vm.restore-remark", name=vm.name, remark=[remark])
         tx.event("vm.restore-remark", "vm", vm.id, text, operation=operation)
+
+
+@since(level=5, before=lambda *_: list[Message]())
+def newer_damage(tx: Tx, backup: StoredBackup) -> list[Message]:
+    """Return a remark if a newer backup than this one is known to be damaged."""
+    sql = "SELECT * FROM vm_backup WHERE vm = ? AND taken_at_ms > ? AND damage <> '' ORDER BY taken_at_ms DESC, id LIMIT 1"
+    newer = tx.load_one(StoredBackup, sql, (backup.vm, backup.taken_at_ms))
+    if newer is None:
+        return []
+    reason = phrase("the backup was found damaged: {reason}", reason=newer.damage)
+    return [phrase("the newer backup of {time} is not taken: {reason}", time=rfc3339(newer.taken_at_ms), reason=reason)]
 
 
 def _fit_disks(tx: Tx, vm: Vm, backup: StoredBackup) -> list[Message]:

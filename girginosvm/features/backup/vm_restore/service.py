@@ -13,6 +13,7 @@ from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import get_readable_backup
 from girginosvm.features.backup.vm_restore.in_place import book_new_disks
 from girginosvm.features.backup.vm_restore.new_vm import create_vm
+from girginosvm.features.backup.vm_restore.older_backups import log_remarks, newer_damage
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
 from girginosvm.features.backup.vm_restore.task import Fallback, as_stored
 from girginosvm.features.vm.expected_vm import lost_settings
@@ -31,6 +32,9 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     if lost_settings.is_lost(tx, vm.id) and not request.replace and not tx.actor.is_confined:
         tx.check_changes(ConfirmRestore())  # the return of a lost VM is part of a recovery, which no quota refuses
     tx.event("vm.restore-asked", "vm", vm.id, event_text("vm.restore-asked", name=vm.name, backup=backup.id))
+    if request.or_older:
+        log_remarks(tx, vm, started.operation, passed_over := newer_damage(tx, backup))
+        remarks = [*passed_over, *remarks]
     return RestoreStarted(
         vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *line_remarks(tx, backup), *remarks])
     )

@@ -11,7 +11,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.cluster.operation import records
-from girginosvm.features.cluster.operation.responses import Operation, Operations
+from girginosvm.features.cluster.operation.responses import Operation, OperationRemark, Operations
 from girginosvm.features.cluster.operation.service import part_of
 from girginosvm.features.shared.actors import actor_columns, show_actor
 from girginosvm.features.shared.timestamps import rfc3339
@@ -97,6 +97,19 @@ def _to_response(reader: Reader, row: _ListedOperation) -> Operation:
     )
 
 
+def restore_remarks(reader: Reader, operation: str, vm: str) -> list[OperationRemark]:
+    """Return what the restore of a VM has done in another way than its user may expect."""
+    stored = reader.column(
+        "SELECT text FROM event WHERE noun = 'vm' AND subject_id = ?2 AND +kind = 'vm.restore-remark' "
+        "AND log_index >= (SELECT created_index FROM operation WHERE id = ?1) AND fields ->> 'operation' = ?1 "
+        "ORDER BY log_index, n",
+        (operation, vm),
+    )
+    events = filter(None, (decode_message(text, "event.vm.restore-remark") for text in stored))
+    remarks = [each for event in events if isinstance(said := event.values["remark"], list) for each in said]
+    return [OperationRemark(each.text, each.code, each.values) for each in remarks]
+
+
 def recent_operations(reader: Reader, vm: str) -> list[Operation]:
     """Return the last 20 operations of a VM and of its tasks, newest first."""
     rows = reader.load(
@@ -145,4 +158,6 @@ class ShowOperation(Query, frozen=True, kw_only=True):
         row = reader.load_one(_ListedOperation, f"SELECT * FROM ({_SQL}) WHERE id = ?", (self.operation,))
         if row is None:
             raise NotFound("operation-missing", phrase("there is no operation {operation}", operation=self.operation))
-        return _to_response(reader, row)
+        vm = row.subject_id.partition("/")[0]  # see ``part_of``
+        remarks = restore_remarks(reader, row.id, vm) if row.kind == "vm.restore" else []
+        return msgspec.structs.replace(_to_response(reader, row), remarks=remarks or msgspec.UNSET)

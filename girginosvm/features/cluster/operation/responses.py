@@ -7,12 +7,20 @@ from girginosvm.core.errors import ErrorInfo
 from girginosvm.core.texts.messages import Message
 
 
+class OperationRemark(msgspec.Struct, frozen=True):
+    """Something that an operation has done in another way than was asked: its text, with code and values of the text."""
+
+    says: str
+    code: str
+    values: dict[str, str | int | list[Message]]
+
+
 class Operation(msgspec.Struct, frozen=True, kw_only=True):
     """A change that takes time. It continues after the request was answered. ``step``: what is being done or waited
     for. ``step_said``: code and values of that text, for translation; null if it has no code. ``progress``: percent.
     ``transfer``: bytes, rate and time left while a backup or restore moves data. ``why``: the reason that the user
     gave. ``actor``, ``actor_kind`` and ``actor_customer`` are as in an event; the kind is empty unless a request of a
-    user has started the operation."""
+    user has started the operation. ``remarks``: only for a single restore that has taken an older backup."""
 
     id: str
     kind: str
@@ -32,6 +40,7 @@ class Operation(msgspec.Struct, frozen=True, kw_only=True):
     actor_kind: str = ""
     actor_customer: str = ""
     transfer: Transfer | None = None
+    remarks: list[OperationRemark] | msgspec.UnsetType = msgspec.UNSET
 
 
 class Operations(msgspec.Struct, frozen=True):

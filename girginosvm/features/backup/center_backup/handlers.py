@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from girginosvm.core.access import Actor
 from girginosvm.core.backup import archives
-from girginosvm.core.errors import NotFound, SafetyCheckFailed
+from girginosvm.core.errors import NotFound, Problem, SafetyCheckFailed
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.center_backup import local_files, requests
 from girginosvm.features.backup.center_backup.commands import backup_missing
@@ -21,6 +21,8 @@ from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.restore_pause import present_line
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
+
+_FAULTS_OF_A_DESTINATION: Final = ("archive-damaged", "backup-missing", "destination-")
 
 
 async def list_backups(context: NodeContext, request: requests.ListCenterBackups, actor: Actor) -> CenterBackups:
@@ -39,8 +41,23 @@ async def show_backup(context: NodeContext, request: requests.ShowCenterBackup, 
 async def download_backup(
     context: NodeContext, request: requests.DownloadCenterBackup, actor: Actor
 ) -> DownloadedBackup:
-    """See ``DownloadCenterBackup``."""
-    destination = await load_destination(context, request.destination or await _find_destination(context, request.name))
+    """See ``DownloadCenterBackup``. Unless a destination is named, each one that has the archive is tried."""
+    failures = []
+    for destination in [request.destination] if request.destination else await _find_destinations(context, request.name):
+        try:
+            return await _download_from(context, destination, request, actor)
+        except Problem as error:
+            if not error.code.startswith(_FAULTS_OF_A_DESTINATION):
+                raise
+            failures.append(error)
+            context.log.warning("backup.place-failed", place=destination, code=error.code, detail=error.detail)
+    raise failures[0]
+
+
+async def _download_from(
+    context: NodeContext, destination_id: str, request: requests.DownloadCenterBackup, actor: Actor
+) -> DownloadedBackup:
+    destination = await load_destination(context, destination_id)
     stored = await context.workers.run(archives.ListArchives(destination=destination))
     archive = next((archive for archive in stored if archive.name == request.name), None)
     if archive is None:
@@ -66,10 +83,10 @@ async def download_backup(
     return DownloadedBackup(context.node_name, _local_path(context, archive.name), size_bytes)
 
 
-async def _find_destination(context: NodeContext, name: str) -> str:
+async def _find_destinations(context: NodeContext, name: str) -> list[str]:
     rows = await context.read(lambda reader: select_backups(reader, "name = ? AND destination <> ''", name))
     if rows:
-        return rows[0].destination
+        return list(dict.fromkeys(row.destination for row in rows))
     raise NotFound(
         "backup-missing",
         phrase("the cluster knows no destination with the archive {name}", name=name),

@@ -8,7 +8,7 @@ from girginosvm.core.texts.messages import Message
 
 
 class OperationRemark(msgspec.Struct, frozen=True):
-    """Something that an operation has done in another way than was asked: its text, with code and values of the text."""
+    """What an operation has done in another way than was asked: its text, with code and values of the text."""
 
     says: str
     code: str

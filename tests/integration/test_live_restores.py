@@ -12,7 +12,7 @@ import pytest
 
 from tests.integration.test_replicas import failpoints
 from tests.integration.test_vm_backups import USER_DATA, BackupNode, workers_of
-from tests.integration.test_vm_restores import CONTENT, assert_has, wait_until_consistent, write
+from tests.integration.test_vm_restores import CONTENT, assert_has, separate_backup, wait_until_consistent, write
 from tests.support.repositories import change_byte, files_of
 from tests.support.vm_pair import host_of, power_of, wait_for_end
 
@@ -109,6 +109,7 @@ def test_restore_waits_for_its_destination_after_a_kill_of_the_worker(node: Back
 
 @pytest.mark.soak
 def test_damage_keeps_the_vm_until_a_user_deletes_it(node: BackupNode, backup: Any) -> None:
+    backup = separate_backup(node, backup["vm"])
     pack = files_of(node.share / backup["repository"], "data")[0]
     with unfinished_restore(node, backup) as answer:
         change_byte(pack, position := pack.stat().st_size // 2)

@@ -16,7 +16,13 @@ import pytest
 from girginosvm.hypervisor.fake.domains import FakeDomains
 from tests.integration.test_replicas import failpoints
 from tests.integration.test_vm_backups import USER_DATA, BackupNode, text
-from tests.integration.test_vm_restores import assert_has, wait_until_consistent, write
+from tests.integration.test_vm_restores import (
+    assert_has,
+    delete_when_unused,
+    separate_backup,
+    wait_until_consistent,
+    write,
+)
 from tests.support.node_processes import REPO
 from tests.support.repositories import change_byte, files_of
 from tests.support.vm_pair import host_of, power_of, wait_for_end
@@ -134,13 +140,12 @@ def test_guest_without_agent_is_no_failure(node: BackupNode, backup: Any) -> Non
 
 
 def test_changed_byte_is_a_failure(node: BackupNode, backup: Any) -> None:
+    backup = separate_backup(node, backup["vm"])
     pack = max(files_of(node.share / backup["repository"], "data"), key=lambda path: path.stat().st_size)
-    change_byte(pack, position := pack.stat().st_size // 2)
-    try:
-        assert wait_for_end(node, verify(node, backup))["problem"]["code"] == "backup-damaged"
-    finally:
-        change_byte(pack, position)
+    change_byte(pack, pack.stat().st_size // 2)
+    assert wait_for_end(node, verify(node, backup))["problem"]["code"] == "backup-damaged"
     assert result_after_clean_up(node, backup)[0] == "failed"
+    delete_when_unused(node, backup)
 
 
 @pytest.mark.parametrize("point", RESTORE_TEST_FAILPOINTS)

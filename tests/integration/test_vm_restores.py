@@ -65,6 +65,17 @@ def restore(node: BackupNode, backup: Any, **options: Any) -> Any:
     return node.finish("POST", f"/v1/vm-backups/{backup['id']}/restore", **options)
 
 
+def separate_backup(node: BackupNode, vm: str) -> Any:
+    """Return a backup in a repository of its own, since damage is marked, and makes a repair due."""
+    write(node, vm, CONTENT, "saved")
+    return node.call("GET", f"/v1/vm-backups/{node.finish('POST', f'/v1/vms/{vm}/backups', full=True)['backup']}")
+
+
+def delete_when_unused(node: BackupNode, backup: Any) -> None:
+    path = f"/v1/vm-backups/{backup['id']}"
+    node.wait_until(lambda: node.call("DELETE", path, {}).get("code") == "vm-backup-missing", "the deletion")
+
+
 def wait_until_consistent(node: BackupNode) -> None:
     node.wait_until(lambda: not node_audit.find_differences(node.root), "database and host to agree")
 
@@ -109,14 +120,14 @@ def test_restore_in_place_survives_a_kill_of_the_agent(node: BackupNode, backup:
 
 @pytest.mark.parametrize("options", [{"name": "copy", "start": True}, {"replace": True}], ids=["new", "in place"])
 def test_changed_byte_leaves_the_old_state(node: BackupNode, backup: Any, options: Any) -> None:
+    backup = separate_backup(node, backup["vm"])
     write(node, backup["vm"], "present", "later")
     last_event = node.last_domain_event()
     pack = files_of(node.share / backup["repository"], "data")[0]
-    change_byte(pack, position := pack.stat().st_size // 2)
-    try:
-        assert restore(node, backup, **options)["ended"]["problem"]["code"] == "backup-damaged"
-    finally:
-        change_byte(pack, position)
+    change_byte(pack, pack.stat().st_size // 2)
+    assert restore(node, backup, **options)["ended"]["problem"]["code"] == "backup-damaged"
+    assert node.call("GET", f"/v1/vm-backups/{backup['id']}")["state"] == "damaged"
+    delete_when_unused(node, backup)
     node.wait_for("/v1/vms", lambda page: [vm["name"] for vm in page["items"]] == ["web"])
     assert_has(node, backup["vm"], "present", "later")
     assert (take_retained_disks(node), node.domain_events_after(last_event)) == ([], [])

@@ -5,7 +5,6 @@ from unittest.mock import patch
 import pytest
 
 from girginosvm.core.errors import HostError
-from girginosvm.core.parsing.units import GIB
 from tests.simulation.walk import vm_restores
 from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_backups import back_up, backups, outcome, until
@@ -69,7 +68,7 @@ def marked(run):
 
 def remarks(run):
     operation = run.cluster.list("ListOperations", filter="kind=vm.restore,noun=vm")[-1]
-    return [each.says for each in run.cluster.query("ShowOperation", operation=operation.id).remarks or ()]
+    return [each.says for each in getattr(run.cluster.query("ShowOperation", operation=operation.id), "remarks", ())]
 
 
 def lose_snapshot(run, saved, destination="nas"):
@@ -159,7 +158,7 @@ async def test_recovery_takes_the_newest_backup_that_can_be_read(run, damaged, c
 @with_damage
 async def test_live_recovery_takes_an_older_backup_before_its_guest_runs(run, damaged, case):
     older, newest = await two_backups(run)
-    lose_snapshot(run, newest)
+    damaged.add(("nas", newest.backup))
     await fail(run)
     assert await run.do("RecoverVm", vm="web") == ""
     await until(lambda: place(run) == ("h2", "running"))
@@ -190,7 +189,7 @@ async def test_vm_gets_the_disks_of_the_older_backup(run, damaged, case):
     vm = run.find_vm("copy" if case == "copy" else "web")
     host = run.cluster.node(vm.node).host
     assert {f"disk{disk.number}.raw": host.read(disk.path) for disk in vm.disks} == older.disks
-    assert [disk.size_bytes // GIB for disk in vm.disks] == [10, 1, 3]
+    assert [disk.size_gb for disk in vm.disks] == [10, 1, 3]
     await until(lambda: retained(run) == (sorted(old) if case == "in place" else []))
     assert ("the old disks are retained in spite of --purge" in remarks(run)) == (case == "in place")
     assert any("the backup has no disk 3" in each for each in remarks(run))

@@ -43,7 +43,9 @@ async def download_backup(
 ) -> DownloadedBackup:
     """See ``DownloadCenterBackup``. Unless a destination is named, each one that has the archive is tried."""
     failures = []
-    for destination in [request.destination] if request.destination else await _find_destinations(context, request.name):
+    for destination in (
+        [request.destination] if request.destination else await _find_destinations(context, request.name)
+    ):
         try:
             return await _download_from(context, destination, request, actor)
         except Problem as error:

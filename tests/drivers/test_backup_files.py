@@ -144,4 +144,3 @@ def test_an_open_backup_delays_neither_the_next_one_nor_its_deletion(node: Backu
     connection.close()
     assert not (node.share / backup["repository"]).exists()
     node.wait_until(lambda: not workers_of(node), "the worker to end")
-    assert "girginosvm-files-" not in Path("/proc/mounts").read_text()

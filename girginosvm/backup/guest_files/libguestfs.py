@@ -23,7 +23,8 @@ _MEMORY_MIB: Final = 768
 _CHUNK_BYTES: Final = 256 * 1024
 _NO_ENVIRONMENT_NO_EXIT_HANDLER: Final = 3
 # Optional arguments are pairs of a number from guestfs.h and a value, followed by -1.
-_READ_ONLY_RAW: Final = (0, 1, 1, b"raw", -1)
+_READ_ONLY_RAW_NBD: Final = (0, 1, 1, b"raw", 5, b"nbd")
+_SERVER: Final = 6
 _NUMERIC_OWNERS_XATTRS_SELINUX_ACLS: Final = (1, 1, 3, 1, 4, 1, 5, 1, -1)
 _STATUS_FIELDS: Final = 22  # of struct guestfs_statns, each an int64_t
 
@@ -67,24 +68,27 @@ class Guestfs:
             raise MemoryError
         self._call("set_error_handler", None, None, None)
 
-    def launch(self, disks: Iterable[Path], scratch: Path, *, uses_kvm: bool) -> None:
-        """Start the appliance, without a network. What it writes, such as a replayed journal, goes to ``scratch``."""
-        self.call("set_backend", b"direct")  # libvirt does not see the mounts of a worker
+    def launch(self, server: Path, exports: Iterable[str], scratch: Path, *, uses_kvm: bool) -> None:
+        """Start the appliance, without a network, and with these disks of the NBD server at a Unix socket.
+
+        What it writes, such as a replayed journal, goes to ``scratch``.
+        """
+        self.call("set_backend", b"direct")  # libvirt does not see the private files of a worker
         if not uses_kvm:
             self.call("set_backend_setting", b"force_tcg", b"1")
         self.call("set_tmpdir", bytes(scratch))
         self.call("set_memsize", _MEMORY_MIB)
         self.call("set_autosync", 0)
         self.call("set_recovery_proc", 0)  # the worker ends all its programs
-        for disk in disks:
-            self.call("add_drive_opts", bytes(disk), *_READ_ONLY_RAW)
+        for export in exports:
+            self.call("add_drive_opts", export.encode(), *_READ_ONLY_RAW_NBD, _SERVER, [b"unix:" + bytes(server)], -1)
         self.call("launch")
 
     def close(self) -> None:
         """End the appliance, and delete its files."""
         self._call("close", None)
 
-    def call(self, name: str, *arguments: bytes | int) -> None:
+    def call(self, name: str, *arguments: bytes | int | Sequence[bytes]) -> None:
         """Call a function that returns only whether it has succeeded."""
         if self._call(name, c_int, *arguments) == -1:
             raise self._error()

@@ -23,7 +23,10 @@ FileKind = Literal["file", "directory", "link", "other"]
 
 
 class ServeGuestFiles(Job[None], frozen=True, kw_only=True):
-    """Open these disks of a snapshot, and answer questions at ``socket``."""
+    """Open these disks of a snapshot, and answer questions at ``socket``.
+
+    Damaged data ends the job. If it ``bears_damage``, only the files that need that data cannot be read.
+    """
 
     function = "guest_files.serve"
     has_low_priority = False
@@ -33,6 +36,7 @@ class ServeGuestFiles(Job[None], frozen=True, kw_only=True):
     disks: tuple[str, ...]
     socket: str
     uses_kvm: bool  # libguestfs would also try a /dev/kvm that the node has found to be broken, and hang
+    bears_damage: bool = False
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):

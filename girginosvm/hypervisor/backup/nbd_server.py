@@ -51,8 +51,12 @@ class Readable(Protocol):
         ...
 
 
+class UnreadableRange(Exception):
+    """A disk raises this for a read that is to get an I/O error, while the connection stays."""
+
+
 class NbdServer:
-    """Serves disks by the names of their exports. A read that fails closes its connection."""
+    """Serves disks by the names of their exports. Any other failure of a read closes its connection."""
 
     def __init__(self, exports: Mapping[str, Readable]) -> None:
         self._exports = exports
@@ -127,10 +131,9 @@ class NbdServer:
 
         def answer(cookie: int, offset: int, length: int) -> None:
             try:
-                is_valid = 0 < length <= _MAX_READ_BYTES and offset + length <= disk.size_bytes
-                data = disk.read(offset, length) if is_valid else b""
+                code, data = _read(disk, offset, length)
                 with sending, contextlib.suppress(OSError):  # the client has gone
-                    client.sendall(_REPLY.pack(_REPLY_MAGIC, 0 if is_valid else errno.EINVAL, cookie) + data)
+                    client.sendall(_REPLY.pack(_REPLY_MAGIC, code, cookie) + data)
             except Exception as error:
                 self._failures.put(error)
                 client.shutdown(socket.SHUT_RDWR)
@@ -143,6 +146,16 @@ class NbdServer:
                 if (magic, command) != (_REQUEST_MAGIC, _COMMAND_READ):  # only the request to disconnect is legal
                     return
                 threads.submit(answer, cookie, offset, length)
+
+
+def _read(disk: Readable, offset: int, length: int) -> tuple[int, bytes]:
+    """Return the error number and the data of a reply."""
+    if not (0 < length <= _MAX_READ_BYTES and offset + length <= disk.size_bytes):
+        return errno.EINVAL, b""
+    try:
+        return 0, disk.read(offset, length)
+    except UnreadableRange:
+        return errno.EIO, b""
 
 
 def _receive(client: socket.socket, length: int) -> bytes:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator
+from functools import partial
 from typing import Final
 from weakref import WeakKeyDictionary
 
@@ -16,7 +17,7 @@ from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.vm_backup.manifest import disk_file
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
-from girginosvm.features.backup.vm_backup.repositories import read_backup
+from girginosvm.features.backup.vm_backup.repositories import DAMAGED, read_backup
 from girginosvm.features.cluster.node.records import find_node
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
@@ -61,7 +62,7 @@ class _OpenBackup:
             async with asyncio.TaskGroup() as group:
                 watching = group.create_task(self._close_when_due())
                 try:
-                    await read_backup(self._context, self.backup, self._serve)
+                    await self._serve_any_place()
                 except Exception as error:
                     self.failure = as_problem(error)
                     self._context.log.warning("backup.files-failed", backup=self.backup.id, detail=self.failure.detail)
@@ -70,7 +71,16 @@ class _OpenBackup:
             self.is_closing = True
             self.has_started.set()
 
-    async def _serve(self, place: StoredBackup, repository: RepositorySpec) -> None:
+    async def _serve_any_place(self) -> None:
+        try:
+            await read_backup(self._context, self.backup, self._serve)
+        except HostError as error:
+            if error.code != DAMAGED:
+                raise
+            # No place is intact, but most files may be.
+            await read_backup(self._context, self.backup, partial(self._serve, bears_damage=True))
+
+    async def _serve(self, place: StoredBackup, repository: RepositorySpec, *, bears_damage: bool = False) -> None:
         node = await self._context.read(lambda reader: find_node(reader, self._context.node))
         self._place = place
         job = ServeGuestFiles(
@@ -79,6 +89,7 @@ class _OpenBackup:
             disks=tuple(disk_file(disk.number) for disk in self.backup.spec.disks),
             socket=self.socket,
             uses_kvm=node is not None and node.acceleration == Acceleration.KVM.value,
+            bears_damage=bears_damage,
         )
         try:
             async with asyncio.timeout(OPEN_S) as limit, self._context.workers.serve(job) as served:

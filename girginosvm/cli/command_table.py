@@ -6912,6 +6912,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'disks', 'help': 'With --replace: restore only the disk with this number, and keep the others as they are.', 'flag': 'disk', 'type': 'list', 'item': 'int'},
             {'name': 'other_customer', 'help': 'Allow a backup that belongs to another customer than its VM.', 'flag': 'other-customer', 'type': 'bool', 'default': False},
             {'name': 'despite_disks', 'help': 'Take the backup of a lost VM even if Ceph or NFS still has its disks, which are newer.', 'flag': 'despite-disks', 'type': 'bool', 'default': False},
+            {'name': 'or_older', 'help': 'If the backup is damaged everywhere, take an older one. The name of a VM implies this.', 'flag': 'or-older', 'type': 'bool', 'default': False},
         ],
         'idempotent': True,
         'destructive': True,

@@ -14,6 +14,7 @@ from girginosvm.cli.display.cells import escape_control_characters
 from girginosvm.cli.display.output import Console
 from girginosvm.cli.display.progress import ProgressPrinter, check_operation, wait_for_membership, wait_for_operation
 from girginosvm.cli.errors import STILL_RUNNING, CliError, usage_error
+from girginosvm.cli.parsing import backup_names
 
 _PAGE_SIZE: Final = 500
 _MAX_PAGE_SIZE: Final = 1000
@@ -120,7 +121,7 @@ def execute(invocation: Invocation, client: Client, console: Console) -> int:
     is_begun = response.status == 202 or command["name"].startswith("storage pool ")  # not each new pool has one
     if operation and is_begun and not options._no_wait:
         ended = _wait_for_operation(client, operation, ended, options._timeout, console)
-        value = {**with_names(value, ended), "state": ended["state"]}
+        value = {**with_names(backup_names.with_backup_taken(value, ended), ended), "state": ended["state"]}
         if command["name"] == "vm backup verify" and invocation.values.get("boot"):
             backup = client.get(f"/v1/vm-backups/{value['backup']}").value
             value |= {"name": backup["vm_name"], "restore_test": backup["restore_test"]}
@@ -265,13 +266,15 @@ def send(invocation: Invocation, client: Client, *, can_server_wait: bool) -> tu
     """
     command = invocation.command
     key, reason = idempotency(invocation)
-    send = partial(client.send, command["method"], invocation.path, invocation.parameters, key, reason)
+    request = partial(client.send, command["method"], invocation.path, invocation.parameters, key, reason)
     try:
-        response = send(wait_s=_SERVER_WAIT_S if key and can_server_wait else 0)
+        response = request(wait_s=_SERVER_WAIT_S if key and can_server_wait else 0)
         if "content-location" not in response.headers:
             return response, None
-        return send(), response.value  # with the same key, the server repeats the original answer
+        return request(), response.value  # with the same key, the server repeats the original answer
     except CliError as error:
+        if backup_names.drop_implied_option(invocation, error):
+            return send(invocation, client, can_server_wait=can_server_wait)
         _add_retry_hint(error, key)
         raise
 

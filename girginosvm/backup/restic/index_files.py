@@ -97,13 +97,13 @@ class IndexFiles:
 def next_bundle(loose: Sequence[bytes]) -> IndexFile | None:
     """Return the bundle that is due, if any.
 
-    A larger file joins the smallest ones only if they are about as large together, so each is repeated a few times."""
+    A file joins the smallest ones only if they have half its size together, so that each is repeated a few times."""
     if len(loose) < MAX_LOOSE_FILES:
         return None
     chosen: list[bytes] = []
     size_bytes = 0
     for data in sorted(loose, key=len):
-        if len(chosen) >= _MIN_BUNDLED_FILES and len(data) > size_bytes:
+        if len(chosen) >= _MIN_BUNDLED_FILES and len(data) > 2 * size_bytes:
             break
         chosen.append(data)
         size_bytes += len(data)

@@ -104,8 +104,13 @@ class Repository:
             is_parent_lost or index.has_lost_packs,
         )
 
-    def copy_snapshot(self, source: Repository, snapshot: str, on_progress: OnProgress | None = None) -> Summary:
-        """Save a snapshot of another repository. If this one has it already, only the chunks that it lacks are sent."""
+    def copy_snapshot(
+        self, source: Repository, snapshot: str, on_progress: OnProgress | None = None, *, is_repeated: bool = False
+    ) -> Summary:
+        """Save a snapshot of another repository. If this one has it already, only the chunks that it lacks are sent.
+
+        ``is_repeated``: it was copied before. Its tree would show that, but a repair removes a damaged one.
+        """
         with source._reading() as reader, locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
             if lock.appears_in(source.documents):  # deleting such a copy would delete the original
                 raise errors.same_place()
@@ -118,7 +123,8 @@ class Repository:
                     blobs.add_to_index([pack])
             tree = bytes.fromhex(file.tree)
             # Each snapshot has a tree of its own. Without that tree, only a loss can have left an earlier copy here.
-            may_have_it = tree in index.blobs["tree"] or index.has_lost_packs or bool(index.broken) or not index.packs
+            has_losses = index.has_lost_packs or bool(index.broken) or not index.packs
+            may_have_it = is_repeated or has_losses or tree in index.blobs["tree"]
             read_bytes = copying.copy_tree(reader, tree, index.blobs["data"], blobs, on_progress)
             same = [each.id for each in self.snapshots() if each.tree == file.tree] if may_have_it else []
             lock.confirm()

@@ -26,6 +26,8 @@ class ExportSpec(msgspec.Struct, frozen=True, kw_only=True):
     the backup at this destination from which the unchanged chunks are taken; without one, everything is read.
     ``scratch_directory`` is a directory pool, where QEMU saves what the guest overwrites during the export. With
     ``keeps_changes`` the host tracks the changes since this backup beyond the end of QEMU, where it can prove them.
+
+    ``backup`` and ``previous_backup`` each name one content of the disks, so two attempts never have the same name.
     """
 
     vm: str

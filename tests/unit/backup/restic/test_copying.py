@@ -60,6 +60,17 @@ def test_chunks_that_the_target_has_lost_are_sent_again(pair):
     assert (again.snapshot_id, again.has_met_loss) == (copied.snapshot_id, True)
 
 
+def test_repeated_copy_completes_the_snapshot_whose_tree_a_repair_has_removed(pair):
+    pair.copy(pair.back_up(b"earlier"), b"earlier")
+    before = files_of(pair.paths[1], "")
+    snapshot = pair.back_up(b"later")
+    copied = pair.copy(snapshot, b"later")
+    for file in {*files_of(pair.paths[1], "data"), *files_of(pair.paths[1], "index")}.difference(before):
+        file.unlink()
+    assert pair.target.copy_snapshot(pair.source, snapshot, is_repeated=True).snapshot_id == copied.snapshot_id
+    assert pair.target.read_file(copied.snapshot_id, "disk") == b"later"
+
+
 def test_packs_of_a_killed_copy_are_not_sent_again(pair):
     snapshot = pair.back_up(pair.data)
     pair.copy(snapshot, pair.data)

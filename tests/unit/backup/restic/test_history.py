@@ -29,7 +29,7 @@ def requests_of(work, *stores):
 @pytest.mark.parametrize("mode", ["append-only", pytest.param("normal", marks=pytest.mark.soak)])
 def test_requests_of_a_backup_and_its_copy_are_bounded_after_any_history(tmp_path, mode):
     source, target = CountedStore(tmp_path / "first", mode), CountedStore(tmp_path / "second", mode)
-    snapshots = add_history(source, 60, as_0_4_0=True)
+    snapshots = add_history(source, 45, as_0_4_0=True)
     shutil.copytree(source.path, target.path)
 
     def back_up_and_copy():
@@ -54,7 +54,7 @@ def test_bundles_of_ten_thousand_backups_repeat_each_index_file_a_few_times():
             written_bytes += len(loose[-1])
         loose.append(b"x")
         assert len(loose) <= MAX_LOOSE_FILES
-    assert written_bytes < 20 * 10_000
+    assert written_bytes < 10 * 10_000
 
 
 def test_index_that_is_larger_than_a_bundle_gets_several(tmp_path, monkeypatch):

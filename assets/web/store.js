@@ -151,6 +151,7 @@ const LISTS_BY_TABLE = {
   ha_vm: ["protections"],
   ha_decision: ["decisions", "protections"],
   destination: ["backups"],
+  destination_contact: ["backups", "backupStatus", "restored"],
   vm_backup: ["backups", "backupStatus", "restored"],
   backup_run: ["backups", "backupStatus"],
   restore_test: ["backups"],

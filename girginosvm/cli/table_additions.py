@@ -14,7 +14,7 @@ _BACKUP_STATES: Final = {
     "no-policy": "no policy",
     "not-wanted": "none wanted (tag no-backup)",
     "unsupported": "not possible for an adopted VM",
-    "unreachable": "the destination does not answer",
+    "unreachable": "at risk",
     "waiting": "waiting for the first one",
     "own-disk": "only on its own node",
 }
@@ -44,6 +44,8 @@ def safety_of(vm: dict[str, Any], client: Client) -> dict[str, str]:
     with contextlib.suppress(CliError):
         for row in client.get("/v1/backup-status", {"with_ok": True, "filter": f"id={vm['id']}"}).value["items"]:
             lines["backups"] = _BACKUP_STATES.get(row["state"], row["state"])
+            if problem := row.get("destination_problem"):
+                lines["backups"] += f"; {problem}"
             lines["last_backup_at"] = row["last_backup_at"] or "never"
     if vm.get("heard") is not False:  # the answer would wait for the VM's node
         with contextlib.suppress(CliError):

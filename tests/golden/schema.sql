@@ -327,6 +327,11 @@ CREATE TABLE destination (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, name TEXT NOT NULL UNIQUE, kind TEXT NOT NULL,
   settings TEXT NOT NULL, secrets TEXT NOT NULL, created_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
+CREATE TABLE destination_contact (
+  destination TEXT NOT NULL, node TEXT NOT NULL, state TEXT NOT NULL, problem TEXT NOT NULL,
+  since_ms INTEGER NOT NULL, since_index INTEGER NOT NULL, tried_ms INTEGER NOT NULL, tried_index INTEGER NOT NULL,
+  answered_ms INTEGER NOT NULL, PRIMARY KEY (destination, node)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE destination_deletion (
   destination TEXT PRIMARY KEY, result TEXT NOT NULL, tested_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;

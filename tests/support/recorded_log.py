@@ -166,7 +166,7 @@ def record_cluster(log: LogRecorder) -> None:
     log.expect_refusal(
         "level-held", RaiseFeatureLevel(level=HIGHEST_SUPPORTED + 1, voters=(NODE,), reached=(NODE,), steps=())
     )
-    assert [log.run(ContinueBackfill())["step"] for _ in range(2)] == ["availability.1", ""]
+    assert "availability.1" in list(iter(lambda: log.run(ContinueBackfill())["step"], ""))
 
 
 def record_expiry(log: LogRecorder) -> None:

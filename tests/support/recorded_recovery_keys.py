@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from girginosvm.core.backup.destination_jobs import MeasuredDestination
 from girginosvm.core.backup.destinations import DestinationSettings
+from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.destination import key_commands as keys
 from girginosvm.features.backup.destination.commands import RemoveDestination, StoreDestination
 from girginosvm.features.backup.destination.records import get_destination
-from girginosvm.features.backup.destination.reports import ReportDestination
+from girginosvm.features.backup.destination.reports import ReportContact, ReportDestination
 from tests.support.feature_engine import NODE
 from tests.support.log_recorder import LogRecorder
 
@@ -30,6 +31,10 @@ def record_recovery_keys(log: LogRecorder) -> None:
             log.run(ReportDestination(id=destination, node=NODE, revision=revision, deletion=deletion))
         deleting = DestinationSettings(kind="rest", url=appending.url)
         log.run(StoreDestination(id=destination, name="offsite", settings=deleting))
+    if log.engine.reader.level >= 5:
+        known = {"id": destination, "node": NODE, "revision": get_destination(log.engine.reader, destination).revision}
+        for fault in (None, "unreachable", "unreachable", "full", None):
+            log.run(ReportContact(**known, fault=fault, problem=Message("it has failed") if fault else None))
     log.run(RemoveDestination(destination=destination))
     log.run(keys.StoreRecoveryKey(id="0123456789abcdef", text="sealed", origin="joined"))
     for n, origin in enumerate(("first", "rotated", "added")):

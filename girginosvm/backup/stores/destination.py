@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import BinaryIO, Final, TypeVar
 
 from girginosvm.backup.stores.directory import DirectoryFiles
+from girginosvm.backup.stores.faults import fault_of
 from girginosvm.backup.stores.files import (
     PARTIAL_DIRECTORY,
     TEST_DIRECTORY,
@@ -27,8 +28,15 @@ from girginosvm.backup.stores.marked import MarkedFiles
 from girginosvm.backup.stores.rclone import RcloneFiles
 from girginosvm.backup.stores.rest import RestFiles
 from girginosvm.core.backoff import retry_delay_s
-from girginosvm.core.backup import retries
-from girginosvm.core.backup.destinations import DestinationMode, DestinationSpec, FileKind, Store, restriction
+from girginosvm.core.backup import contacts, retries
+from girginosvm.core.backup.destinations import (
+    DestinationMode,
+    DestinationSpec,
+    FileKind,
+    FileMissing,
+    Store,
+    restriction,
+)
 from girginosvm.core.errors import HostError, disk_error
 from girginosvm.core.texts.phrases import phrase
 
@@ -79,6 +87,7 @@ class Destination:
         self._retry_s = retry_s
         self._closed = threading.Event()
         self._has_cleaned_up = False
+        self._can_read = isinstance(files, DirectoryFiles)  # a directory has no credentials that could be wrong
 
     def repository(self, path: str) -> Store:
         """Return the files of the restic repository in a directory."""
@@ -136,19 +145,19 @@ class Destination:
     def create_directory(self, directory: str) -> None:
         """Create a directory, if restic needs it at this kind of destination."""
         self._require_writable()
-        self._retry(lambda: self._files.create_directory(_checked(directory)))
+        self._retry(lambda: self._files.create_directory(_checked(directory)), is_change=True)
 
     def delete(self, path: str) -> None:
         """Delete a file, if it exists."""
         self._require_writable()
         if not _LOCK_PATH.fullmatch(path):
             self.require_deletable()
-        self._retry(lambda: self._files.delete(_checked(path)))
+        self._retry(lambda: self._files.delete(_checked(path)), is_change=True)
 
     def delete_tree(self, directory: str) -> None:
         """Delete a directory with all that is in it, if it exists."""
         self.require_deletable()
-        self._retry(lambda: self._files.delete_tree(_checked(directory)))
+        self._retry(lambda: self._files.delete_tree(_checked(directory)), is_change=True)
 
     def restic_environment(self, directory: str) -> dict[str, str]:
         """Return the variables with which restic finds the repository in a directory."""
@@ -182,7 +191,8 @@ class Destination:
         if self.mode == "normal" and not self._has_cleaned_up:
             self._has_cleaned_up = True
             self._delete_abandoned_files()
-        self._retry(attempt)
+        self._retry(attempt, is_change=True)
+        contacts.note_answer(self._name, size)
 
     def _has_already(self, path: str, source: BinaryIO) -> bool:
         """Return whether a file exists with this content, as after an attempt whose answer was lost.
@@ -204,12 +214,16 @@ class Destination:
             for name in filter(is_abandoned, self._files.list_files(PARTIAL_DIRECTORY, recursive=False)):
                 self._files.delete(f"{PARTIAL_DIRECTORY}/{name}")
 
-    def _retry(self, attempt: Callable[[], T]) -> T:
+    def _retry(self, attempt: Callable[[], T], *, is_change: bool = False) -> T:
+        """Each step passes here, so this is where the state of the destination comes from."""
         failures, deadline = 0, None
         with retries.attempts() as note_failure:
             while True:
                 try:
-                    return attempt()
+                    result = attempt()
+                except FileMissing:
+                    self._note_answer()
+                    raise
                 except TransferError as error:
                     failures, deadline = failures + 1, deadline or time.monotonic() + self._retry_s
                     if failures == 1 and _COMPLETED_TWICE in str(error):
@@ -218,7 +232,18 @@ class Destination:
                     left_s = deadline - time.monotonic()
                     note_failure(destination_failed(self._name, error))
                     if error.is_permanent or left_s <= 0 or self._closed.wait(min(delay_s, left_s)):
-                        raise destination_failed(self._name, error) from error
+                        failure = destination_failed(self._name, error)
+                        if not self._closed.is_set():
+                            fault = fault_of(error, can_read=is_change and self._can_read)
+                            contacts.note_fault(self._name, fault, failure.detail_message)
+                        raise failure from error
+                else:
+                    self._note_answer()
+                    return result
+
+    def _note_answer(self) -> None:
+        self._can_read = True
+        contacts.note_answer(self._name)
 
 
 class _Checksum(io.BytesIO):

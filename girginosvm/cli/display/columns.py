@@ -41,7 +41,8 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "backup deleted list": ("id", "name", "taken_at", "destination", "deleted_at", "deleted_by", "purge_at"),
     "backup key list": ("id", "current", "waiting", "origin", "created_at", "confirmed_at"),
     "backup destination list": (
-        *("name", "kind", "location", "mode", "deletion", "used_bytes", "free_bytes", "measured_at", "id"),
+        *("name", "state", "answered_at", "kind", "location", "mode", "deletion"),
+        *("used_bytes", "free_bytes", "measured_at", "id"),
     ),
     "alert channel list": ("name", "kind", "target", "state", "last_delivery_at", "last_error_at", "last_error"),
     "alert channel deliveries": ("created_at", "state", "attempts", "title", "error", "id"),

@@ -18,6 +18,12 @@ _WITH_WARNINGS: Final = (
     "vm order show",
     "quota default set",
 )
+_DESTINATION_FAULTS: Final = {
+    "unreachable": "does not answer",
+    "refused": "refuses access",
+    "unwritable": "refuses changes",
+    "full": "is full",
+}
 _QUOTA_SIZES: Final = (("memory_mb", "memory", MIB), ("disk_gb", "disk space", GIB))
 
 
@@ -62,6 +68,21 @@ def result_warnings(command: str, result: Any) -> list[str]:
     return []
 
 
+def _destination_warning(row: dict[str, Any]) -> str:
+    """Return what a row of destinations, VMs or backups says about a destination that fails, or an empty text."""
+    if row.get("destination_problem"):
+        return f"Warning: {row['destination_problem']}."
+    if row.get("destination_fault") and "destination" in row:
+        fault = _DESTINATION_FAULTS.get(row["destination_fault"], "fails")
+        return f"Warning: destination {row['destination']} {fault}, so its backups cannot be restored now."
+    if not row.get("failing_since") or "name" not in row:
+        return ""
+    fault, nodes = _DESTINATION_FAULTS.get(row.get("state", ""), "fails"), ", ".join(row.get("failing_only_on", ()))
+    since, reason = f"{row['failing_since'][:16].replace('T', ' ')} UTC", row.get("problem") or ""
+    reason = reason and f": {reason.partition(': ')[2] or reason}"
+    return f"Warning: destination {row['name']} {fault}{nodes and f' on {nodes}'}, since {since}{reason}"
+
+
 def describe_left_out(entry: dict[str, Any]) -> str:
     """Return a line about packages that a host leaves out of an upgrade."""
     return f"left out: {', '.join(entry['names'])} ({entry['why']})"
@@ -91,6 +112,8 @@ _DELETIONS: Final = {
 
 def result_notes(command: str, result: Any) -> list[str]:
     """Return the paragraphs that follow the result of a command on stderr."""
+    if command in ("backup destination list", "backup status", "vm backup list") and isinstance(result, dict):
+        return list(dict.fromkeys(filter(None, map(_destination_warning, result.get("items", ())))))
     if not isinstance(result, dict):
         return []
     if command == "ha arm" and "dead_after_ms" in result:

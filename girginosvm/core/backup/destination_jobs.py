@@ -19,7 +19,7 @@ class TryDestination(Job[TriedDestination], frozen=True):
     """Write, list, read and delete a file; at a read-only destination, only list.
 
     ``creates_marker``: give the place its marker first. ``clusters``: refuse a place that has the directory of none
-    of these clusters.
+    of these clusters. ``reads_first``: list before writing, which tells a refused change from refused credentials.
     """
 
     function = "destinations.try_destination"
@@ -28,6 +28,8 @@ class TryDestination(Job[TriedDestination], frozen=True):
     destination: DestinationSpec
     creates_marker: bool = False
     clusters: tuple[str, ...] = ()
+    reads_first: bool = False
+    size_bytes: int = 1024 * 1024
 
 
 class TriedDeletion(msgspec.Struct, frozen=True):

@@ -15,20 +15,29 @@ and then blocks until it is cancelled.
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from typing import Any, ClassVar, Final, Generic, NamedTuple, TypeVar, get_args, get_origin
+from typing import Any, ClassVar, Final, Generic, NamedTuple, Protocol, TypeVar, get_args, get_origin
 
 import msgspec
 
+from girginosvm.core.backup.contacts import Contact, destinations_in
+from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.backup.transfer_rate import Transfer, TransferMeter
 from girginosvm.core.clock import Clock
+from girginosvm.core.errors import Problem
 
 R = TypeVar("R")
 
 # Takes the bytes that are done, and the bytes of the whole job. Any thread may call it, as often as it likes.
 ReportProgress = Callable[[int, int], None]
 
+# Turns the failure of a job into a contact, for a destination that has not noted a fault itself.
+BlameFn = Callable[[DestinationSpec, Problem], Contact]
+
 MAX_LONG_JOBS: Final = 2
+# A destination that hangs or breaks away can cause these errors, but so can the node.
+_UNCLEAR_ERRORS: Final = ("destination-failed", "worker-", "program-")
 
 
 class Job(msgspec.Struct, Generic[R], frozen=True):
@@ -68,6 +77,18 @@ class Served(NamedTuple, Generic[R]):
     wait: Callable[[], Awaitable[object]]
 
 
+class ContactListener(Protocol):
+    """Keeps the state of destinations. It hears of each job that names one."""
+
+    async def record(self, spec: DestinationSpec, contact: Contact) -> None:
+        """Take what a job has learned. The job's result waits for this, so it must end soon and raise nothing."""
+        ...
+
+    def doubt(self, spec: DestinationSpec) -> None:
+        """Take note that a job has broken off, for which its destination may be the reason."""
+        ...
+
+
 class Workers:
     """Runs the jobs of one node. Subclasses say where."""
 
@@ -84,21 +105,59 @@ class Workers:
         # Every viewer may request a listing of a destination, and each one is a process.
         self.listing_slots = asyncio.Semaphore(MAX_LONG_JOBS)
         self._meters: dict[str, TransferMeter] = {}
+        self.contact_listener: ContactListener | None = None
+        self._fault_counts: Counter[str] = Counter()  # by the ID of a destination
 
-    async def run(self, job: Job[R], *, operation: str | None = None) -> R:
+    async def run(self, job: Job[R], *, operation: str | None = None, on_failure: BlameFn | None = None) -> R:
         """Run the job and return its result, or raise its problem. ``operation`` is the id that shows its progress.
 
         Cancelling the task ends the worker and all its programs, and waits for that.
         """
-        async with self.serve(job, operation=operation) as served:
+        async with self.serve(job, operation=operation, on_failure=on_failure) as served:
             return served.ready
 
     @contextlib.asynccontextmanager
-    async def serve(self, job: Job[R], *, operation: str | None = None) -> AsyncIterator[Served[R]]:
+    async def serve(
+        self, job: Job[R], *, operation: str | None = None, on_failure: BlameFn | None = None
+    ) -> AsyncIterator[Served[R]]:
         """Start the job, enter the block when it is ready, and end it when the block is left."""
         with self.measure(operation) as meter:
-            async with self._start(job, meter) as served:
+            async with self._telling_contacts(job, meter, on_failure), self._start(job, meter) as served:
                 yield served
+
+    @contextlib.asynccontextmanager
+    async def _telling_contacts(
+        self, job: Job[Any], meter: TransferMeter, on_failure: BlameFn | None
+    ) -> AsyncIterator[None]:
+        """Tell the listener what the job in the block has learned about its destinations, however it ends."""
+        listener = self.contact_listener
+        specs = {spec.name: spec for spec in destinations_in(job) if spec.id} if listener else {}
+        if listener is None or not specs:
+            yield
+            return
+        failure, faults_before = None, self._fault_counts.copy()
+        try:
+            yield
+        except Problem as problem:
+            failure = problem
+        except BaseException:  # a cancellation must not wait for a report
+            for spec in specs.values():
+                listener.doubt(spec)
+            raise
+        is_explained = failure is None or any(contact.fault for contact in meter.contacts.values())
+        for name, spec in specs.items():
+            contact = (
+                on_failure(spec, failure) if failure and not is_explained and on_failure else meter.contacts.get(name)
+            )
+            if contact and contact.fault:
+                self._fault_counts[spec.id] += 1
+                await listener.record(spec, contact)
+            elif failure and not is_explained and failure.code.startswith(_UNCLEAR_ERRORS):
+                listener.doubt(spec)
+            elif contact and self._fault_counts[spec.id] == faults_before[spec.id]:  # else the answer may be older
+                await listener.record(spec, contact)
+        if failure:
+            raise failure
 
     @contextlib.contextmanager
     def measure(self, operation: str | None) -> Iterator[TransferMeter]:

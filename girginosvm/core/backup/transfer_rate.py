@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from girginosvm.core.backup.contacts import Contact
 from girginosvm.core.clock import Clock
 from girginosvm.core.errors import ErrorInfo
 
@@ -32,13 +33,14 @@ class Transfer(msgspec.Struct, frozen=True):
 
 
 class TransferMeter:
-    """Keeps the recent byte counts of one job."""
+    """Keeps the recent byte counts of one job, and its latest contact with each destination."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._samples: deque[tuple[int, int]] = deque()  # time in ms, bytes done
         self._total_bytes = 0
         self.retrying: ErrorInfo | None = None
+        self.contacts: dict[str, Contact] = {}
 
     def record(self, done_bytes: int, total_bytes: int) -> None:
         """Note a count. One that is lower than the last begins a new measurement, as for the next step of a job."""

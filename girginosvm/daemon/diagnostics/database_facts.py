@@ -10,6 +10,7 @@ import msgspec
 from girginosvm.core.errors import Problem
 from girginosvm.core.host.vm_types import HostView
 from girginosvm.core.ids import is_uuid
+from girginosvm.core.texts.messages import Message
 from girginosvm.daemon.api import settings_token
 from girginosvm.daemon.diagnostics.shared_pool_facts import shared_pool_facts
 from girginosvm.features.access.auth import service as auth
@@ -24,9 +25,9 @@ from girginosvm.features.backup.cluster_restore.queries import count_missing
 from girginosvm.features.backup.destination.records import confirms_first, current_key, waiting_key
 from girginosvm.features.backup.policy.status import (
     LatePolicy,
+    failing_policy_destinations,
     late_policies,
     own_disk_policies,
-    unreachable_policy_destinations,
 )
 from girginosvm.features.backup.restore_test import records as restore_tests
 from girginosvm.features.backup.second_site.queries import unready_sites
@@ -90,7 +91,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     tokens_without_expiry: tuple[str, ...] | None = None
     late_policies: tuple[LatePolicy, ...] | None = None
     own_disk_policies: tuple[tuple[str, str], ...] = ()
-    unreachable_destinations: tuple[str, ...] = ()
+    failing_destinations: tuple[tuple[Message, str], ...] = ()
     unready_sites: tuple[str, ...] = ()
     alert_channels: tuple[ChannelHealth, ...] | None = None
     token_weakness: str = ""
@@ -132,7 +133,7 @@ def stored_facts(tables: DatabaseFacts) -> facts.Facts:
         shared_risks=tables.shared_risks,
         late_policies=tables.late_policies,
         own_disk_policies=tables.own_disk_policies,
-        unreachable_destinations=tables.unreachable_destinations,
+        failing_destinations=tables.failing_destinations,
         unready_sites=tables.unready_sites,
         alert_channels=tables.alert_channels,
         tokens_without_expiry=tables.tokens_without_expiry,
@@ -206,7 +207,7 @@ def _with_warnings(context: NodeContext, reader: Reader, tables: DatabaseFacts) 
         shared_risks=find_shared_risks(reader),
         late_policies=late_policies(reader),
         own_disk_policies=own_disk_policies(reader),
-        unreachable_destinations=unreachable_policy_destinations(reader),
+        failing_destinations=tuple((each.said, each.command) for each in failing_policy_destinations(reader)),
         unready_sites=unready_sites(reader, now_ms),
         alert_channels=channel_health(reader, now_ms),
         running_operations=tuple(

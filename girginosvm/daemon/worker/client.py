@@ -137,6 +137,8 @@ class _Worker:
                 meter.record(answer.done_bytes, answer.total_bytes)
             case protocol.Retrying():
                 meter.retrying = answer.error
+            case protocol.Contacted():
+                meter.contacts[answer.contact.name] = answer.contact
             case protocol.Result():
                 self._result = answer.value
                 self._has_answered.set()

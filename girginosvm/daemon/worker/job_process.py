@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from girginosvm.core.backup import retries
+from girginosvm.core.backup import contacts, retries
 from girginosvm.core.backup.jobs import Job, JobCancelled
 from girginosvm.core.errors import HostError, InternalError, Problem, disk_error, find_problem
 from girginosvm.core.failpoints import enable_failpoints
@@ -44,8 +44,13 @@ class _Reporter:
         with self._lock, contextlib.suppress(OSError):  # without an agent, the job is about to be cancelled
             self._connection.sendall(protocol.frame(message))
 
+    def send_contacts(self) -> None:
+        for contact in contacts.take():
+            self.send(protocol.Contacted(contact))
+
     def send_result(self, result: object) -> None:
         self._has_result.set()
+        self.send_contacts()
         self.send(protocol.Result(protocol.encode(result)))
 
     def progress(self, done_bytes: int, total_bytes: int) -> None:
@@ -95,8 +100,11 @@ def run_job(connection: socket.socket) -> int:
     except JobCancelled:
         return 1
     except Exception as error:
+        reporter.send_contacts()
         reporter.send(protocol.Failed(_as_problem(error).body()))
         return 1
+    finally:
+        reporter.send_contacts()
     return 0
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from girginosvm.core.backup.contacts import Contact
 from girginosvm.core.backup.jobs import Job
 from girginosvm.core.errors import ErrorInfo, ProblemBody
 from girginosvm.core.storage.ceph_access import CephAccess
@@ -48,6 +49,12 @@ class Retrying(msgspec.Struct, frozen=True, tag=True):
     error: ErrorInfo | None
 
 
+class Contacted(msgspec.Struct, frozen=True, tag=True):
+    """What the job has learned about a destination. It comes before the result, and again when serving has ended."""
+
+    contact: Contact
+
+
 class Result(msgspec.Struct, frozen=True, tag=True):
     """What the job has returned, or has yielded when it was ready to serve."""
 
@@ -66,7 +73,7 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
     status: int
 
 
-Answer = Progress | Retrying | Result | Failed | Ended
+Answer = Progress | Retrying | Contacted | Result | Failed | Ended
 
 
 def frame(message: Order | Answer) -> bytes:

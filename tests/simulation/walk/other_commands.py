@@ -33,6 +33,7 @@ LEFT_OUT = {
     "they concern no VM, and a key that backups need cannot be removed": {
         *("RecordKeyDisplay", "RecordKeyConfirmation", "RemoveRecoveryKey", "SetKeyRotation", "ReportDestination"),
     },
+    "the nodes of the walk send it when a destination is away": {"ReportContact"},
     "the owner of a VM changes nothing on its host; test_suspensions.py suspends customers": {
         *("customer", "SuspendCustomer", "UnsuspendCustomer"),
     },

@@ -14,8 +14,11 @@ const STATES = ["overdue", "unreachable", "no-policy", "own-disk", "waiting", "u
 
 const address = (vm) => to("machines", vm.id, "backups");
 const stateText = (state) => t(`backups.status.${state}`);
-const problemCell = (vm) =>
-  h("span", { title: translateMessage(vm.problem_said) ?? vm.problem }, translatedElement(vm.problem_said, vm.problem));
+
+function problemCell(vm) {
+  const [said, text] = vm.problem ? [vm.problem_said, vm.problem] : [vm.destination_problem_said, vm.destination_problem];
+  return h("span", { title: translateMessage(said) ?? text }, translatedElement(said, text));
+}
 
 const columns = () => [
   nameColumn(),

@@ -5,6 +5,7 @@ import { keyedDialog, named, secret } from "../../components/forms/keyed_dialog.
 import { detail, line, moreMenu, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { menu } from "../../components/menu.js";
+import { translatedElement } from "../../components/server_messages.js";
 import { stateMark } from "../../components/status.js";
 import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
@@ -133,7 +134,8 @@ const change = (destination) =>
     done: showAccess,
   });
 
-const test = (destination) =>
+/** Ask whether to try a destination on all nodes. */
+export const test = (destination) =>
   dialogFor(destination, "CheckDestination", "destination-test", {
     formOptions: {
       without: MARKED_KINDS.includes(destination.kind) && destination.mode !== "read-only" ? [] : ["create_marker"],
@@ -187,6 +189,15 @@ function deletionMark({ deletion, deletion_tested_at: at }) {
   return h("p", { class: "backup-warning" }, mark);
 }
 
+/** What the last contacts say, and why a node cannot use the destination. */
+function stateLines({ state, answered_at: answeredAt, failing_since: since, failing_only_on: nodes, problem, problem_said: said }) {
+  const time = since ?? answeredAt;
+  const text = t(`destination.state.${state}`, { time: time ? dateTime(time) : "" });
+  const where = nodes.length ? ` ${t("destination.only-on", { nodes: nodes.join(", ") })}` : "";
+  const kind = { ok: "done", unknown: "unknown" }[state] ?? (nodes.length ? "attention" : "failed");
+  return [h("p", { class: "backup-warning" }, stateMark(kind, text + where)), problem && detail(translatedElement(said, problem))];
+}
+
 const destinationLine = (destination) =>
   line(
     destination.name,
@@ -197,6 +208,7 @@ const destinationLine = (destination) =>
     ],
     [
       detail(h("span", { class: "mono" }, destination.location), destination.user),
+      ...stateLines(destination),
       detail(spaceText(destination)),
       destination.mode === "append-only" && deletionMark(destination),
       destination.own_disk && h("p", { class: "backup-warning" }, stateMark("attention", t("destination.own-disk"))),
@@ -228,7 +240,7 @@ export const destinationsPage = () =>
     runningWork((operation) => ["backup.scan", "backup.copy"].includes(operation.kind)),
     loadedList({
       path: "/v1/backup-destinations?limit=1000",
-      tables: ["destination", "destination_space", "destination_deletion"],
+      tables: ["destination", "destination_space", "destination_deletion", "destination_contact"],
       title: t("backups.tab.destinations"),
       lines: (destinations) => destinations.map(destinationLine),
       emptyText: t("destination.none"),

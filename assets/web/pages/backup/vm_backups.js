@@ -19,6 +19,7 @@ const stateOf = (backup) => (backup.state === "running" ? "working" : backup.sta
 const deletedTag = (backup) => !backup.vm_exists && [" ", tag(t("backup.vm-deleted"))];
 const partTag = (backup) => excludedText(backup) && [" ", tag(t("backup.partial"))];
 const copyTag = (backup) => Boolean(backup.copy_of) && [" ", tag(t("backup.copy"))];
+const faultMark = ({ destination_fault: fault }) => Boolean(fault) && [" ", stateMark("failed", t(`destination.fault.${fault}`))];
 
 // `filter` is the same condition for the server.
 const views = () => [
@@ -78,7 +79,7 @@ function backupDetails(backup) {
       fact(t("col.of"), backup.vm_exists ? vmLink : [backup.vm_name, deletedTag(backup)]),
       fact(t("col.project"), backup.project),
       fact(t("col.at"), dateTime(backup.taken_at), time(backup.taken_at)),
-      fact(t("field.destination"), [backup.destination, copyTag(backup)]),
+      fact(t("field.destination"), [backup.destination, copyTag(backup), faultMark(backup)]),
       fact(t("backup.other-places"), otherPlaces(backup)),
       fact(t("backup.policy"), backup.policy),
       fact(t("backup.consistency"), backup.consistency && t(`consistency.${backup.consistency}`)),
@@ -116,7 +117,7 @@ export function vmBackupsPage(rest) {
         column("vm_name", "col.of", (row) => [row.vm_name, deletedTag(row), partTag(row)], { head: true, class: "name k-name" }),
         column("state", "col.state", (row) => stateMark(stateOf(row)), { class: "k-state" }),
         column("taken_at", "col.at", (row) => time(row.taken_at), { class: "k-a" }),
-        column("destination", "field.destination", (row) => [row.destination, copyTag(row)], { class: "k-b" }),
+        column("destination", "field.destination", (row) => [row.destination, copyTag(row), faultMark(row)], { class: "k-b" }),
         column("project", "col.project", (row) => row.project, { class: "p4" }),
         column("policy", "backup.policy", (row) => row.policy || "–", { class: "p3" }),
         column("size_bytes", "col.size", (row) => bytes(row.size_bytes), { class: "num p2" }),

@@ -23,7 +23,7 @@ const OWN_TABLES = new Set(
   `checklist_dismissal destination scan_result backup_policy center_backup backup_key backup_key_hold backup_key_rule
   restore_test restore_test_status cluster_restore rehearsal deletion_rules alert_channel alert_rule alert_silence member
   node_away module module_key ha_policy ha_vm replica_set replica_found user second_factor selftest_run strict_contracts
-  default_quota safeguard safeguard_default`.split(/\s+/),
+  default_quota safeguard safeguard_default destination_contact`.split(/\s+/),
 );
 // These count only while there is no VM.
 const FIRST_STEP_TABLES = new Set(["image", "network", "network_problem", "vm"]);
@@ -69,6 +69,7 @@ const PAGE_STEPS = {
 const DIALOG_STEPS = {
   "add-destination": "destination.change",
   "scan-destination": "vmbackup.scan",
+  "test-destination": "destination.test",
   "create-policy": "backuppolicy.change",
   "run-policy": "backuppolicy.run",
   "confirm-key": "recoverykey.change",

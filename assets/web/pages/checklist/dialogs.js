@@ -25,6 +25,7 @@ const switchOn = (action, key, fixed) => () =>
 export const STEPS = {
   "add-destination": async () => (await load("backup/destinations")).addDestination(createPolicy),
   "scan-destination": async (name) => (await load("backup/destinations")).scan(await getNamed("backup-destinations", name)),
+  "test-destination": async (name) => (await load("backup/destinations")).test(await getNamed("backup-destinations", name)),
   "create-policy": createPolicy,
   "run-policy": async (name) => (await load("backup/policies")).runPolicy(await getNamed("backup-policies", name)),
   "confirm-key": saveKey,

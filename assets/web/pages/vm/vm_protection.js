@@ -1,6 +1,7 @@
 // What protects a VM: its firewall, snapshots, backups and failover. Each leads to the tab that changes it.
 import { h, shape } from "../../components/dom.js";
 import { liveAnswer } from "../../components/live_answer.js";
+import { translatedElement } from "../../components/server_messages.js";
 import { statusKind, statusText } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { protectionOf, protectionState } from "../../failover_state.js";
@@ -36,9 +37,10 @@ function snapshotState(snapshots) {
 function backupState(answer) {
   const status = answer?.items[0];
   if (!status) return withoutAnswer(answer && null);
-  const { state, last_backup_at: lastAt } = status;
-  const note = lastAt ? [`${t("vm-protection.newest")} `, time(lastAt)] : t("vm-backups.never");
-  if (state === "ok") return ["ok", t("vm-backups.recent"), note];
+  const { state, last_backup_at: lastAt, destination_problem: problem } = status;
+  const newest = lastAt ? [`${t("vm-protection.newest")} `, time(lastAt)] : t("vm-backups.never");
+  const note = problem ? translatedElement(status.destination_problem_said, problem) : newest;
+  if (state === "ok") return [problem ? "attn" : "ok", t("vm-backups.recent"), note];
   return [statusKind(state), t(`backups.status.${state}`), note];
 }
 
@@ -94,7 +96,7 @@ export function protectionSection(id) {
       sources ??= [
         follow("firewall", path(vm, "firewall"), ["firewall", "firewall_found", "security_group", "node_away"]),
         follow("snapshots", path(vm, "snapshots"), ["snapshot"]),
-        follow("backups", `/v1/backup-status?${backupQuery}`, ["vm_backup", "backup_run", "backup_policy"]),
+        follow("backups", `/v1/backup-status?${backupQuery}`, ["vm_backup", "backup_run", "backup_policy", "destination_contact"]),
       ];
       draw();
     },

@@ -36,7 +36,6 @@ from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.ids import is_uuid
 from girginosvm.core.texts.phrases import phrase
 
-_TEST_BYTES: Final = 1024 * 1024
 _MEASURING_RETRY_S: Final = 30
 _CLOSING_S: Final = 2  # a server may count a connection for a moment after it was closed
 _CONNECT_TIMEOUT_S: Final = 10
@@ -90,9 +89,9 @@ def _try(job: TryDestination) -> TriedDestination:
     if spec.kind in MARKED_KINDS and job.creates_marker:
         spec = msgspec.structs.replace(spec, has_marker=False)
     with _open(spec) as destination:
-        if not spec.may_write:
+        if job.reads_first or not spec.may_write:
             destination.list_directories("")
-        elif not _keeps_files(destination):
+        if spec.may_write and not _keeps_files(destination, job.size_bytes):
             reason = phrase("a file that was written there cannot be read back unchanged")
             if _options_without_bucket(spec):  # the server has taken its second mention for a directory
                 reason = phrase("its endpoint contains the bucket {bucket}, so no file is listed", bucket=spec.bucket)
@@ -154,9 +153,9 @@ def _prepare_directory(spec: DestinationSpec, *, creates_marker: bool) -> bool:
     return is_shared
 
 
-def _keeps_files(destination: Destination) -> bool:
+def _keeps_files(destination: Destination, size_bytes: int) -> bool:
     """At an append-only destination the file is a lock, since no other could be deleted."""
-    data = secrets.token_bytes(_TEST_BYTES)
+    data = secrets.token_bytes(size_bytes)
     directory, name = "", f"girginosvm-test-{secrets.token_hex(8)}"
     if destination.mode == "append-only":
         directory, name = f"{TEST_DIRECTORY}/locks", hashlib.sha256(data).hexdigest()

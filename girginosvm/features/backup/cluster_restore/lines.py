@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from typing import Final, Literal
 
 import msgspec
@@ -15,6 +16,7 @@ import msgspec
 from girginosvm.core.backup.archives import overlapping_lines
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.destination.state import unreadable_destinations
 from girginosvm.features.shared.restore_pause import present_line
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.records import Database, Record
@@ -26,7 +28,13 @@ from girginosvm.state.versions import since
 OtherLines = Literal["refuse", "skip", "use"]
 # If the original of a new line still runs, it has made a backup by the end of this time.
 _DOUBT_MS: Final = 2 * 86_400_000
-_IS_SILENT: Final = "destination IN (SELECT destination FROM scan_result WHERE NOT has_answered)"
+_HAS_MISSED_SCAN: Final = "destination IN (SELECT destination FROM scan_result WHERE NOT has_answered)"
+
+
+@since(level=5, before=lambda db: _HAS_MISSED_SCAN)
+def _is_silent_sql(db: Database) -> str:
+    """Return the condition for the backups at destinations that cannot be read. An ID has no quotation mark."""
+    return "destination IN ('', '{}')".format("', '".join(unreadable_destinations(db)))
 
 
 def line_name(line_s: int | None) -> str:
@@ -98,14 +106,18 @@ class Lines:
         """Return the newest intact backup of a VM that is of no other line, and a newer one that is.
 
         With ``clusters``, their backups at all destinations count, and ``destination`` is only preferred. Those at a
-        destination that has not answered its last scan come last: it may be lost with its site.
+        destination that cannot be read come last: it may be lost with its site.
         """
         other = None
-        for backup in self._backups(vm, destination, clusters, f"AND damage = '' ORDER BY {_IS_SILENT},"):
+        for backup in self._backups(vm, destination, clusters, f"AND damage = '' ORDER BY {self._is_silent},"):
             if not self.is_other(backup.cluster, backup.line_s, backup.taken_at_ms):
                 return backup, other
             other = other or backup
         return None, other
+
+    @cached_property
+    def _is_silent(self) -> str:
+        return _is_silent_sql(self._db)
 
     def last_listed(self, vm: str, destination: str = "", clusters: Sequence[str] = ()) -> NewestBackup | None:
         """Return the newest backup of a VM that is of no other line, even if it cannot be read."""

@@ -14,9 +14,10 @@ def _handlers() -> dict[Any, Any]:
 
 
 def _reconcilers(context: Any) -> tuple[Any, ...]:
-    from girginosvm.features.backup.destination.reconciler import SpaceReconciler  # only the agent needs it
+    from girginosvm.features.backup.destination.contacts import ContactReconciler  # only the agent needs them
+    from girginosvm.features.backup.destination.reconciler import SpaceReconciler
 
-    return (SpaceReconciler(context),)
+    return SpaceReconciler(context), ContactReconciler(context)
 
 
 MANIFEST: Final = Feature(
@@ -44,10 +45,12 @@ MANIFEST: Final = Feature(
         key_commands.RemoveRecoveryKey,
         key_commands.SetKeyRotation,
         reports.ReportDestination,
+        reports.ReportContact,
     ),
     schema=schema.CHANGES,
     holdings=(
         Holding("destination_space", destination=Delete(), node=Delete()),
+        Holding("destination_contact", destination=Delete(), node=Delete()),
         Holding("destination_deletion", destination=Delete()),
     ),
     reconcilers=_reconcilers,
@@ -57,6 +60,8 @@ MANIFEST: Final = Feature(
         "destination.added": "destination {name} was added at {location}",
         "destination.changed": "destination {name} at {location} was changed",
         "destination.removed": "destination {name} was removed",
+        "destination.failing": "a node cannot use destination {name}",
+        "destination.working": "destination {name} works again",
         "destination.normal": "the cluster may write and delete at destination {name} again",
         "destination.append-only": "destination {name} is append-only now",
         "destination.read-only": "destination {name} is read-only now",

@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from girginosvm.core.access import Actor
+from girginosvm.core.backup.contacts import Contact
 from girginosvm.core.backup.destination_jobs import ReadHostKey, TriedDeletion, TryDeletion, TryDestination
 from girginosvm.core.backup.destinations import DestinationSpec
 from girginosvm.core.backup.jobs import Job
@@ -23,7 +24,7 @@ from girginosvm.core.errors import (
     field_error,
 )
 from girginosvm.core.texts.phrases import clauses, phrase
-from girginosvm.features.backup.destination import records, requests, service
+from girginosvm.features.backup.destination import contacts, records, requests, service
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.destination.reconciler import request_measurement
 from girginosvm.features.backup.destination.reports import ReportDestination
@@ -107,7 +108,7 @@ async def check_access(context: NodeContext, request: requests.CheckAccess, acto
         raise Unavailable("node-unreachable", phrase("node {name} lacks the latest changes", name=context.node_name))
     spec = await service.load_destination(context, request.id)
     try:
-        await _run(context, spec, TryDestination(spec, request.create_marker))
+        await contacts.try_stored(context, TryDestination(spec, request.create_marker), _JOB_TIMEOUT_S)
     except Problem as problem:
         return _failure(context.node_name, problem)
     request_measurement(context, spec.id)
@@ -174,9 +175,7 @@ async def _run(context: NodeContext, spec: DestinationSpec, job: Job[R]) -> R:
         async with asyncio.timeout(_JOB_TIMEOUT_S):
             return await context.workers.run(job)
     except TimeoutError:
-        reason = phrase("no answer within {seconds} s", seconds=_JOB_TIMEOUT_S)
-        detail = phrase("cannot use destination {name}: {reason}", name=spec.name, reason=reason)
-        raise HostError("destination-failed", detail) from None
+        raise contacts.no_answer(spec, _JOB_TIMEOUT_S) from None
 
 
 async def _propose(context: NodeContext, spec: DestinationSpec) -> str:
@@ -189,6 +188,8 @@ async def _propose(context: NodeContext, spec: DestinationSpec) -> str:
 
 async def _store(context: NodeContext, spec: DestinationSpec, actor: Actor, is_new_place: bool) -> CheckedDestination:
     destination = await _propose(context, spec)
+    # The settings were tested before they were stored.
+    await contacts.recorder(context).record(msgspec.structs.replace(spec, id=destination), Contact(spec.name, 1))
     others, deletion = await asyncio.gather(
         _check_nodes(context, destination, actor, is_new_place, with_this_node=False),
         _try_deletion(context, destination),

@@ -9,6 +9,7 @@ from girginosvm.features.backup.destination import records
 from girginosvm.features.backup.destination.key_commands import KeyId
 from girginosvm.features.backup.destination.responses import Destination, Destinations, ListedRecoveryKey, RecoveryKeys
 from girginosvm.features.backup.destination.service import DestinationRef
+from girginosvm.features.backup.destination.state import state_of
 from girginosvm.features.backup.destination.validation import fingerprint_of
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import load_page
@@ -23,10 +24,17 @@ def find_id(reader: Reader, text: str) -> str | None:
 
 def _to_destination(reader: Reader, row: records.StoredDestination) -> Destination:
     settings, space, test = row.settings, records.space_of(reader, row.id), records.deletion_test_of(reader, row.id)
+    known = state_of(reader, row.id)
     values = msgspec.structs.asdict(settings) | {
         "id": row.id,
         "name": row.name,
         "location": settings.location,
+        "state": known.state,
+        "answered_at": rfc3339(known.answered_ms) if known.answered_ms else None,
+        "failing_since": rfc3339(known.since_ms) if known.since_ms else None,
+        "failing_only_on": list(known.only_on.values()),
+        "problem": known.problem.text if known.problem else "",
+        "problem_said": known.problem,
         "mode": settings.mode,
         "at": settings.at or None,
         "has_marker": settings.has_marker or row.kind == "local",

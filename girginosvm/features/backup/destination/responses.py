@@ -7,6 +7,7 @@ import msgspec
 from girginosvm.core.backup.destinations import Deletion, DestinationKind, DestinationMode
 from girginosvm.core.texts.messages import Message
 from girginosvm.features.backup.destination.records import KeyOrigin
+from girginosvm.features.backup.destination.state import StateName
 
 
 class Destination(msgspec.Struct, frozen=True, kw_only=True):
@@ -17,12 +18,22 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True):
 
     ``deletion``: what the server of an append-only one has done with the deletion of a test file. ``used_bytes``: the
     backups of all clusters there, without old versions. Where each node has a directory, it is their sum,
-    ``free_bytes`` is the least of a node, and ``measured_at`` the oldest time."""
+    ``free_bytes`` is the least of a node, and ``measured_at`` the oldest time.
+
+    ``state``: what its last contacts say: `unknown` before the first, `ok`, `unreachable`, `refused` (the credentials),
+    `unwritable` or `full`, with ``failing_since`` and ``problem``. ``failing_only_on``: the nodes that fail, if it
+    works on others. ``answered_at`` is renewed at most once an hour."""
 
     id: str
     name: str
     kind: DestinationKind
     location: str
+    state: StateName
+    answered_at: str | None
+    failing_since: str | None
+    failing_only_on: list[str]
+    problem: str
+    problem_said: Message | None
     path: str
     host: str
     port: int | None

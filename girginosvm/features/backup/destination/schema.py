@@ -36,4 +36,16 @@ CREATE TABLE backup_key_rule (confirm_first INTEGER PRIMARY KEY CHECK (confirm_f
 """,
         level=4,
     ),
+    # The last contact that each node has reported. ``state`` is `ok` or a fault, and ``problem`` a stored message.
+    SchemaChange(
+        3,
+        """
+CREATE TABLE destination_contact (
+  destination TEXT NOT NULL, node TEXT NOT NULL, state TEXT NOT NULL, problem TEXT NOT NULL,
+  since_ms INTEGER NOT NULL, since_index INTEGER NOT NULL, tried_ms INTEGER NOT NULL, tried_index INTEGER NOT NULL,
+  answered_ms INTEGER NOT NULL, PRIMARY KEY (destination, node)
+) STRICT, WITHOUT ROWID;
+""",
+        level=5,
+    ),
 )

@@ -81,6 +81,7 @@ def store_settings(tx: Tx, row: StoredDestination, settings: DestinationSettings
     tx.execute("UPDATE destination SET settings = ? WHERE id = ?", (msgspec.json.encode(settings).decode(), row.id))
     if settings.location != row.settings.location or settings.shared != row.settings.shared:
         tx.execute("DELETE FROM destination_space WHERE destination = ?", (row.id,))
+        tx.execute("DELETE FROM destination_contact WHERE destination = ?", (row.id,))
     if msgspec.structs.replace(row.settings, has_marker=settings.has_marker) != settings:
         tx.execute("DELETE FROM destination_deletion WHERE destination = ?", (row.id,))
     if settings.mode != row.mode:

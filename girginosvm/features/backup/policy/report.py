@@ -14,7 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
 from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import Policy, all_policies
-from girginosvm.features.backup.policy.status import NO_BACKUP_TAG, unreachable_policy_destinations, vm_states
+from girginosvm.features.backup.policy.status import NO_BACKUP_TAG, failing_policy_destinations, vm_states
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.reader import Reader
@@ -144,9 +144,8 @@ def _policy_lines(reader: Reader, policies: list[Policy]) -> Iterator[BackupRepo
     if is_paused(reader):
         said = phrase("backup policies are paused until the restore of the center is confirmed")
         yield _line("paused", "warn", said, "cluster restored")
-    for name in unreachable_policy_destinations(reader):
-        said = phrase("destination {name} did not answer its last scan", name=name)
-        yield _line("destination-unreachable", "warn", said, f"backup scan {name}")
+    for destination in failing_policy_destinations(reader):
+        yield _line("destination-unreachable", "warn", destination.said, destination.command)
     for policy in policies:
         name, show = policy.name, f"backup policy show {policy.name}"
         if not policy.settings.enabled:
@@ -221,7 +220,7 @@ def _state_lines(reader: Reader, policies: list[Policy]) -> Iterator[BackupRepor
     vms = vm_states(reader, policies)
     kinds: tuple[tuple[str, State, Message], ...] = (
         ("overdue", "warn", phrase("VMs that the last window has left without a backup")),
-        ("unreachable", "warn", phrase("VMs whose destination does not answer")),
+        ("unreachable", "warn", phrase("VMs whose destination fails")),
         ("no-policy", "warn", phrase("VMs that no enabled policy selects")),
         ("unsupported", "warn", phrase("adopted VMs, which cannot be backed up")),
         ("own-disk", "warn", phrase("VMs whose backups stay on the disk of their node")),

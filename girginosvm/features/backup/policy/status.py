@@ -9,10 +9,11 @@ import msgspec
 from girginosvm.core.action import ListQuery, action
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message
+from girginosvm.core.texts.phrases import clauses
 from girginosvm.features.backup.destination.records import all_destinations, get_destination
+from girginosvm.features.backup.destination.state import DestinationState, failing_destinations, unreadable_destinations
 from girginosvm.features.backup.policy import selection
 from girginosvm.features.backup.policy.records import CENTER, Policy, all_policies
-from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
 from girginosvm.features.shared import activity
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
@@ -29,7 +30,7 @@ _COLUMNS: Final = {
 _SQL: Final = f"""SELECT *, CASE WHEN policies = '' AND is_exempt THEN 'not-wanted' WHEN adopted THEN 'unsupported'
   WHEN policies = '' THEN 'no-policy' WHEN is_overdue THEN 'overdue' WHEN is_unreachable THEN 'unreachable'
   WHEN last_backup_ms = 0 THEN 'waiting' WHEN leaves_host THEN 'ok' ELSE 'own-disk' END AS state
-FROM (SELECT vm.id, vm.created_index, vm.name, vm.project, vm.adopted,
+FROM (SELECT vm.id, vm.created_index, vm.name, vm.project, vm.adopted, vm.node AS node_id,
   EXISTS (SELECT 1 FROM json_each(vm.tags) tag WHERE tag.value = '{NO_BACKUP_TAG}') AS is_exempt,
   (SELECT name FROM node WHERE node.id = vm.node) AS node, trim({{policies}}) AS policies,
   {{is_overdue}} AS is_overdue, {{is_unreachable}} AS is_unreachable, {{leaves_host}} AS leaves_host,
@@ -47,10 +48,11 @@ _HAS_FAILED_COPY: Final = """EXISTS (SELECT 1 FROM copy_debt d WHERE d.vm = {vm}
 class VmBackupStatus(msgspec.Struct, frozen=True, kw_only=True):
     """``state``: `overdue` if the last window of one of its ``policies`` has left it without a good backup, `waiting`
     for its first backup, `no-policy` if no enabled policy selects it, `unsupported` if it was adopted, `not-wanted` in
-    place of these two if it has the tag `no-backup`, `unreachable` if the destination of a policy did not answer its
-    last scan, `own-disk` if its policies have kept its backups on its node so far, or `ok`.
+    place of these two if it has the tag `no-backup`, `unreachable` if its node cannot use the destination of a
+    policy, `own-disk` if its policies have kept its backups on its node so far, or `ok`.
     ``last_backup_at``: of its newest good backup at any destination. ``problem``: why the last attempt of a policy has
-    failed, with code and values in ``problem_said``."""
+    failed, with code and values in ``problem_said``. ``destination_problem``: which destinations of its policies and
+    its backups fail, and since when."""
 
     id: str
     name: str
@@ -61,6 +63,8 @@ class VmBackupStatus(msgspec.Struct, frozen=True, kw_only=True):
     last_backup_at: str | None
     problem: str
     problem_said: Message | None
+    destination_problem: str = ""
+    destination_problem_said: Message | None = None
 
 
 class BackupStatus(msgspec.Struct, frozen=True):
@@ -120,12 +124,15 @@ def late_policies(reader: Reader) -> tuple[LatePolicy, ...] | None:
     return tuple(late for late in found if late.vm_count or late.lacks_center) if policies else None
 
 
-def unreachable_policy_destinations(reader: Reader) -> tuple[str, ...]:
-    """Return the names of the destinations of enabled policies that did not answer their last scan."""
-    used = {destination for policy in _enabled_policies(reader) for destination in _destinations(policy)}
-    return tuple(
-        sorted(get_destination(reader, each).name for each in unreachable_destinations(reader) if each in used)
-    )
+def policy_destinations(reader: Reader) -> set[str]:
+    """Return the IDs of the destinations to which enabled policies send backups or copies."""
+    return {destination for policy in _enabled_policies(reader) for destination in _destinations(policy)}
+
+
+def failing_policy_destinations(reader: Reader) -> tuple[DestinationState, ...]:
+    """Return the destinations of enabled policies that a node cannot use, by name."""
+    used = policy_destinations(reader)
+    return tuple(each for each in failing_destinations(reader).values() if each.id in used)
 
 
 def own_disk_policies(reader: Reader) -> tuple[tuple[str, str], ...]:
@@ -156,7 +163,7 @@ def _destinations(policy: Policy) -> tuple[str, ...]:
 
 def _remote_destinations(reader: Reader) -> set[str]:
     """Return the destinations that outlast a node, and are not known to be away."""
-    return {row.id for row in all_destinations(reader) if not row.is_on_own_disk} - {*unreachable_destinations(reader)}
+    return {row.id for row in all_destinations(reader) if not row.is_on_own_disk} - {*unreadable_destinations(reader)}
 
 
 def _has_left_host(policies: list[Policy], remote: set[str]) -> selection.Condition:
@@ -221,8 +228,10 @@ def _status_query(reader: Reader, policies: list[Policy]) -> tuple[str, tuple[st
         names.append(f"iif({condition.sql}, ?, '')")
         values += (*condition.values, f"{policy.name} ")
     overdue = _any_of([selection.overdue(policy) for policy in policies if policy.expected_ms])
-    unreachable = unreachable_destinations(reader)
-    away = _selected_by_any([policy for policy in policies if policy.destination in unreachable])
+    failing = failing_destinations(reader)
+    away = _any_of(
+        [_cut_off(policy, failing[policy.destination]) for policy in policies if policy.destination in failing]
+    )
     safe = _has_left_host(policies, _remote_destinations(reader))
     sql = _SQL.format(
         policies=" || ".join(names), is_overdue=overdue.sql, is_unreachable=away.sql, leaves_host=safe.sql
@@ -230,7 +239,32 @@ def _status_query(reader: Reader, policies: list[Policy]) -> tuple[str, tuple[st
     return sql, (*values, *overdue.values, *away.values, *safe.values)
 
 
-def _to_response(reader: Reader, row: Row) -> VmBackupStatus:
+def _cut_off(policy: Policy, destination: DestinationState) -> selection.Condition:
+    """Return the condition for the VMs of a policy whose node cannot use its failing destination."""
+    selected, nodes = selection.selected(policy.settings.selection), msgspec.json.encode([*destination.only_on])
+    return (
+        selected.also("vm.node IN (SELECT value FROM json_each(?))", nodes.decode())
+        if destination.only_on
+        else selected
+    )
+
+
+def _destination_problem(
+    reader: Reader, row: Row, policies: list[Policy], failing: dict[str, DestinationState]
+) -> Message | None:
+    """Name the failing destinations that are to get the next backup of a VM, or cannot give back an earlier one."""
+    used = {each for policy in policies if policy.name in row["policies"].split() for each in _destinations(policy)}
+    sql = "SELECT 1 FROM vm_backup INDEXED BY vm_backup_vm WHERE vm = ? AND destination = ? AND deleter = '' LIMIT 1"
+    found = [
+        each.said
+        for each in failing.values()
+        if each.fails_on(row["node_id"])
+        and (each.id in used or (each.is_unreadable(row["node_id"]) and reader.one(sql, (row["id"], each.id))))
+    ]
+    return clauses(found) if found else None
+
+
+def _to_response(reader: Reader, row: Row, destination_problem: Message | None) -> VmBackupStatus:
     failed = reader.one(
         "SELECT o.* FROM backup_attempt a JOIN operation o ON o.id = a.operation "
         "WHERE a.vm = ? AND o.state = 'failed' ORDER BY a.at_ms DESC, a.policy LIMIT 1",
@@ -247,6 +281,8 @@ def _to_response(reader: Reader, row: Row) -> VmBackupStatus:
         last_backup_at=rfc3339(row["last_backup_ms"]) if row["last_backup_ms"] else None,
         problem=failed["problem"] if failed else "",
         problem_said=msgspec.json.decode(message, type=Message) if message else None,
+        destination_problem=destination_problem.text if destination_problem else "",
+        destination_problem_said=destination_problem,
     )
 
 
@@ -265,7 +301,8 @@ class ListBackupStatus(ListQuery, frozen=True, kw_only=True):
     with_ok: Annotated[bool, field("Also list the VMs that have a recent backup, or need none.")] = False
 
     def fetch(self, reader: Reader) -> BackupStatus:
-        sql, values = _status_query(reader, _enabled_policies(reader))
+        policies, failing = _enabled_policies(reader), failing_destinations(reader)
+        sql, values = _status_query(reader, policies)
         rows, cursor = fetch_page(
             reader,
             sql if self.with_ok else f"SELECT * FROM ({sql}) WHERE state NOT IN ('ok', 'not-wanted')",
@@ -274,4 +311,5 @@ class ListBackupStatus(ListQuery, frozen=True, kw_only=True):
             word_list_fields=frozenset({"policies"}),
             sql_params=values,
         )
-        return BackupStatus([_to_response(reader, row) for row in rows], cursor, reader.applied_index)
+        items = [_to_response(reader, row, _destination_problem(reader, row, policies, failing)) for row in rows]
+        return BackupStatus(items, cursor, reader.applied_index)

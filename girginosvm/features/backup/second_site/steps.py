@@ -18,7 +18,7 @@ from girginosvm.features.backup.second_site.known_vms import known_vms
 from girginosvm.features.backup.second_site.records import Site, all_sites, find_site
 from girginosvm.features.backup.vm_backup.records import find_scan
 from girginosvm.features.backup.vm_backup.scan_commands import ScanDestination
-from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
+from girginosvm.features.backup.vm_backup.scan_results import has_missed_scan, unreachable_destinations
 from girginosvm.features.cluster.chore.runner import Chore
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.shared.restore_pause import is_paused
@@ -76,7 +76,7 @@ def due_steps(db: Reader, node: str, now_ms: int) -> Iterator[ContinueSecondSite
 def _is_scan_due(db: Database, site: Site, now_ms: int) -> bool:
     """A new recovery key may open further backups, and a destination that was away may be back soon."""
     pause_ms = site.settings.scan_ms
-    if site.destination in unreachable_destinations(db):
+    if has_missed_scan(db, site.destination) or site.destination in unreachable_destinations(db):
         pause_ms = min(pause_ms, _RESCAN_MS)
     sql = "SELECT 1 FROM backup_key WHERE origin IN ('added', 'joined') AND created_at_ms > ? LIMIT 1"
     is_due = site.asked_ms + pause_ms <= now_ms or db.one(sql, (site.asked_ms,)) is not None

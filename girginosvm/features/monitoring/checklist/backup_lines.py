@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from girginosvm.features.backup.destination.records import all_destinations, current_key, waiting_key
+from girginosvm.features.backup.destination.state import DestinationState, failing_destinations
 from girginosvm.features.backup.policy import selection, status
 from girginosvm.features.backup.policy.records import Policy, all_policies
 from girginosvm.features.backup.restore_test.records import is_any_running
-from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
 from girginosvm.features.cluster.membership.service import removed_since
 from girginosvm.features.monitoring.checklist.responses import ChecklistLine, LineName
 from girginosvm.features.monitoring.checklist.texts import line
@@ -33,11 +33,12 @@ WHERE s.destination {_IN_LIST} AND (result = 'failed' OR tested_ms >= ?) GROUP B
 
 
 class _Setup(NamedTuple):
-    """The enabled policies, and the names of the destinations outside the hosts by their IDs."""
+    """The enabled policies, and the destinations outside the hosts: by ID the names of those that can be read, and
+    those that fail on all nodes."""
 
     policies: list[Policy]
     reachable: dict[str, str]
-    unreachable: dict[str, str]
+    failing: list[DestinationState]
     writable: str  # the name of a reachable one that takes backups, or an empty text
 
     @property
@@ -54,13 +55,14 @@ def backup_lines(reader: Reader) -> list[ChecklistLine]:
     """Return the four lines."""
     if not reader.has_table("vm_backup"):
         return [line(name, "open", "backups.low-level") for name in BACKUP_LINES]
-    away = set(unreachable_destinations(reader))
+    failing = {each.id: each for each in failing_destinations(reader).values() if each.fails_on()}
+    away = {each.id for each in failing.values() if each.is_unreadable()}
     outside = [row for row in all_destinations(reader) if not row.is_on_own_disk]
     setup = _Setup(
         policies=[policy for policy in all_policies(reader) if policy.settings.enabled],
         reachable={row.id: row.name for row in outside if row.id not in away},
-        unreachable={row.id: row.name for row in outside if row.id in away},
-        writable=next((row.name for row in outside if row.id not in away and row.settings.may_write), ""),
+        failing=[failing[row.id] for row in outside if row.id in failing],
+        writable=next((row.name for row in outside if row.id not in failing and row.settings.may_write), ""),
     )
     states = status.count_states(reader, setup.policies, reader.log_time_ms - _RECENT_BACKUP_MS)
     states.pop("not-wanted", None)
@@ -76,10 +78,17 @@ def _obstacle(reader: Reader, setup: _Setup) -> ChecklistLine | None:
     """Return the line of the backups if something keeps all of them from leaving the hosts."""
     if is_paused(reader):
         return line("backups", "open", "backups.paused", "confirm-restore")
-    away = () if setup.writable else sorted(setup.unreachable.values())
-    for name in (*status.unreachable_policy_destinations(reader), *away):
-        return line("backups", "open", "backups.unreachable", "scan-destination", name, name=name)
+    for each in (*status.failing_policy_destinations(reader), *(() if setup.writable else setup.failing)):
+        code, nodes = (
+            "backups.some-nodes" if each.only_on else f"backups.{each.state}",
+            ", ".join(each.only_on.values()),
+        )
+        return line("backups", "open", code, *_retry_step(each), name=each.name, time=each.time, nodes=nodes)
     return None if setup.writable else line("backups", "open", "backups.no-destination", "add-destination")
+
+
+def _retry_step(destination: DestinationState) -> tuple[str, str]:
+    return "scan-destination" if destination.is_from_scan else "test-destination", destination.name
 
 
 def _vm_backups(reader: Reader, setup: _Setup, states: dict[str, status.StateCount]) -> ChecklistLine:
@@ -126,8 +135,8 @@ def _center_backup(reader: Reader, setup: _Setup) -> ChecklistLine:
         step = ("run-policy", (missed or policies)[0].name)
     elif setup.writable:
         step = ("create-policy", setup.writable)
-    elif setup.unreachable:
-        step = ("scan-destination", min(setup.unreachable.values()))
+    elif setup.failing:
+        step = _retry_step(setup.failing[0])
     else:
         step = ("add-destination", "")
     return line("center-backup", "open", "center-backup.none", *step)

@@ -19,8 +19,10 @@ def check_backup_policies(facts: Facts) -> list[Check]:
             )
         if lacks_center:
             results.append(check_result("backup policies", "warn", "policies.center", "policies.center", policy=name))
-    for name in facts.unreachable_destinations:
-        results.append(check_result("backup policies", "warn", "policies.away", "policies.away", destination=name))
+    for said, command in facts.failing_destinations:
+        results.append(
+            check_result("backup policies", "warn", "policies.away", "policies.away", state=[said], command=command)
+        )
     results = results or [check_result("backup policies", "ok", "policies.ok")]
     for name, destination in facts.own_disk_policies:
         values = {"policy": name, "destination": destination}

@@ -348,7 +348,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     late_policies: tuple[tuple[str, int, bool], ...] | None = None
     # Name and destination of each policy whose backups are lost with the host that has made them.
     own_disk_policies: tuple[tuple[str, str], ...] = ()
-    unreachable_destinations: tuple[str, ...] = ()  # those of policies that did not answer their last scan
+    failing_destinations: tuple[tuple[Message, str], ...] = ()  # of policies: the state, and the command that tries it
     unready_sites: tuple[str, ...] = ()  # the destinations for which this second site is not ready
     # Name, whether it gets alerts, and for how many minutes it has failed. None: the cluster cannot have channels yet.
     alert_channels: tuple[tuple[str, bool, int], ...] | None = None

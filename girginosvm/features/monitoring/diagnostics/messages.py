@@ -232,7 +232,7 @@ MESSAGES: Final = {
     "releases.ok": "all nodes run the same release; feature level {level}",
     "policies.vms": "VMs of backup policy {policy} without a recent backup: {count}",
     "policies.center": "backup policy {policy} has no recent backup of the center",
-    "policies.away": "destination {destination} did not answer its last scan, so its backups may be lost",
+    "policies.away": "{state}; a backup policy uses it",
     "policies.ok": "no backup of a policy is overdue",
     "policies.own-disk": "the backups of policy {policy} are lost with their host: destination {destination} is on its "
     "own disk",
@@ -355,7 +355,7 @@ ADVICE: Final = {
     "channels.failing": "girginosvm alert channel test {name}",
     "policies.vms": "girginosvm backup status --filter policies={policy}",
     "policies.center": "girginosvm operation list --filter kind=backup.run",
-    "policies.away": "girginosvm backup scan {destination}",
+    "policies.away": "girginosvm {command}",
     "policies.own-disk": "girginosvm backup policy set {policy} --copy-to DESTINATION; "
     "girginosvm backup policy run {policy}",
     "tokens.weak": "create a new token for the programs that use it: girginosvm token create NAME --role admin; then: "

@@ -1,4 +1,4 @@
-"""Reads the states that a node exports for Prometheus: of itself, of VMs, and as leader of nodes and alerts.
+"""Reads the states that a node exports for Prometheus: of itself, of VMs, and as leader of nodes, alerts and storage.
 
 Each state is exported by one node only, so that sums over all nodes are right. A node exports its own VMs, and the
 leader those of the nodes that do not respond. A node without a leader exports none, since another one may do that.
@@ -6,6 +6,7 @@ leader those of the nodes that do not respond. A node without a leader exports n
 
 from __future__ import annotations
 
+from girginosvm.features.backup.destination.state import all_states
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.monitoring.alert.records import SEVERITIES
 from girginosvm.features.monitoring.alert.service import active_alerts
@@ -42,6 +43,8 @@ def cluster_gauges(reader: Reader, node: str, *, is_leader: bool) -> list[Gauge]
         gauges.append(Gauge("node_reachable", "1 if the leader reaches the node and gets its reports.", reachable))
         gauges += _alert_gauges(reader, names)
         gauges += _shared_pool_gauges(reader, {each: name for each, name in names.items() if each not in lost})
+        if states := [({"destination": each.name, "state": each.state}, 1) for each in all_states(reader)]:
+            gauges.append(Gauge("destination_state", "1 for each destination; its label has the state.", states))
     return gauges
 
 

@@ -1,4 +1,4 @@
-"""Rules about the recovery key, and about destinations that do not protect their files."""
+"""Rules about the recovery key, and about destinations that fail or do not protect their files."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.destination.records import current_key
+from girginosvm.features.backup.destination.records import current_key, get_destination
+from girginosvm.features.backup.destination.state import failing_destinations
+from girginosvm.features.backup.policy.status import policy_destinations
+from girginosvm.features.backup.second_site.records import all_sites
 from girginosvm.features.monitoring.alert.lifecycle import Cause
 from girginosvm.features.monitoring.alert.rules.rule import Rule, Situation, command
 
@@ -34,7 +37,34 @@ def _deletable(situation: Situation) -> Iterator[Cause]:
         yield Cause(resource="destination", object=destination, name=name, message=message, advice=advice)
 
 
+def _failing(situation: Situation) -> Iterator[Cause]:
+    """A disk that is plugged in only for a copy is often away. A second site has an alert of its own."""
+    db = situation.db
+    for each in failing_destinations(db).values():
+        if get_destination(db, each.id).is_on_own_disk and each.id not in policy_destinations(db):
+            continue
+        if each.is_unreadable() and any(site.destination == each.id for site in all_sites(db)):
+            continue
+        yield Cause(
+            resource="destination",
+            object=each.id,
+            name=each.name,
+            message=each.said,
+            advice=command(f"girginosvm {each.command}"),
+            since_ms=each.since_ms,
+        )
+
+
 RULES: Final = (
+    Rule(
+        name="destination-failing",
+        description=phrase("a node cannot use a destination for backups"),
+        severity="warning",
+        delay_s=600,
+        find=_failing,
+        overview="girginosvm backup destination list",
+        interval_s=60,
+    ),
     Rule(
         name="recovery-key-unconfirmed",
         description=phrase("backups use a recovery key of which no copy is confirmed"),

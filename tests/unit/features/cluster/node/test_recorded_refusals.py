@@ -37,7 +37,7 @@ from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.cluster_restore.copies import ReportCopyEnded, ReturnCopy
 from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
 from girginosvm.features.backup.deleted.purge import PurgeDeletedBackups
-from girginosvm.features.backup.destination.reports import ReportDestination
+from girginosvm.features.backup.destination.reports import ReportContact, ReportDestination
 from girginosvm.features.backup.policy import steps as policy_steps
 from girginosvm.features.backup.policy.deleted_vms import ExpireBackups
 from girginosvm.features.backup.policy.restore_tests import AttemptRestoreTest
@@ -165,6 +165,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ReportLostBackups": lambda: ReportLostBackups(destination="d", node=NODE),
     "ReportMissingArchives": lambda: ReportMissingArchives(node=NODE, backups=("b",)),
     "ReportDestination": lambda: ReportDestination(id="d", node=NODE, revision="r"),
+    "ReportContact": lambda: ReportContact(id="d", node=NODE, revision="r"),
     "ContinueSecondSite": lambda: ContinueSecondSite(destination="d", node=NODE),
     "ContinueRestores": lambda: ContinueRestores(batch="b", node=NODE),
     "RecordConsole": lambda: RecordConsole(vm="v", node=NODE, user="root", kind="serial"),

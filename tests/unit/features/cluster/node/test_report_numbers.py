@@ -15,12 +15,13 @@ from girginosvm.core.errors import PreconditionFailed
 from girginosvm.core.host.host_types import ObservedDomain, PowerState
 from girginosvm.core.host.network_types import PinViolation
 from girginosvm.core.parsing.units import GIB
+from girginosvm.core.texts.messages import Message
 from girginosvm.daemon.agent.reporter import Reporter
 from girginosvm.features.access.center.commands import ReportCenter
 from girginosvm.features.access.portal.commands import ReportPortal
 from girginosvm.features.backup.destination.commands import RemoveDestination, StoreDestination
 from girginosvm.features.backup.destination.records import get_destination
-from girginosvm.features.backup.destination.reports import ReportDestination
+from girginosvm.features.backup.destination.reports import ReportContact, ReportDestination
 from girginosvm.features.cluster.node.commands import ReportNode, ReportRelease
 from girginosvm.features.cluster.processor.commands import ReportProcessor
 from girginosvm.features.ha.failover.commands import CreateReplicas
@@ -230,6 +231,12 @@ def report_destination(engine: Engine, vm: str, value: int, number: int) -> Comm
     return ReportDestination(id=row.id, node=NODE, revision=row.revision, space=space, sequence=number)
 
 
+def report_contact(engine: Engine, vm: str, value: int, number: int) -> Command:
+    known = report_destination(engine, vm, value, number)
+    values = {"fault": "full", "problem": Message(str(value)), "sequence": number}
+    return ReportContact(id=known.id, node=NODE, revision=known.revision, **values)
+
+
 def report_shared_pool(engine: Engine, vm: str, value: int, number: int) -> Command:
     (row,) = engine.rows("SELECT pool FROM shared_pool") or [engine.run(pool_command())]
     figures = PoolFigures(capacity_bytes=9, free_bytes=value)
@@ -238,6 +245,7 @@ def report_shared_pool(engine: Engine, vm: str, value: int, number: int) -> Comm
 
 SUBJECTS["ReportSharedPool"] = (report_shared_pool, "SELECT free_bytes AS value FROM shared_pool")
 SUBJECTS["ReportDestination"] = (report_destination, "SELECT used_bytes AS value FROM destination_space")
+SUBJECTS["ReportContact"] = (report_contact, "SELECT CAST(problem ->> 'code' AS INT) AS value FROM destination_contact")
 SUBJECTS["ReportFirewalls"] = (report_firewall, "SELECT revision AS value FROM firewall_found")
 SUBJECTS["ReportViolations"] = (report_violation, "SELECT CAST(port AS INTEGER) AS value FROM pin_violation")
 SUBJECTS["ReportReplica"] = (report_replica, "SELECT synced_percent AS value FROM replica_found")

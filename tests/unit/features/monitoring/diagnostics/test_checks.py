@@ -12,7 +12,7 @@ import pytest
 from girginosvm.cli import command_table, commands
 from girginosvm.core.host.connection_types import KernelTable
 from girginosvm.core.parsing.units import GIB, MIB
-from girginosvm.core.texts.messages import message
+from girginosvm.core.texts.messages import Message, message
 from girginosvm.features.monitoring.diagnostics import checks, facts
 from girginosvm.features.monitoring.diagnostics.facts import Facts
 from girginosvm.features.monitoring.diagnostics.messages import CheckMessage
@@ -301,7 +301,12 @@ PROBLEMS: list[tuple[Changes, str, str, str]] = [
     ({"late_policies": (("nightly", 3, False),)}, "backup policies", "warn", "nightly without a recent backup: 3"),
     ({"late_policies": (("nightly", 0, True),)}, "backup policies", "warn", "no recent backup of the center"),
     ({"own_disk_policies": (("nightly", "usb"),)}, "backup policies", "warn", "destination usb is on its own disk"),
-    ({"unreachable_destinations": ("nas",)}, "backup policies", "warn", "destination nas did not answer"),
+    (
+        {"failing_destinations": ((Message("nas is full"), "backup scan nas"),)},
+        "backup policies",
+        "warn",
+        "nas is full",
+    ),
     ({"tokens_without_expiry": ("billing",)}, "tokens", "warn", "billing"),
     ({"token_weakness": "it has 4 characters"}, "tokens", "fail", "is not safe: it has 4 characters"),
     ({"reconciler_errors": ("network: bridge br0 cannot be made",)}, "work", "warn", "bridge br0 cannot be made"),

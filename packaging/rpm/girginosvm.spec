@@ -58,7 +58,6 @@ Recommends:     policycoreutils-python-utils
 # For backups of VMs, and for destinations other than a directory. restic and rclone are in EPEL.
 Recommends:     restic
 Recommends:     rclone
-Recommends:     fuse3
 Recommends:     libguestfs
 # For storage pools on Ceph.
 Recommends:     librbd1

@@ -99,16 +99,14 @@ def test_restic_does_not_mind_bundles_and_its_prune_deletes_them(tmp_path):
     assert scan(store).manifests.keys() == set(kept)
 
 
-def test_a_mount_shows_the_disks_and_keeps_a_prune_away(backups, tmp_path):
-    (tmp_path / "mount").mkdir()
-    with program.mount(backups.store, PASSWORD, tmp_path / "mount") as snapshots:
-        content = (snapshots / backups.first / DISK).read_bytes()
+def test_an_open_disk_keeps_a_prune_away(backups):
+    with backups.repository.open_disk(backups.first, DISK) as disk:
+        content = disk.read(0, disk.size_bytes)
         with pytest.raises(HostError, match="in use"):
             program.prune(backups.store, PASSWORD)
         with pytest.raises(AssertionError, match="repository is already locked by PID"):
             restic(backups.store, "prune")
     assert hashlib.sha256(content).hexdigest() == backups.checksums[backups.first]
-    assert not os.listdir(tmp_path / "mount")
     assert not backups.store.list("locks")
 
 

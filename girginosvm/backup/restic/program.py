@@ -1,6 +1,6 @@
-"""Runs the program restic, which checks, prunes, repairs and mounts repositories.
+"""Runs the program restic, which checks, prunes and repairs repositories.
 
-``check`` and ``mount`` run under our shared lock, so that backups and restores continue beside them. ``prune`` and
+``check`` runs under our shared lock, so that backups and restores continue beside it. ``prune`` and
 ``repair`` take restic's exclusive lock. Stale locks and cut-off files are removed first, because restic stops at them.
 """
 
@@ -14,10 +14,8 @@ import signal
 import subprocess
 import tempfile
 import threading
-import time
-from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager, suppress
-from pathlib import Path
+from collections.abc import Callable, Collection
+from contextlib import suppress
 from typing import Final
 
 from girginosvm.backup.restic import errors, locks
@@ -28,8 +26,7 @@ from girginosvm.core.texts.phrases import phrase
 
 _MAX_UNUSED: Final = "20%"  # with its default of 5%, restic rewrites several times as much as it frees
 _EXIT_LOCKED: Final = 11
-_STOP_S: Final = 5  # restic removes its lock or its mount when it is interrupted
-_MOUNT_S: Final = 600
+_STOP_S: Final = 5  # restic removes its lock when it is interrupted
 _PACKS_AT_ONCE: Final = 16  # restic keeps a temporary copy of each pack that it repairs
 _PROGRESS: Final = re.compile(r"\[[\d:]+\] +([\d.]+)% +\d+ / \d+ (\w+)")
 
@@ -72,23 +69,6 @@ def repair(store: Store, password: str, broken_packs: Collection[str] = (), lock
 def unlock(store: Store, password: str) -> None:
     """Delete the stale locks. All other functions do that by themselves."""
     locks.live_locks(Repository.open(store, password).documents)
-
-
-@contextmanager
-def mount(store: Store, password: str, directory: Path) -> Iterator[Path]:
-    """Mount the repository on an empty directory. The yielded path has a directory for each full snapshot ID."""
-    _find_restic()
-    if not (unmount := shutil.which("fusermount3") or shutil.which("fusermount")):
-        raise _not_installed("fusermount3", "fuse3")
-    documents = Repository.open(store, password).documents
-    arguments = "mount", "--no-lock", "--path-template=ids/%I", os.path.abspath(directory)
-    with locks.lock_for_reading(documents, locks.WAIT_S):
-        try:
-            with _Restic(store, password, *arguments) as restic:
-                restic.wait_until((directory / "ids").is_dir, _MOUNT_S)
-                yield directory / "ids"
-        finally:  # restic leaves the mount if it is killed, or if a file is still open
-            subprocess.run([unmount, "-u", "-z", os.path.abspath(directory)], capture_output=True, check=False)
 
 
 def _run_alone(store: Store, password: str, lock_wait_s: float, *arguments: str) -> None:
@@ -145,13 +125,6 @@ class _Restic:
         if self._process.wait() == _EXIT_LOCKED:
             return errors.locked(phrase("another node"))
         return self._failure() if self._process.returncode else None
-
-    def wait_until(self, is_ready: Callable[[], bool], timeout_s: float) -> None:
-        deadline = time.monotonic() + timeout_s
-        while not is_ready():
-            self._reader.join(0.05)
-            if not self._reader.is_alive() or time.monotonic() > deadline:
-                raise self._failure()
 
     def _failure(self) -> HostError:
         reason = " ".join(self._last_lines)

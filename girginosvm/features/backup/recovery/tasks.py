@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from girginosvm.core.texts.messages import event_text
 from girginosvm.features.backup.recovery import former_node
 from girginosvm.features.backup.vm_backup.records import StoredBackup
-from girginosvm.features.backup.vm_restore.in_place import InPlaceTask, keep_user_data, take_user_data
+from girginosvm.features.backup.vm_restore.in_place import InPlaceTask, keep_user_data, system_of, take_user_data
 from girginosvm.features.backup.vm_restore.new_vm import LiveTask, NewVmTask
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.vm.vm import rows, tasks
@@ -29,9 +29,9 @@ class RecoveryTask(NewVmTask, frozen=True, kw_only=True):
     system: InPlaceTask
     old: str
 
-    def take_system(self, tx: Tx, vm: Vm, backup: StoredBackup, system: InPlaceTask) -> Self:
+    def with_later_system(self, tx: Tx, vm: Vm, backup: StoredBackup) -> Self:
         _record_backup(tx, vm, backup)
-        return replace(self, system=system)
+        return replace(self, system=system_of(backup))
 
     def receive_user_data(self, tx: Tx, vm: Vm, user_data: str) -> None:
         keep_user_data(tx, vm.id, user_data)
@@ -53,9 +53,9 @@ class LiveRecoveryTask(LiveTask, frozen=True, kw_only=True):
     system: InPlaceTask
     old: str
 
-    def take_system(self, tx: Tx, vm: Vm, backup: StoredBackup, system: InPlaceTask) -> Self:
+    def with_later_system(self, tx: Tx, vm: Vm, backup: StoredBackup) -> Self:
         _record_backup(tx, vm, backup)
-        return replace(self, system=system)
+        return replace(self, system=system_of(backup))
 
     def receive_user_data(self, tx: Tx, vm: Vm, user_data: str) -> None:
         if not self.has_disks:

@@ -31,7 +31,7 @@ from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool.space import bytes_on_file_system
 from girginosvm.features.vm.vm import rows, tasks
 from girginosvm.features.vm.vm.capacity import require_space
-from girginosvm.features.vm.vm.options import get_options, store_options
+from girginosvm.features.vm.vm.options import forget_removed_disks, get_options, options_of, store_options
 from girginosvm.features.vm.vm.records import Vm, disks_of
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
@@ -98,7 +98,9 @@ def _continue_with(tx: Tx, vm: Vm, task: RestoreTask, damaged: StoredBackup, old
         remarks, system = _fit_disks(tx, vm, older), system_of(older)
         rows.update_vm(tx, vm.id, firmware=system.firmware)
         store_options(tx, vm.id, system.with_firmware(get_options(tx, vm.id)))
-        task = replace(task.take_system(tx, get_vm(tx, vm.id), older, system), backup=older.id)
+        if (later := task.with_later_system(tx, vm, older)) is None:
+            _give_system(tx, get_vm(tx, vm.id), older)
+        task = replace(later or task, backup=older.id)
     tasks.update_task(tx, vm.id, task)
     operation = tx.value("SELECT operation FROM vm_task WHERE vm = ?", (vm.id,))
     release_backups(tx, operation)
@@ -129,6 +131,14 @@ def newer_damage(tx: Tx, backup: StoredBackup) -> list[Message]:
         return []
     reason = phrase("the backup was found damaged: {reason}", reason=newer.damage)
     return [phrase("the newer backup of {time} is not taken: {reason}", time=rfc3339(newer.taken_at_ms), reason=reason)]
+
+
+def _give_system(tx: Tx, vm: Vm, backup: StoredBackup) -> None:
+    """Give a new VM the remaining settings that belong to the disks of a backup."""
+    if backup.vm == vm.id:  # in a copy, cloud-init runs again
+        system_of(backup).restore_system(tx, vm)
+    store_options(tx, vm.id, get_options(tx, vm.id).taking(options_of("user-data"), backup.spec.options))
+    forget_removed_disks(tx, vm.id)
 
 
 def _fit_disks(tx: Tx, vm: Vm, backup: StoredBackup) -> list[Message]:

@@ -7,21 +7,17 @@ the part that was interrupted is repeated.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 import msgspec
 
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import hold_places
 from girginosvm.features.vm.vm import tasks
-from girginosvm.features.vm.vm.options import forget_removed_disks, get_options, options_of, store_options
 from girginosvm.features.vm.vm.records import Disk, Vm
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
-
-if TYPE_CHECKING:
-    from girginosvm.features.backup.vm_restore.in_place import InPlaceTask
 
 
 class Fallback(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -65,13 +61,9 @@ class RestoreTask(tasks.Task, frozen=True, kw_only=True):
         """Take the encrypted user-data of the backup, which comes with the report that ends the first part."""
         raise NotImplementedError
 
-    def take_system(self, tx: Tx, vm: Vm, backup: StoredBackup, system: InPlaceTask) -> Self:
-        """Give a VM that has not run the settings that belong to the disks of another backup. Returns the task."""
-        if backup.vm == vm.id:  # in a copy, cloud-init runs again
-            system.restore_system(tx, vm)
-        store_options(tx, vm.id, get_options(tx, vm.id).taking(options_of("user-data"), system.options))
-        forget_removed_disks(tx, vm.id)
-        return self
+    def with_later_system(self, tx: Tx, vm: Vm, backup: StoredBackup) -> Self | None:
+        """Return the task with the settings of another backup, if its VM gets these only at the point of no return."""
+        return None
 
     def begin(self, tx: Tx, operation: str) -> None:
         hold_places(tx, self.backup, operation)

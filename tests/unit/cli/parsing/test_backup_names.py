@@ -74,3 +74,12 @@ def test_backup_of_the_center_names_the_command_for_vms(agent, run_cli):
     assert "For a VM: girginosvm vm backup run dns2" in run_cli("backup run dns2").stderr
     agent.on("POST", "/v1/backups", (200, {"name": "center-1"}))
     assert "This backup has no disks of VMs" in run_cli("backup run", terminal=True).stderr
+
+
+def test_only_the_name_of_a_vm_allows_an_older_backup_and_only_where_the_cluster_can_do_that(agent, run_cli):
+    refusal = {"family": "Conflict", "code": "level-low", "detail": "or_older needs feature level 5"}
+    agent.on("GET", LIST, (200, {"items": [backup("5d0c9a1e", 6)]}))
+    agent.on("POST", "/v1/vm-backups/5d0c9a1e/restore", (409, refusal), (200, {"vm": "1"}), (200, {"vm": "1"}))
+    assert [run_cli(f"vm backup restore {each}").code for each in ("db", "5d0c9a1e")] == [0, 0]
+    sent = [request.body for request in agent.requests if request.method == "POST"]
+    assert [body.get("or_older", False) for body in sent] == [True, False, False]

@@ -36,6 +36,7 @@ SINGLE_NODE_FILES = (
     "faults.py",
     "this_host.py",
     "connection.py",
+    "destination/contacts.py",
     "copying.py",
     "waves.py",
     "daily.py",

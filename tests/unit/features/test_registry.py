@@ -233,6 +233,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "disk-change",
             "clone-move",
             "destination_space",
+            "destination_contacts",
             "waiting-copies",
             "vm_restore",
             "backup_check",

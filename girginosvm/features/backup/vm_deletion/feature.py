@@ -1,14 +1,23 @@
 """The manifest of the feature ``vm_deletion``."""
 
-from typing import Final
+from typing import Any, Final
 
 from girginosvm.core.holdings import LEFT_OUT, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
-from girginosvm.features.backup.vm_deletion import schema
+from girginosvm.features.backup.vm_deletion import reports, schema
+
+
+def _reconcilers(context: Any) -> tuple[Any, ...]:
+    from girginosvm.features.backup.vm_deletion.reconciler import RecordReconciler  # only the agent needs it
+
+    return (RecordReconciler(context),)
+
 
 MANIFEST: Final = Feature(
     name="vm_deletion",
+    actions=(reports.ReportVmRecords,),
     schema=schema.CHANGES,
+    reconcilers=_reconcilers,
     holdings=(
         Holding("vm_fate", vm=Keep(), backup=LEFT_OUT, customer_change=Keep()),
         *(

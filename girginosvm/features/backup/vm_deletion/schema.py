@@ -17,7 +17,8 @@ _BACKUPS: Final = """SELECT destination, node, key, cluster FROM vm_backup WHERE
     UNION SELECT destination, listed_row ->> 'node', key, listed_row ->> 'cluster' FROM deleted_backup WHERE vm = new.vm
     UNION SELECT destination, node, key, cluster FROM vm_record WHERE vm = new.vm"""
 _NEW_BACKUP: Final = "SELECT new.destination AS destination, new.node AS node, new.key AS key, new.cluster AS cluster"
-_IS_DELETED: Final = "EXISTS (SELECT 1 FROM vm_fate WHERE vm = new.vm AND is_deleted)"
+_IS_DELETED: Final = """EXISTS (SELECT 1 FROM vm_fate f WHERE vm = new.vm AND is_deleted
+  AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE vm = new.vm AND taken_at_ms > f.at_ms))"""
 _PRESENT_LINE: Final = "ifnull((SELECT restored_at_ms / 1000 FROM cluster_restore), 0)"
 _REQUEST: Final = """FROM operation WHERE subject_id = old.id AND kind = 'vm.destroy'
     AND created_index > old.created_index AND generation = old.generation"""

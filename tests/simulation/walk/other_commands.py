@@ -49,6 +49,7 @@ LEFT_OUT = {
     "a backup of the center concerns no VM": {"center_backup"},
     "no walk lasts a week, or loses files; see test_backup_places.py": {"deleted_backup", "ReportLostBackups"},
     "no walk damages a backup; see test_damaged_backups.py": {"TakeOlderBackup"},
+    "it only records that a VM with backups was deleted; see test_backup_records.py": {"vm_deletion"},
     "the settings and the users of the tenant portal concern no VM": {"portal", "tenant", "ssh_key"},
     "it needs Raft; tests/simulation/raft and tests/integration recover clusters": {"RecordRecovery"},
     "it follows a restore of the center; see test_restored_center.py": {"cluster_restore", "ReturnSettings"},

@@ -22,6 +22,7 @@ from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure
 from girginosvm.features.backup.vm_backup.scan_commands import MAX_ROWS, ReportScan
 from girginosvm.features.backup.vm_backup.service import NOT_FOUND, has_lost_its_node, needed_node
+from girginosvm.features.backup.vm_deletion.reading import compare_records
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 
@@ -53,6 +54,7 @@ class _Scanner:
         context = self._context
         destination, keys = await load_destination(context, self._scan.destination), await load_keys(context)
         found = await context.workers.run(ListRepositories(destination))
+        await compare_records(context, self._scan.destination)  # first, so that no deleted VM looks wanted meanwhile
         paths = sorted({*found, *await context.read(self._load_paths)})
         for start in range(0, len(paths), _REPOSITORIES_IN_A_JOB):
             # Read before the destination is, so that a backup that is completed meanwhile does not count as missing.

@@ -25,6 +25,7 @@ from girginosvm.core.errors import HostError
 from girginosvm.hypervisor.backup.reader import open_disk
 from tests.simulation.walk import vm_restores
 from tests.simulation.walk.stored_chunks import Damage, chunks_of, file_chunks, place_of
+from tests.simulation.walk.stored_records import StoredRecords
 
 _MARKER_BYTES = 256
 
@@ -44,6 +45,7 @@ class Archive:
     def __init__(self):
         self.repositories = defaultdict(dict)
         self.passwords, self.damage = {}, Damage(self.repositories)
+        self.records = StoredRecords(self.connect)
         self.duration_s, self.is_away = 4, False
         self.away = set()  # the names of single destinations that are away
         self.cut_off_nodes = set()  # the acceptance test asks the destination before it uses it
@@ -64,6 +66,7 @@ class Archive:
             RepairRepository: self._repair,
             PruneRepository: self._prune,
             RestoreDisks: partial(vm_restores.write_disks, self),
+            **self.records.answers,
         }
         return workers
 

@@ -13,6 +13,8 @@ from girginosvm.features.backup.vm_backup.commands import ProtectVmBackup, Remov
 from girginosvm.features.backup.vm_backup.losses import ReportLostBackups
 from girginosvm.features.backup.vm_backup.reports import Failure, ReportVmBackupDeletion
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
+from girginosvm.features.backup.vm_deletion.reports import RecordFile, ReportVmRecords
+from girginosvm.features.backup.vm_deletion.signing import VmRecord
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks, RestoreBackup
 from girginosvm.features.vm.hardware.disks import AddDisk, ChangeDisk
 from tests.support.center_archives import archive_facts
@@ -57,6 +59,15 @@ def record_backup_copies(log: LogRecorder) -> None:
     _record_undeleted_archive(log, cluster.destination)
     _record_missed_backup(log, cluster.destination, _record_excluded_disk(log, cluster, vm))
     cluster.delete_vm(vm)
+    if log.engine.reader.level >= 5:
+        _record_found_deletion(log, cluster.destination, vm)
+
+
+def _record_found_deletion(log: LogRecorder, destination: str, vm: str) -> None:
+    key = log.engine.reader.value("SELECT min(id) FROM backup_key") or "unknown"
+    record = VmRecord(vm=vm, cluster="other", line_s=0, at_ms=log.engine.now_ms, is_deleted=True)
+    log.run(ReportVmRecords(destination=destination, node=NODE, present=(RecordFile("2" * 64, key, record),)))
+    log.run(ReportVmRecords(destination=destination, node=NODE, missing=("2" * 64,)))
 
 
 def _record_undeleted_archive(log: LogRecorder, destination: str) -> None:

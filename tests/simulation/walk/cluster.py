@@ -7,10 +7,12 @@ Raft is not part of it: all nodes share one database, and a witness keeps the qu
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from functools import partial
 from types import SimpleNamespace
 
+import apsw
 import msgspec
 
 from girginosvm.core.access import Actor, Role
@@ -45,10 +47,14 @@ class _Engine(Engine):
 class Cluster:
     """Commands and queries are named as in the log and in OpenAPI, where names never change."""
 
-    def __init__(self, world):
+    def __init__(self, world, cluster_id=""):
+        """A cluster that is restored from an archive has the ID of its original."""
+        self.id = cluster_id or f"cluster{len(world.clusters)}"
         self._world, self.nodes, self.witness = world, [], world.new_id()
         self.witness_is_on = True
         self.engine = _Engine()
+        with contextlib.closing(apsw.Connection(str(self.engine.path))) as db:
+            db.execute("UPDATE machine_state SET incarnation = ?", (self.id,))
         self.engine.on_change = self._notify
         self.keyring = Keyring(world.random_bytes(32), random_source=world)
         self._executors, self._answers = {}, {}

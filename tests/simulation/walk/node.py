@@ -143,7 +143,7 @@ class Node:
         return NodeContext(
             node=self.id,
             node_name=self.name,
-            cluster=f"cluster{self._world.clusters.index(self.cluster)}",
+            cluster=self.cluster.id,
             settings=self.host.settings,
             host=self.host,
             query_database=self.read,

@@ -39,7 +39,7 @@ def lose_cluster(run, exports=()):
 
 def _continue_from(run, backup):
     """Let ``run`` continue with a cluster that has the database of a backup, and no hosts yet."""
-    old, cluster = run.cluster, Cluster(run.world)
+    old, cluster = run.cluster, Cluster(run.world, run.cluster.id)
     cluster.keyring, engine = old.keyring, cluster.engine
     for entry in backup.entries[len(engine.log) :]:
         engine._apply(entry)

@@ -261,6 +261,7 @@ def test_agent_gets_each_reconciler_once(engine: Engine, tmp_path: Path) -> None
             "passthrough",
             "boot_wait",
             "stranded-backup-work",
+            "vm-records",
         ],
     ]
 

@@ -11,13 +11,14 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import IS_OF_CUSTOMER
-from girginosvm.features.backup.cluster_restore.lines import with_lines
+from girginosvm.features.backup.cluster_restore.lines import own_cluster, with_lines
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import DestinationRef
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, disk_numbers
 from girginosvm.features.backup.vm_backup.places import other_places
 from girginosvm.features.backup.vm_backup.records import find_backup
 from girginosvm.features.backup.vm_backup.service import BackupRef
+from girginosvm.features.backup.vm_deletion.service import has_records, recorded_deletions
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
@@ -29,7 +30,7 @@ _SQL: Final = """SELECT b.id, b.created_index, b.vm, ifnull(vm.name, b.vm_name) 
   AS state, taken_at_ms, consistency, size_bytes, read_bytes, sent_bytes, protected, verified_at_ms, damage, policy,
   vm.id IS NOT NULL AS vm_exists, '' AS operation, ifnull(t.result, '') AS restore_test,
   ifnull(t.at_ms, 0) AS restore_tested_at_ms, ifnull(t.problem, '') AS restore_test_problem,
-  ifnull(p.original, '') AS copy_of, b.spec -> 'excluded_disks' AS excluded_disks
+  ifnull(p.original, '') AS copy_of, b.spec -> 'excluded_disks' AS excluded_disks, b.vm_deleted_at_ms
 FROM vm_backup b JOIN destination d ON d.id = b.destination LEFT JOIN vm ON vm.id = b.vm
   LEFT JOIN restore_test t ON t.backup = b.id LEFT JOIN backup_place p ON p.id = b.id
 WHERE deleter = '' OR b.id NOT IN (SELECT id FROM deleted_backup)
@@ -37,7 +38,7 @@ UNION ALL SELECT r.id, r.created_index, r.vm, +vm.name, vm.project, CAST('' AS T
   iif(attempts, 'running', 'waiting'), CAST(iif(attempts, started_at_ms, o.created_at_ms) AS INTEGER), CAST('' AS TEXT),
   CAST((SELECT sum(size_bytes) FROM vm_disk WHERE vm_disk.vm = r.vm) AS INTEGER), CAST(0 AS INTEGER),
   CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST(0 AS INTEGER), CAST('' AS TEXT), policy, 1, +r.operation, '', 0, '',
-  '', NULL
+  '', NULL, CAST(0 AS INTEGER)
 FROM backup_run r JOIN destination d ON d.id = r.destination JOIN vm ON vm.id = r.vm
   JOIN operation o ON o.id = r.operation"""
 # ?1 is what the user has given, and ?2 the name in it. The subquery only lets SQLite use an index.
@@ -64,7 +65,8 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     without a guest agent, or `failed` with a ``restore_test_problem``. A backup is listed once for each destination
     that has it: the further items have the ID of the first one as ``copy_of``. ``excluded_disks``: the numbers of
     the disks that it has left out. ``line``: `original`, or the time of the restore that its cluster came from.
-    ``other_line``: it may have the data of a rehearsal."""
+    ``other_line``: it may have the data of a rehearsal. ``vm_deleted_at``: when a user deleted its VM, here or by a
+    record at a destination; null if the VM lives, or was lost."""
 
     id: str
     vm: str
@@ -91,6 +93,7 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     copy_of: str = ""
     line: str = ""
     other_line: bool = False
+    vm_deleted_at: str | None = None
 
 
 class BackupPlace(msgspec.Struct, frozen=True):
@@ -148,11 +151,21 @@ def _to_response(row: Row) -> VmBackup:
     )
 
 
+def _to_responses(reader: Reader, rows: list[Row]) -> list[VmBackup]:
+    """Below feature level 5, and until its backfill has ended, only the row of a backup knows of a deletion."""
+    deletions, cluster = recorded_deletions(reader, vms={row["vm"] for row in rows}), own_cluster(reader)
+    for row in rows:
+        if row["vm_deleted_at_ms"] and row["cluster"] == cluster and not has_records(reader, row["vm"]):
+            deletions[row["vm"]] = row["vm_deleted_at_ms"]
+    times = {vm: rfc3339(at_ms) for vm, at_ms in deletions.items()}
+    return [_to_response(row | {"vm_deleted_at": times.get(row["vm"])}) for row in with_lines(reader, rows)]
+
+
 def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> VmBackups:
     request = msgspec.structs.replace(request, sort=request.sort or "-taken_at")
     sql, indexed = f"SELECT * FROM ({_SQL}) WHERE {condition}", frozenset({"taken_at"})
     rows, cursor = fetch_page(reader, sql, _COLUMNS, request, indexed_fields=indexed, sql_params=values)
-    return VmBackups([_to_response(row) for row in with_lines(reader, rows)], cursor, reader.applied_index)
+    return VmBackups(_to_responses(reader, rows), cursor, reader.applied_index)
 
 
 @action(
@@ -218,7 +231,7 @@ class ShowVmBackup(Query, frozen=True, kw_only=True):
         if listed is None:
             raise NotFound("vm-backup-missing", phrase("there is no backup {backup}", backup=self.backup))
         values, row = (
-            msgspec.structs.asdict(_to_response(*with_lines(reader, [listed]))),
+            msgspec.structs.asdict(*_to_responses(reader, [listed])),
             find_backup(reader, self.backup),
         )
         if row is None:

@@ -84,6 +84,11 @@ def recorded_deletions(
     return {vm: at_ms for vm, at_ms in times.items() if at_ms}
 
 
+def has_records(db: Database, vm: str) -> bool:
+    """Whether ``recorded_deletions`` knows that this cluster has deleted a VM, or has got it back."""
+    return db.one("SELECT 1 FROM vm_fate WHERE vm = ?", (vm,)) is not None
+
+
 def _json(ids: Collection[str]) -> str:
     return msgspec.json.encode(sorted(ids)).decode()
 

@@ -46,6 +46,7 @@ from girginosvm.features.backup.stranded_work.commands import TakeOverBackupWork
 from girginosvm.features.backup.vm_backup.losses import ReportLostBackups
 from girginosvm.features.backup.vm_backup.reports import BeginVmBackup, ReportVmBackup, ReportVmBackupDeletion
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan
+from girginosvm.features.backup.vm_deletion.reports import ReportVmRecords
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
 from girginosvm.features.backup.vm_restore.replication import ReplicateRestoredVm
 from girginosvm.features.cluster.membership.ca_rotation import ReportCaTrust
@@ -163,6 +164,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "TakeOverBackupWork": lambda: TakeOverBackupWork(operation="o", node=NODE),
     "PurgeDeletedBackups": lambda: PurgeDeletedBackups(node=NODE),
     "ReportLostBackups": lambda: ReportLostBackups(destination="d", node=NODE),
+    "ReportVmRecords": lambda: ReportVmRecords(destination="d", node=NODE),
     "ReportMissingArchives": lambda: ReportMissingArchives(node=NODE, backups=("b",)),
     "ReportDestination": lambda: ReportDestination(id="d", node=NODE, revision="r"),
     "ReportContact": lambda: ReportContact(id="d", node=NODE, revision="r"),

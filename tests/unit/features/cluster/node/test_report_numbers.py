@@ -59,6 +59,7 @@ UNNUMBERED = {
     "ReportCenterBackup",  # names its backup and the state that it ends
     "ReportMissingArchives",  # only removes rows, and an archive that is copied again has another ID
     "ReportLostBackups",  # never makes a backup intact, and makes the check due that corrects it
+    "ReportVmRecords",  # each record has its own time, and one that is wrongly missing is only written again
     "ReportBackupCopy",  # names its operation, and is ignored while that holds another backup
     "ReportLocalArchives",  # is repeated until the database has it
     "ReportNodeUpdate",  # names its check or its turn

@@ -41,8 +41,10 @@ async def test_restore_takes_the_place_that_answers(run, fault):
     assert await run.do("RemoveVmBackup", backup=second.id) == "backup-in-use"
     await until(lambda: outcome(run, "vm.restore") != "running")
     assert outcome(run, "vm.restore") == "done"
+    assert places(run) == [("cloud", "complete"), ("nas", "damaged" if fault == "emptied" else "complete")]
     archive.away.clear()
     archive.repositories.update(before)
+    await step(run, "VerifyVmBackup", backup=first.id)
 
 
 @with_destination

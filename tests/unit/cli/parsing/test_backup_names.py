@@ -1,5 +1,7 @@
 """The name of a VM stands for its newest backup, and the commands about the center say that they back up no VM."""
 
+import json
+
 import pytest
 
 from girginosvm.cli.parsing import completion
@@ -81,5 +83,5 @@ def test_only_the_name_of_a_vm_allows_an_older_backup_and_only_where_the_cluster
     agent.on("GET", LIST, (200, {"items": [backup("5d0c9a1e", 6)]}))
     agent.on("POST", "/v1/vm-backups/5d0c9a1e/restore", (409, refusal), (200, {"vm": "1"}), (200, {"vm": "1"}))
     assert [run_cli(f"vm backup restore {each}").code for each in ("db", "5d0c9a1e")] == [0, 0]
-    sent = [request.body for request in agent.requests if request.method == "POST"]
+    sent = [json.loads(request.body) for request in agent.requests if request.method == "POST"]
     assert [body.get("or_older", False) for body in sent] == [True, False, False]

@@ -70,6 +70,7 @@ SINGLE_NODE_FILES = (
     "load_watcher.py",
     "local_pools.py",
     "log_lines.py",
+    "loss_reports.py",
     "mail.py",
     "mirror.py",
     "monitor.py",

@@ -124,9 +124,12 @@ def log_remarks(tx: Tx, vm: Vm, operation: str, remarks: list[Message]) -> None:
 @since(level=5, before=lambda *_: list[Message]())
 def newer_damage(tx: Tx, backup: StoredBackup) -> list[Message]:
     """Return a remark if a newer backup than this one is known to be damaged."""
-    sql = """SELECT * FROM vm_backup WHERE vm = ? AND taken_at_ms > ? AND damage <> ''
-      ORDER BY taken_at_ms DESC, id LIMIT 1"""
-    newer = tx.load_one(StoredBackup, sql, (backup.vm, backup.taken_at_ms))
+    newer = tx.load_one(
+        StoredBackup,
+        "SELECT * FROM vm_backup WHERE vm = ? AND taken_at_ms > ? AND damage <> '' "
+        "ORDER BY taken_at_ms DESC, id LIMIT 1",
+        (backup.vm, backup.taken_at_ms),
+    )
     if newer is None:
         return []
     reason = phrase("the backup was found damaged: {reason}", reason=newer.damage)

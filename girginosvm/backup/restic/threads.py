@@ -28,7 +28,7 @@ def reuse_freed_memory() -> None:
         libc.mallopt(option, value)
 
 
-def for_each(items: Iterable[T], work: Callable[[T], None]) -> None:
+def for_each(items: Iterable[T], work: Callable[[T], object]) -> None:
     """Call ``work`` for each item. Items are taken when a thread is free, and none after the first error.
 
     The error is raised when all threads have ended, so that none uses a disk or store that the caller then closes.

@@ -606,7 +606,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/backup-destinations/{destination}/copy',
         'kind': 'command',
         'summary': 'Copy the backups of a destination to a second one',
-        'doc': 'The second destination gets each intact backup of a VM and each archive of the center that it lacks. Only new data is sent, and no guest is read. After a failure, the same command continues.',
+        'doc': 'The second destination gets each intact backup of a VM and each archive of the center that it lacks. The node looks at what is there, so disks can take turns. Only new data is sent, and no guest is read. After a failure, the same command continues.',
         'positionals': ['destination'],
         'examples': [
             'girginosvm backup copy nas --to s3-prod',
@@ -615,7 +615,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'fields': [
             {'name': 'destination', 'help': 'Destination, by name or ID.', 'flag': 'destination', 'type': 'str', 'ref': 'destination', 'required': True},
             {'name': 'to', 'help': 'The second destination.', 'flag': 'to', 'type': 'str', 'ref': 'destination', 'required': True},
-            {'name': 'vm', 'help': 'Copy only the backups of this VM.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'default': ''},
+            {'name': 'vm', 'help': 'Copy only the backups of this VM, also of a deleted one.', 'flag': 'vm', 'type': 'str', 'ref': 'vm', 'default': ''},
             {'name': 'node', 'help': 'Node that copies; empty: the cluster chooses one.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
             {'name': 'bandwidth_mib_s', 'help': 'MiB per second that are sent at most; 0: no limit.', 'flag': 'bandwidth', 'type': 'int', 'unit': 'MiB/s', 'default': 0},
         ],
@@ -6875,12 +6875,13 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vm-backups/{backup}/protect',
         'kind': 'command',
         'summary': 'Keep a backup from being deleted; --off ends that',
-        'doc': 'Neither a backup policy nor `vm backup rm` deletes a protected backup. `backup deletion show` says whether only administrators can end a protection.',
+        'doc': "Neither a backup policy nor `vm backup rm` deletes a protected backup. `backup deletion show` says whether only administrators can end a protection. Each destination's place of a backup has a protection of its own: `differs_at` names those that this request has left otherwise.",
         'positionals': ['backup'],
         'examples': [],
         'fields': [
             {'name': 'backup', 'help': 'ID of the backup, or its first characters.', 'flag': 'backup', 'type': 'str', 'ref': 'vm-backup', 'required': True},
             {'name': 'off', 'help': 'End the protection.', 'flag': 'off', 'type': 'bool', 'default': False},
+            {'name': 'all_places', 'help': 'Do the same for its copies at all other destinations.', 'flag': 'all-places', 'type': 'bool', 'default': False},
         ],
         'idempotent': True,
     },

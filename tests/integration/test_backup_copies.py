@@ -1,4 +1,4 @@
-"""Copies to a second directory, with real workers: a kill, and a restore from the copy."""
+"""Copies to a second directory, with real workers: a kill, a restore from the copy, and disks that take turns."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.test_vm_backups import BackupNode
+from girginosvm.core.backup.destinations import MARKER_NAME
+from tests.integration.test_vm_backups import BackupNode, text
 from tests.support.repositories import files_of
 
 COPY = "/v1/backup-destinations/nas/copy"
@@ -62,3 +63,60 @@ def test_another_cluster_finds_a_deleted_backup(node: BackupNode, tmp_path: Path
         other.set_up().call("POST", "/v1/backup-keys", {"recovery_key": node.key()})
         other.finish("POST", "/v1/backup-destinations/nas/scan")
         assert other.listed(web) == [backup["id"]]
+
+
+def copy(node: BackupNode, **fields: Any) -> str:
+    ended = node.finish("POST", COPY, to="second", **fields)["ended"]
+    return str(ended["problem"]["code"] if ended["problem"] else ended["state"])
+
+
+def states(node: BackupNode) -> list[str]:
+    return [each["state"] for each in node.call("GET", "/v1/vm-backups?filter=destination=second")["items"]]
+
+
+def content_of(disk: Path) -> tuple[int, int]:
+    return len(list(disk.glob("*/vm/*/snapshots/*"))), len(list(disk.glob("*/center/*")))
+
+
+@pytest.mark.soak
+def test_two_disks_that_take_turns_both_become_complete(node: BackupNode) -> None:
+    web = node.create_vm("web")
+    node.write(web, text(1))
+    backup = node.back_up(web)
+    node.finish("POST", "/v1/backups", destination="nas")
+    mounted = add_second(node)
+    assert copy(node) == "done"
+
+    first = mounted.rename(mounted.with_name("first"))
+    mounted.mkdir()
+    assert copy(node) == "destination-failed"
+    assert (states(node), list(mounted.iterdir())) == (["complete"], [])
+
+    (mounted / MARKER_NAME).touch()
+    node.write(web, text(2))
+    node.finish("POST", f"/v1/vms/{web}/backups", destination="nas")
+    assert (copy(node), content_of(mounted), states(node)) == ("done", (2, 1), ["complete"] * 2)
+
+    node.finish("DELETE", f"/v1/vm-backups/{backup['id']}")
+    (oldest,) = files_of(first / backup["repository"], "snapshots")
+    mounted.rename(mounted.with_name("other"))
+    first.rename(mounted)
+    node.finish("DELETE", f"/v1/vms/{web}", force=True)
+    assert (copy(node, vm="web"), content_of(mounted), states(node)) == ("done", (2, 1), ["complete"] * 2)
+    assert oldest.name in {node.call("GET", f"/v1/vm-backups/{each}")["snapshot"] for each in node.listed(web)}
+    assert node.call("GET", "/v1/events?filter=kind=vm.backup-damaged")["items"] == []
+    assert [copy(node, vm=web), node.call("POST", COPY, {"to": "second", "vm": "db"})["code"]] == ["done", "vm-missing"]
+
+
+@pytest.mark.soak
+def test_archive_that_cannot_be_replaced_holds_up_no_other_copy(node: BackupNode) -> None:
+    web = node.create_vm("web")
+    node.finish("POST", "/v1/backups", destination="nas")
+    second = add_second(node, append_only=True)
+    assert copy(node) == "done"
+    (archive,) = second.glob("*/center/*")
+    archive.chmod(0o600)
+    archive.write_bytes(archive.read_bytes()[:100])
+    node.finish("POST", f"/v1/vms/{web}/backups", destination="nas")
+    assert (copy(node), states(node), archive.stat().st_size) == ("archive-damaged", ["complete"], 100)
+    assert "second" not in [each["destination"] for each in node.call("GET", "/v1/backups")["items"]]

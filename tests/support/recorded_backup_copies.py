@@ -6,6 +6,7 @@ from girginosvm.features.backup.center_backup.commands import BackUpCenter, Remo
 from girginosvm.features.backup.center_backup.reports import ReportCenterBackup
 from girginosvm.features.backup.copies.commands import CopyBackups
 from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
+from girginosvm.features.backup.copies.target_report import ReportCopyTarget
 from girginosvm.features.backup.deleted.commands import SetDeletionRules, UndeleteBackup
 from girginosvm.features.backup.deleted.purge import PurgeDeletedBackups
 from girginosvm.features.backup.stranded_work.commands import TakeOverBackupWork
@@ -42,10 +43,12 @@ def record_backup_copies(log: LogRecorder) -> None:
     log.run(ReportBackupCopy(**ids, backup=backup, snapshot="1" * 64))
     log.run(EndBackupCopy(**ids))
     ids["copy"] = log.run(CopyBackups(destination=cluster.destination, to=second))["operation"]
+    copy = cluster.value("SELECT id FROM vm_backup WHERE destination = ?", second)
     if log.engine.reader.level >= 5:
         log.run(TakeOverBackupWork(operation=ids["copy"], node=NODE))
+        log.run(ReportCopyTarget(**ids, missing=(copy,)))
+        log.run(ReportBackupCopy(**ids, backup=backup, snapshot="2" * 64))
     log.run(EndBackupCopy(**ids, failure=Failure("destination-failed", "the destination is away")))
-    copy = cluster.value("SELECT id FROM vm_backup WHERE destination = ?", second)
     log.run(ReportLostBackups(destination=second, node=NODE, missing=(copy,)))
     log.run(SetDeletionRules(keep="1h"))
     log.run(RemoveVmBackup(backup=backup))

@@ -2347,6 +2347,8 @@ export default {
   "backup-verify.said": "Verifying the backups of {name}",
   "backup-protect": "Lock against deletion",
   "backup-protect.said": "The backup is locked.",
+  "backup-protect.said-partly": "The backup is locked at this destination, but not at: {names}",
+  "backup-unprotect.said-partly": "The backup is unlocked at this destination. It stays locked at: {names}",
   "backup-unprotect": "Unlock",
   "backup-unprotect.said": "The backup is no longer locked.",
   "backup-delete.title": "Delete this backup of {name}?",

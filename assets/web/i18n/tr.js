@@ -2347,6 +2347,8 @@ export default {
   "backup-verify.said": "{name} yedekleri doğrulanıyor",
   "backup-protect": "Silinmeye karşı kilitle",
   "backup-protect.said": "Yedek kilitlendi.",
+  "backup-protect.said-partly": "Yedek bu hedefte kilitlendi; şu hedeflerde kilitli değil: {names}",
+  "backup-unprotect.said-partly": "Yedeğin bu hedefteki kilidi kaldırıldı; şu hedeflerde kilitli kalıyor: {names}",
   "backup-unprotect": "Kilidi kaldır",
   "backup-unprotect.said": "Yedeğin kilidi kaldırıldı.",
   "backup-delete.title": "{name} sanal makinesinin bu yedeği silinsin mi?",

@@ -1136,6 +1136,7 @@ export default {
   "says.step.copy-queued": "bu hedefe yapılan önceki kopyalamalar bekleniyor",
   "says.step.copying-backup": "{name} yedeği kopyalanıyor; şimdiye kadar kopyalanan: {count}",
   "says.event.backup.copy-asked": "yedeklerin {name} hedefine kopyalanması istendi",
+  "says.event.backup.copies-missing": "{name} hedefinde listelendiği halde bulunamayan yedek sayısı: {count}",
   "says.event.backup.copied": "{source} hedefinden {name} hedefine kopyalanan yedek sayısı: {count}",
   "says.event.backup.work-taken-over": "{former} düğümü sessiz olduğu için {operation} işlemini {node} düğümü sürdürüyor",
   "says.event.backup.copy-failed": "{source} hedefindeki yedeklerin tümü {name} hedefine kopyalanamadı: {why}",

@@ -320,7 +320,10 @@ _BACKUP_AND_ALERTS: Final[dict[str, str | dict[str, str]]] = {
     "backup copy": "The backups of {destination} were copied to {to}.",
     "backup undelete": "The deleted backup of {name} is in its list again.",
     "vm backup cancel": "The backup of {vm} is being cancelled.",
-    "vm backup protect": {"off": "The backup is no longer protected.", "": "The backup is protected from deletion."},
+    "vm backup protect": {
+        "off": "The backup is no longer protected.[ At {differs_at} it still is; --all-places ends that too.]",
+        "": "The backup is protected from deletion.[ At {differs_at} it is not; --all-places protects it there too.]",
+    },
     "vm backup restore": "{vm} was restored[ and {status}].",
     "vm backup rm": "The backup was deleted. While `backup deleted list` has it, this brings it back: "
     "girginosvm backup undelete {backup}",

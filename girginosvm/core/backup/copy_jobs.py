@@ -8,13 +8,18 @@ from girginosvm.core.backup.vm_jobs import WrittenBackup
 
 
 class CopyBackup(Job[WrittenBackup], frozen=True, kw_only=True):
-    """Gives the target a snapshot with the same content. It can be repeated, and sends only what the target lacks."""
+    """Gives the target a snapshot with the same content. It can be repeated, and sends only what the target lacks.
+
+    The worker continues with the snapshots in ``later`` until one fails, or the copies should be listed. ``later`` of
+    the result has those that are complete.
+    """
 
     function = "copies.copy_backup"
 
     source: RepositorySpec
     target: RepositorySpec
     snapshot: str
+    later: tuple[str, ...] = ()
     bandwidth_bytes_s: int = 0
 
 

@@ -14,7 +14,7 @@ class WrittenBackup(msgspec.Struct, frozen=True):
     """The snapshot of a new backup, and how much was read from the disks and sent to the destination.
 
     ``snapshots``: all that the repository has now, if that is known. ``has_met_loss``: it lacked the parent or chunks.
-    The snapshots that still lack data afterwards are ``incomplete``.
+    The snapshots that still lack data afterwards are ``incomplete``. ``later``: see ``CopyBackup``.
     """
 
     snapshot: str
@@ -23,6 +23,7 @@ class WrittenBackup(msgspec.Struct, frozen=True):
     snapshots: tuple[str, ...] | None = None
     has_met_loss: bool = False
     incomplete: tuple[str, ...] = ()
+    later: tuple[WrittenBackup, ...] = ()
 
 
 class WriteBackup(Job[WrittenBackup], frozen=True, kw_only=True):

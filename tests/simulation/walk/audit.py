@@ -12,6 +12,7 @@ from girginosvm.core.access import Actor, Role
 _EVENTS_OF_NODES = {
     *("host_run.turn-began", "host_run.turn-ended", "host_run.stopped", "host_run.done"),
     "vm.brought-twice",
+    "backup.copies-missing",
     "vm.copy-returned",
     *("vm.return-remark", "vm.return-ended"),
     *("vm.start-order-timeout", "vm.start-order-ended"),

@@ -46,6 +46,7 @@ LEFT_OUT = {
     "it adds and deletes images, as the walk does; see test_iso_files.py": {"ReportIsoFile"},
     "it only records that a script has run": {"script"},
     "it needs a stopped VM with UEFI, and changes no disk; see test_uefi_reset.py": {"ResetUefi"},
+    "no walk changes a disk; see test_backup_copy_targets.py": {"ReportCopyTarget"},
     "a backup of the center concerns no VM": {"center_backup"},
     "no walk lasts a week, or loses files; see test_backup_places.py": {"deleted_backup", "ReportLostBackups"},
     "no walk damages a backup; see test_damaged_backups.py": {"TakeOlderBackup"},

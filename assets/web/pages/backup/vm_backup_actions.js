@@ -161,10 +161,11 @@ export const testRestore = (backup) =>
   });
 
 const protect = (backup) =>
-  send("POST", path(backup, "protect"), { off: backup.protected }).then(
-    () => toast(t(backup.protected ? "backup-unprotect.said" : "backup-protect.said")),
-    showFailure,
-  );
+  send("POST", path(backup, "protect"), { off: backup.protected }).then(({ differs_at: names }) => {
+    if (!names) toast(t(backup.protected ? "backup-unprotect.said" : "backup-protect.said"));
+    else if (backup.protected) toast(t("backup-unprotect.said-partly", { names }));
+    else toast(t("backup-protect.said-partly", { names }), "attn");
+  }, showFailure);
 
 const remove = (backup) => dialogFor(backup, "RemoveVmBackup", "backup-delete", { danger: true, name: backup.vm_name });
 

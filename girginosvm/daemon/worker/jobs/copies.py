@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import filecmp
 import hashlib
 import secrets
+import time
 from pathlib import Path
 from typing import Final
+
+from msgspec.structs import replace
 
 from girginosvm.backup.archive.archive import archive_damaged, check_checksum
 from girginosvm.backup.restic.errors import same_place
@@ -18,22 +22,31 @@ from girginosvm.core.backup.copy_jobs import CopyArchive, CopyBackup
 from girginosvm.core.backup.destinations import DestinationSpec, FileMissing
 from girginosvm.core.backup.jobs import ReportProgress
 from girginosvm.core.backup.vm_jobs import WrittenBackup
-from girginosvm.core.errors import Problem
+from girginosvm.core.errors import HostError, Problem
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.worker.jobs.vm_backups import describe_written
 
 _RETRY_S: Final = 120  # a copy that fails keeps what it has sent, and the copies of other VMs wait for their turn
+_BATCH_S: Final = 20  # then a worker begins no further backup, so that those that are complete get listed
 
 
 def copy_backup(job: CopyBackup, progress: ReportProgress) -> WrittenBackup:
     """See ``CopyBackup``."""
+    until_s = time.monotonic() + _BATCH_S
     with (
         open_destination(job.source.destination, retry_s=_RETRY_S) as first,
         open_destination(job.target.destination, job.bandwidth_bytes_s, _RETRY_S) as second,
     ):
         source = Repository.open(first.repository(job.source.path), job.source.password)
         target = Repository.open(second.repository(job.target.path), job.target.password, create=True)
-        return describe_written(target, target.copy_snapshot(source, job.snapshot, progress))
+        first_copy, later = target.copy_snapshot(source, job.snapshot, progress), []
+        with contextlib.suppress(HostError):  # the next job begins with that backup, and reports its error
+            for snapshot in job.later:
+                if time.monotonic() > until_s:
+                    break
+                summary = target.copy_snapshot(source, snapshot, progress)
+                later.append(WrittenBackup(summary.snapshot_id, summary.read_bytes, summary.sent_bytes))
+        return replace(describe_written(target, first_copy), later=tuple(later))
 
 
 def copy_archive(job: CopyArchive, progress: ReportProgress) -> None:
@@ -46,6 +59,9 @@ def copy_archive(job: CopyArchive, progress: ReportProgress) -> None:
     with open_destination(job.target, job.bandwidth_bytes_s, _RETRY_S) as second:
         if _download_intact(second, path, read_back, job.name):
             _require_other_place(job.source, second)
+        elif not job.target.may_delete and second.has_file(path):  # its refusal would end all other copies, too
+            why = phrase("destination {name} has a damaged file of that name, and is append-only", name=job.target.name)
+            raise archive_damaged(job.name, why)
         else:
             second.upload(path, file)
             second.download(path, read_back)

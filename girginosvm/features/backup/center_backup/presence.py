@@ -1,4 +1,4 @@
-"""Takes the archives that their destination no longer has off the list, each day and after each scan."""
+"""Takes the archives that their destination lacks off the list: each day, after a scan and before a copy."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from girginosvm.features.backup.center_backup.records import StoredBackup, selec
 from girginosvm.features.backup.center_backup.reports import MAX_REPORTED, ReportMissingArchives
 from girginosvm.features.backup.destination.records import all_destinations
 from girginosvm.features.backup.destination.service import load_destination
+from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.cluster.chore.working_node import working_node
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.features.shared.work_queue import WorkQueue
@@ -62,12 +63,22 @@ class ArchivePresenceReconciler:
         }
 
     async def _compare(self, destination: str, rows: list[StoredBackup]) -> None:
-        context = self._context
         try:
-            stored = await context.workers.run(ListArchives(destination=await load_destination(context, destination)))
+            await unlist_missing_archives(self._context, destination, rows)
         except Problem as problem:  # a destination that is away has lost nothing
-            context.log.warning("backup.not-listed", destination=destination, code=problem.code)
-            return
-        sizes = {(archive.cluster, archive.name): archive.size_bytes for archive in stored}
-        if missing := [row.id for row in rows if sizes.get((row.cluster, row.name)) != row.size_bytes]:
-            await context.propose(ReportMissingArchives(node=context.node, backups=tuple(missing[:MAX_REPORTED])))
+            self._context.log.warning("backup.not-listed", destination=destination, code=problem.code)
+
+
+async def unlist_missing_archives(
+    context: NodeContext, destination: str, rows: list[StoredBackup]
+) -> list[StoredBackup]:
+    """Look at a destination, and report and return those of the rows that it lacks. Raises if it does not answer."""
+    if not rows:
+        return []
+    stored = await context.workers.run(ListArchives(destination=await load_destination(context, destination)))
+    sizes = {(archive.cluster, archive.name): archive.size_bytes for archive in stored}
+    missing = [row for row in rows if sizes.get((row.cluster, row.name)) != row.size_bytes]
+    for start in range(0, len(missing), MAX_REPORTED):
+        ids = tuple(row.id for row in missing[start : start + MAX_REPORTED])
+        await deliver(context, ReportMissingArchives(node=context.node, backups=ids))
+    return missing

@@ -1,4 +1,4 @@
-"""Chooses the repository for a new backup of a VM.
+"""Chooses the repository for a new backup of a VM, and for a copy.
 
 A repository stores each chunk once, so a backup that sends everything again needs a new one. Second copies in the old
 one would not do: a prune keeps either copy, also the damaged one. The repositories of a VM are numbered from the second
@@ -16,7 +16,7 @@ from girginosvm.features.backup.destination.service import may_delete, repositor
 from girginosvm.features.backup.vm_backup.records import BackupRun
 from girginosvm.state.records import Database
 
-_NUMBER: Final = re.compile(r"\.n([0-9]{1,6})(?:\.|$)")
+_NUMBER: Final = re.compile(r"\.n([0-9]{1,6})(?=\.|$)")
 _NEEDS_REPAIR: Final = """SELECT 1 FROM repository_schedule
 WHERE destination = ? AND repository = ? AND place IN ('', ?) AND needs_repair"""
 _PATHS: Final = """SELECT repository FROM vm_backup WHERE vm = ?1 AND +destination = ?2
@@ -25,16 +25,37 @@ UNION SELECT repository FROM deleted_backup WHERE vm = ?1 AND +destination = ?2 
 
 def repository_for(db: Database, cluster: str, run: BackupRun, key: RecoveryKey) -> str:
     """Return the path of the repository that a run writes to. A repeated attempt gets the same one."""
-    numbers = (_NUMBER.search(path) for path in db.column(_PATHS, (run.vm, run.destination)))
-    number = max((int(match[1]) for match in numbers if match), default=1)
-    number += is_full(db, run.id) or _stays_damaged(db, run, _path(cluster, run, number, key))
-    return _path(cluster, run, number, key)
+    first = repository_path(cluster, run.vm, key)
+    return choose_repository(db, run.destination, run.node, run.vm, first, is_new=is_full(db, run.id))
 
 
-def _stays_damaged(db: Database, run: BackupRun, path: str) -> bool:
+def choose_repository(
+    db: Database, destination: str, node: str, vm: str, like: str, *, is_new: bool = False, former: str = ""
+) -> str:
+    """Return the path to which a node writes a backup or a copy. It is never one whose damage cannot be repaired.
+
+    The path ``like`` gives the cluster, the key and the lowest number. ``former`` is where the destination has had
+    this backup before. With ``is_new``, the backup shares no data with earlier ones.
+    """
+    if former and not _stays_damaged(db, destination, node, former):
+        return former
+    number = max(map(number_of, (like, *db.column(_PATHS, (vm, destination))))) + is_new
+    while _stays_damaged(db, destination, node, _with_number(like, number)):
+        number += 1
+    return _with_number(like, number)
+
+
+def number_of(path: str) -> int:
+    """Return the number of a repository among those of its VM at a destination."""
+    match = _NUMBER.search(path)
+    return int(match[1]) if match else 1
+
+
+def _stays_damaged(db: Database, destination: str, node: str, path: str) -> bool:
     """Whether a repository has damage that new backups would share, and that the cluster may not repair."""
-    return not may_delete(db, run.destination) and bool(db.value(_NEEDS_REPAIR, (run.destination, path, run.node)))
+    return not may_delete(db, destination) and bool(db.value(_NEEDS_REPAIR, (destination, path, node)))
 
 
-def _path(cluster: str, run: BackupRun, number: int, key: RecoveryKey) -> str:
-    return repository_path(cluster, run.vm if number == 1 else f"{run.vm}.n{number}", key)
+def _with_number(path: str, number: int) -> str:
+    directory, dot, key = _NUMBER.sub("", path).partition(".")
+    return f"{directory}{f'.n{number}' if number > 1 else ''}{dot}{key}"

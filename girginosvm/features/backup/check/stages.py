@@ -84,7 +84,7 @@ class CheckStages:
         """Return whether the backup of the check is intact. Damage is recorded at once: the examination may fail."""
         context, check = self._context, self._check
         backup = await context.read(lambda reader: get_backup(reader, check.backup))
-        job = ReadSnapshot(repository=repository, snapshot=backup.snapshot)
+        job = ReadSnapshot(repository=replace(repository, path=backup.repository), snapshot=backup.snapshot)
         # After a restart, a backup that was found damaged still needs the examination.
         if not backup.damage and await context.workers.run(job, operation=check.operation):
             self._report = replace(self._report, is_intact=True)
@@ -110,7 +110,9 @@ class CheckStages:
             async with context.workers.slot():
                 if await self._begin(stage):
                     held = await context.read(lambda reader: get_backup(reader, check.backup))
-                    yield await repository_of(context, held), await context.read(lambda db: backups_at(db, check.site))
+                    # A copy may have moved that backup to a new repository since the check was started.
+                    repository = replace(await repository_of(context, held), path=check.repository)
+                    yield repository, await context.read(lambda db: backups_at(db, check.site))
                     return
             if self._report.damaged:
                 await deliver(context, replace(self._report, is_last=False))

@@ -16,9 +16,13 @@ from girginosvm.features.backup.destination.records import StoredDestination, ge
 from girginosvm.features.backup.destination.service import DestinationRef, require_writable
 from girginosvm.features.cluster.chore.working_node import assign_working_node
 from girginosvm.features.cluster.node import service as nodes
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
+_FORMER_VMS_SQL: Final = """SELECT vm FROM vm_backup WHERE vm = ?1
+UNION SELECT vm FROM vm_backup WHERE vm_name = ?2 AND ?1 IN (vm_name, lower(project) || '/' || vm_name)
+  AND vm NOT IN (SELECT id FROM vm) ORDER BY 1 LIMIT 5"""
 _NODES_SQL: Final = """SELECT node FROM vm_backup WHERE destination = ?1 AND ?2 IN ('', vm)
 UNION SELECT node FROM center_backup WHERE destination = ?1 AND ?2 = '' ORDER BY 1 LIMIT 2"""
 
@@ -50,12 +54,15 @@ def require_second_place(db: Database, source: str, target: str, pointer: str) -
     examples=("girginosvm backup copy nas --to s3-prod", "girginosvm backup copy nas --to usb --vm web01"),
 )
 class CopyBackups(Command, frozen=True, kw_only=True):
-    """The second destination gets each intact backup of a VM and each archive of the center that it lacks. Only new
-    data is sent, and no guest is read. After a failure, the same command continues."""
+    """The second destination gets each intact backup of a VM and each archive of the center that it lacks. The node
+    looks at what is there, so disks can take turns. Only new data is sent, and no guest is read. After a failure, the
+    same command continues."""
 
     destination: DestinationRef
     to: Annotated[str, field("The second destination.", resource="destination", min_length=1, max_length=63)]
-    vm: Annotated[str, field("Copy only the backups of this VM.", resource="vm", max_length=127)] = ""
+    vm: Annotated[
+        str, field("Copy only the backups of this VM, also of a deleted one.", resource="vm", max_length=127)
+    ] = ""
     node: Annotated[str, field("Node that copies; empty: the cluster chooses one.", resource="node", max_length=63)] = (
         ""
     )
@@ -63,6 +70,19 @@ class CopyBackups(Command, frozen=True, kw_only=True):
         int,
         field("MiB per second that are sent at most; 0: no limit.", ge=0, le=100_000, flag="bandwidth", unit="MiB/s"),
     ] = 0
+
+    @classmethod
+    def find_deleted(cls, reader: Reader, resource: str, text: str) -> str | None:
+        """Backups outlive their VM. A name has to be that of only one."""
+        name = text.strip().lower()
+        found: list[str] = reader.column(_FORMER_VMS_SQL, (name, name.rpartition("/")[2])) if resource == "vm" else []
+        if len(found) > 1:
+            detail = phrase(
+                "several deleted VMs had the name {name}; name one by its ID: {ids}", name=name, ids=", ".join(found)
+            )
+            hint = f"girginosvm vm backup list {name}"
+            raise NotFound("vm-missing", detail, hint=hint, errors=(field_error("/vm", detail),))
+        return found[0] if found else None
 
     def apply(self, tx: Tx) -> CopyStarted:
         require_second_place(tx, self.destination, self.to, "/to")

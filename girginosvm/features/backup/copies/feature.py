@@ -5,7 +5,7 @@ from typing import Any, Final
 from girginosvm.core.holdings import LEFT_OUT, Block, Delete, Holding, Keep
 from girginosvm.core.registry import Feature
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.copies import commands, reports, schema
+from girginosvm.features.backup.copies import commands, reports, schema, target_report
 from girginosvm.features.vm.vm.holdings import WAIT_HINT
 
 
@@ -17,7 +17,13 @@ def _reconcilers(context: Any) -> tuple[Any, ...]:
 
 MANIFEST: Final = Feature(
     name="backup_copy",
-    actions=(commands.CopyBackups, reports.BeginBackupCopy, reports.ReportBackupCopy, reports.EndBackupCopy),
+    actions=(
+        commands.CopyBackups,
+        target_report.ReportCopyTarget,
+        reports.BeginBackupCopy,
+        reports.ReportBackupCopy,
+        reports.EndBackupCopy,
+    ),
     schema=schema.CHANGES,
     admin_permissions=("vmbackup.copy",),
     holdings=(
@@ -48,6 +54,7 @@ MANIFEST: Final = Feature(
     reconcilers=_reconcilers,
     event_messages={
         "backup.copy-asked": "a copy of backups to destination {name} was requested",
+        "backup.copies-missing": "backups that were listed at {name}, but are not there: {count}",
         "backup.copied": "backups that were copied from {source} to {name}: {count}",
         "backup.copy-failed": "not all backups were copied from {source} to {name}: {why}",
     },

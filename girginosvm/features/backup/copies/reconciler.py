@@ -6,17 +6,29 @@ import asyncio
 import contextlib
 from collections.abc import Iterator
 from functools import partial
+from itertools import takewhile
 from typing import Final
 
 from msgspec.structs import replace
 
 from girginosvm.core.backup.copy_jobs import CopyArchive, CopyBackup
+from girginosvm.core.backup.vm_jobs import WrittenBackup
 from girginosvm.core.errors import HostError, PreconditionFailed, as_problem
 from girginosvm.core.failpoints import failpoint
+from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.center_backup.local_files import scratch_directory
 from girginosvm.features.backup.center_backup.records import StoredBackup as StoredArchive
-from girginosvm.features.backup.copies.records import Copy, lacking_archives, next_backup
-from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
+from girginosvm.features.backup.copies.records import (
+    Copy,
+    lacking_archives,
+    later_backups,
+    next_backup,
+    place_at,
+    target_repository,
+)
+from girginosvm.features.backup.copies.reports import BeginBackupCopy, CopiedBackup, EndBackupCopy, ReportBackupCopy
+from girginosvm.features.backup.copies.target import compare_archives, compare_backups
+from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import load_destination
 from girginosvm.features.backup.vm_backup.loss_reports import report_losses
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
@@ -67,6 +79,7 @@ class _Copier:
         self._begin = partial(BeginBackupCopy, copy=copy.operation, node=copy.node)
         self._report = partial(ReportBackupCopy, copy=copy.operation, node=copy.node)
         self._failure: Failure | None = None
+        self._position: StoredBackup | None = None  # the last backup that was copied or passed over
 
     async def run(self) -> None:
         with contextlib.suppress(PreconditionFailed):  # the log has ended the request
@@ -82,13 +95,15 @@ class _Copier:
         """The archives come first: they are small, and a recovery begins with them."""
         context, copy = self._context, self._copy
         await deliver(context, self._begin(backup=""))  # what is made from now on needs a new request
-        for archive in await context.read(lambda reader: lacking_archives(reader, copy)):
+        lost = await compare_archives(context, copy)
+        for archive in await context.read(lambda reader: lacking_archives(reader, copy, lost)):
             with self._passing_over_failure():
                 await self._copy_archive(archive)
-        backup = None
-        while backup := await context.read(partial(next_backup, copy=copy, after=backup)):
+        await compare_backups(context, copy)
+        while backup := await context.read(partial(next_backup, copy=copy, after=self._position)):
+            self._position = backup
             with self._passing_over_failure():
-                await self._copy_backup(backup)
+                await self._copy_backups(backup)
 
     @contextlib.contextmanager
     def _passing_over_failure(self) -> Iterator[None]:
@@ -115,29 +130,68 @@ class _Copier:
             await context.workers.run(job, operation=copy.operation)
         await deliver(context, self._report(backup=archive.id))
 
-    async def _copy_backup(self, backup: StoredBackup) -> None:
+    async def _copy_backups(self, first: StoredBackup) -> None:
+        """Copy a backup, and with the same worker some that follow it."""
         context, copy = self._context, self._copy
-        await deliver(context, self._begin(backup=backup.id))
-        held = await context.read(lambda reader: find_backup(reader, backup.id))
-        if held is None or held.deleter:
+        path = await context.read(lambda reader: target_repository(reader, copy, first))
+        backups = [first, *await context.read(lambda reader: later_backups(reader, copy, first, path))]
+        ids = {"backup": first.id, "repository": "" if path == first.repository else path}
+        await deliver(context, self._begin(**ids, later=tuple(each.id for each in backups[1:])))
+        backups = await context.read(lambda reader: list(takewhile(partial(_is_held, reader), backups)))
+        if not backups:
             return
-        while await context.read(partial(self._is_target_deleting, backup)):  # noqa: ASYNC110
+        while await context.read(partial(self._is_target_deleting, path)):  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)
-        source, index = await repository_of(context, backup), await context.read(lambda reader: reader.applied_index)
-        target = replace(source, destination=await load_destination(context, copy.destination))
+        index = await context.read(lambda reader: reader.applied_index)
+        written = await self._run_worker(backups, path)
+        failpoint("backup-copy.report:before")
+        await report_losses(context, copy.destination, path, written, before_index=index)
+        copied = list(zip(backups[1:], written.later, strict=False))
+        later = tuple(CopiedBackup(backup.id, result.snapshot, result.sent_bytes) for backup, result in copied)
+        await deliver(
+            context, self._report(**ids, snapshot=written.snapshot, sent_bytes=written.sent_bytes, later=later)
+        )
+        for backup in backups[: 1 + len(copied)]:
+            self._position = backup
+            with self._passing_over_failure():
+                await context.read(partial(self._require_intact_copy, backup))
+
+    async def _run_worker(self, backups: list[StoredBackup], path: str) -> WrittenBackup:
+        context, copy, first = self._context, self._copy, backups[0]
+        source = await repository_of(context, first)
         job = CopyBackup(
-            source=source, target=target, snapshot=backup.snapshot, bandwidth_bytes_s=copy.bandwidth_bytes_s
+            source=source,
+            target=replace(source, destination=await load_destination(context, copy.destination), path=path),
+            snapshot=first.snapshot,
+            later=tuple(backup.snapshot for backup in backups[1:]),
+            bandwidth_bytes_s=copy.bandwidth_bytes_s,
         )
         try:
-            written = await context.workers.run(job, operation=copy.operation)
+            return await context.workers.run(job, operation=copy.operation)
         except HostError as error:
             if error.code == "backup-damaged":
-                await deliver(context, self._report(backup=backup.id, is_damaged=True))
+                await deliver(context, self._report(backup=first.id, is_damaged=True))
             raise
-        failpoint("backup-copy.report:before")
-        await report_losses(context, copy.destination, backup.repository, written, before_index=index)
-        await deliver(context, self._report(backup=backup.id, snapshot=written.snapshot, sent_bytes=written.sent_bytes))
 
-    def _is_target_deleting(self, backup: StoredBackup, reader: Reader) -> bool:
+    def _require_intact_copy(self, backup: StoredBackup, reader: Reader) -> None:
+        """A copy does not send the chunks that its repository has, so it shares damage that is not repaired yet."""
+        place = place_at(reader, backup, self._copy.destination)
+        if place is not None and place.damage:
+            detail = phrase(
+                "the copy of a backup of VM {vm} is damaged, because its repository at {name} has not been repaired "
+                "yet; verify backup {backup}, and copy again",
+                vm=backup.vm_name,
+                name=get_destination(reader, place.destination).name,
+                backup=place.id,
+            )
+            raise HostError("backup-damaged", detail)
+
+    def _is_target_deleting(self, repository: str, reader: Reader) -> bool:
         """The deletion of the last backup in a repository removes all of that."""
-        return bool(reader.value(_IS_DELETING_SQL, (self._copy.destination, backup.repository)))
+        return bool(reader.value(_IS_DELETING_SQL, (self._copy.destination, repository)))
+
+
+def _is_held(reader: Reader, backup: StoredBackup) -> bool:
+    """A deletion may have come before the entry that begins the copy."""
+    row = find_backup(reader, backup.id)
+    return row is not None and not row.deleter

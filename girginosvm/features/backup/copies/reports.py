@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated
 
+import msgspec
+
 from girginosvm.core.action import Command, action
 from girginosvm.core.fields import ReportNumber, field
 from girginosvm.core.texts.messages import event_text, message
@@ -12,26 +14,39 @@ from girginosvm.features.backup.center_backup import rows as archives
 from girginosvm.features.backup.center_backup import service as center_backups
 from girginosvm.features.backup.check.records import schedule_of, site_of
 from girginosvm.features.backup.copies import service
-from girginosvm.features.backup.copies.records import Copy, find_copy
+from girginosvm.features.backup.copies.records import MAX_LATER, Copy, find_copy, place_at
 from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.backup.deleted.records import deleted_in, find_deleted_archive, is_being_purged
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.policy.steps import apply_retention_to_copies
 from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.backup.vm_backup.losses import make_check_due
-from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
-from girginosvm.features.backup.vm_backup.reports import Failure, NodeId, insert_copy, work_ended
+from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup, get_backup
+from girginosvm.features.backup.vm_backup.reports import Failure, NodeId, insert_copy, move_place, work_ended
 from girginosvm.features.backup.vm_backup.service import clear_damage, hold_backup, holds_other_backup, release_backups
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 Answer = dict[str, str]
 OperationId = Annotated[str, field("ID of the operation.", max_length=64)]
 SourceId = Annotated[str, field("ID of the backup or archive that is copied.", max_length=64)]
+TargetPath = Annotated[
+    str, field("Repository at the second destination; empty: the path at the first one.", max_length=255, since=2)
+]
 
 
-def _get_own_copy(tx: Tx, operation: str, node: str) -> Copy:
+class CopiedBackup(msgspec.Struct, frozen=True):
+    """A backup at the first destination, and the snapshot that it has got at the second one."""
+
+    id: Annotated[str, msgspec.Meta(max_length=64)]
+    snapshot: Annotated[str, msgspec.Meta(max_length=64)]
+    sent_bytes: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
+
+
+def get_own_copy(tx: Tx, operation: str, node: str) -> Copy:
+    """Return the request about which a node reports. Raises PreconditionFailed if it has ended."""
     require_own_node(tx, node)
     copy = find_copy(tx, operation)
     if copy is None or copy.node != node:
@@ -50,7 +65,7 @@ def _set_repository(tx: Tx, copy: Copy, repository: str) -> None:
     summary="Begin the copy of a backup",
     audit="begin the copy of backup {backup}",
     response=Answer,
-    levels=(4,),
+    levels=(4, 5),
 )
 class BeginBackupCopy(Command, frozen=True, kw_only=True):
     """From this entry on, a backup of a VM cannot be deleted, and neither of its two repositories is pruned."""
@@ -59,15 +74,20 @@ class BeginBackupCopy(Command, frozen=True, kw_only=True):
     node: NodeId
     backup: SourceId
     sequence: ReportNumber = 0
+    repository: TargetPath = ""
+    later: Annotated[
+        tuple[str, ...], field("IDs of backups that the same worker may copy next.", max_length=MAX_LATER, since=2)
+    ] = ()
 
     def apply(self, tx: Tx) -> Answer:
-        copy, row = _get_own_copy(tx, self.copy, self.node), find_backup(tx, self.backup)
+        copy, row = get_own_copy(tx, self.copy, self.node), find_backup(tx, self.backup)
         if self.sequence < copy.sequence:  # a late repetition: the next copy has begun
             return {"copy": self.copy}
         tx.execute("UPDATE backup_copy SET sequence = ? WHERE operation = ?", (self.sequence, copy.operation))
-        _set_repository(tx, copy, row.repository if row else "")
-        if row is not None and not row.deleter:
-            hold_backup(tx, row.id, copy.operation)
+        _set_repository(tx, copy, (self.repository or row.repository) if row else "")
+        for each in (row, *(find_backup(tx, backup) for backup in self.later)):
+            if each is not None and not each.deleter:
+                hold_backup(tx, each.id, copy.operation)
         if name := row.vm_name if row else tx.value("SELECT name FROM center_backup WHERE id = ?", (self.backup,)):
             operations.set_step(tx, copy.subject, message("step.copying-backup", name=name, count=copy.copied))
         return {"copy": self.copy}
@@ -79,7 +99,7 @@ class BeginBackupCopy(Command, frozen=True, kw_only=True):
     summary="Report the copy of a backup",
     audit="report the copy of backup {backup}",
     response=Answer,
-    levels=(4,),
+    levels=(4, 5),
 )
 class ReportBackupCopy(Command, frozen=True, kw_only=True):
     """The backup gets the second destination as a further place. The report can be repeated."""
@@ -90,36 +110,47 @@ class ReportBackupCopy(Command, frozen=True, kw_only=True):
     snapshot: Annotated[str, field("Its ID at the second destination; empty for an archive.", max_length=64)] = ""
     sent_bytes: Annotated[int, field("What was sent.", ge=0, le=2**62)] = 0
     is_damaged: Annotated[bool, field("Damaged data has prevented the copy.")] = False
+    repository: TargetPath = ""
+    later: Annotated[
+        tuple[CopiedBackup, ...], field("What the same worker has copied next.", max_length=MAX_LATER, since=2)
+    ] = ()
 
     def apply(self, tx: Tx) -> Answer:
-        copy, row = _get_own_copy(tx, self.copy, self.node), find_backup(tx, self.backup)
+        copy, row = get_own_copy(tx, self.copy, self.node), find_backup(tx, self.backup)
         if holds_other_backup(tx, copy.operation, self.backup):  # a late repetition: the next copy has begun
             return {"copy": self.copy}
         _set_repository(tx, copy, "")
         if self.is_damaged:
             if row is not None:
                 make_check_due(tx, row)
-        elif self._list_backup(tx, copy, row) if row else self._list_archive(tx, copy):
-            tx.execute("UPDATE backup_copy SET copied = copied + 1 WHERE operation = ?", (copy.operation,))
+            return {"copy": self.copy}
+        backups = (CopiedBackup(self.backup, self.snapshot, self.sent_bytes), *self.later)
+        if count := sum(self._list_backup(tx, copy, each) for each in backups) if row else self._list_archive(tx, copy):
+            tx.execute("UPDATE backup_copy SET copied = copied + ? WHERE operation = ?", (int(count), copy.operation))
             apply_retention_to_copies(tx, copy.policy, copy.destination, copy.vm)
         return {"copy": self.copy}
 
-    def _list_backup(self, tx: Tx, copy: Copy, row: StoredBackup) -> bool:
+    def _list_backup(self, tx: Tx, copy: Copy, copied: CopiedBackup) -> bool:
         """Return whether the second destination has one more intact backup."""
-        original = places.original_of(tx, row.id)
-        for each in deleted_in(tx, copy.destination, row.repository):
+        if (row := find_backup(tx, copied.id)) is None:
+            return False
+        original, repository = places.original_of(tx, row.id), self.repository or row.repository
+        for each in deleted_in(tx, copy.destination, repository):
             if places.original_of(tx, each.id) == original and not is_being_purged(tx, each.id):
                 deleted.bring_back(tx, each)  # its purge would remove the snapshot that the copy has found
-        listed = next((each for each in places.other_places(tx, row) if each.destination == copy.destination), None)
-        if listed is not None:
-            places.set_files(tx, listed.id, repository=row.repository, snapshot=self.snapshot, node=copy.node)
+        files = {"repository": repository, "snapshot": copied.snapshot, "node": copy.node}
+        listed = place_at(tx, row, copy.destination)
+        if listed is None:
+            place = insert_copy(tx, row, destination=copy.destination, sent_bytes=copied.sent_bytes, **files)
+            return _is_intact(tx, place)
+        if _has_other_files(tx, listed, repository, copied.snapshot):
+            move_place(tx, listed, **files)
+        else:
+            places.set_files(tx, listed.id, **files)
             # A copy finds chunks that are gone. Only a verification finds out whether changed ones were replaced.
             if listed.damage and not schedule_of(tx, site_of(tx, listed)).needs_repair:
                 clear_damage(tx, (listed.id,))
-            return True
-        own = {"destination": copy.destination, "node": copy.node, "snapshot": self.snapshot}
-        insert_copy(tx, row, sent_bytes=self.sent_bytes, **own)
-        return True
+        return _is_intact(tx, listed.id)
 
     def _list_archive(self, tx: Tx, copy: Copy) -> bool:
         row = archives.row_of(tx, self.backup)
@@ -130,6 +161,16 @@ class ReportBackupCopy(Command, frozen=True, kw_only=True):
         facts = {name: row[name] for name in ("cluster", "policy", "taken_at_ms", "size_bytes", "release", "key")}
         center_backups.insert_backup(tx, tx.new_id(), row["name"], copy.node, destination=copy.destination, **facts)
         return True
+
+
+@since(version=2, before=lambda *_: False)
+def _has_other_files(_tx: Tx, place: StoredBackup, repository: str, snapshot: str) -> bool:
+    return (place.repository, place.snapshot) != (repository, snapshot)
+
+
+@since(version=2, before=lambda *_: True)
+def _is_intact(tx: Tx, place: str) -> bool:
+    return not get_backup(tx, place).damage
 
 
 @action(
@@ -148,7 +189,7 @@ class EndBackupCopy(Command, frozen=True, kw_only=True):
     failure: Annotated[Failure | None, field("Why something was not copied.")] = None
 
     def apply(self, tx: Tx) -> Answer:
-        copy = _get_own_copy(tx, self.copy, self.node)
+        copy = get_own_copy(tx, self.copy, self.node)
         failure = self.failure or Failure("", "")
         service.end_copy(tx, copy, failure.code, failure.detail, failure.message)
         names = {

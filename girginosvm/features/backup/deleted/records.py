@@ -8,6 +8,7 @@ import msgspec
 
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.vm_backup.places import original_of
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.state.records import Database, Record
 
@@ -86,6 +87,13 @@ def deleted_in(db: Database, destination: str, repository: str) -> list[DeletedR
     """Return the deleted backups in one repository. The archives of the center have an empty one."""
     sql = "SELECT * FROM deleted_backup WHERE destination = ? AND repository = ? ORDER BY taken_at_ms, id"
     return db.load(DeletedRow, sql, (destination, repository))
+
+
+def deleted_places(db: Database, destination: str, vm: str, taken_at_ms: int, original: str) -> list[DeletedRow]:
+    """Return the deleted places that a backup has at a destination, in any repository."""
+    sql = "SELECT * FROM deleted_backup WHERE vm = ? AND taken_at_ms = ? AND +destination = ? ORDER BY id"
+    rows = db.load(DeletedRow, sql, (vm, taken_at_ms, destination))
+    return [row for row in rows if original_of(db, row.id) == original]
 
 
 def has_damaged_deletions(db: Database, destination: str, repository: str) -> bool:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 import msgspec
 
 from girginosvm.core.access import Role
@@ -17,6 +19,9 @@ from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.shared.actors import sender_name
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
+
+_MIN_RESUMED_MS: Final = 86_400_000
 
 
 def is_delayed(tx: Tx, destination: str) -> bool:
@@ -57,6 +62,19 @@ def set_aside(tx: Tx, kind: Kind, backup: str) -> None:
         tx.event("vm.backup-deleted", "vm-backup", backup, text, vm=row["vm"], **details)
     else:
         tx.event("backup.deleted", "backup", backup, event_text("backup.deleted", name=name), **details)
+
+
+@since(level=5)
+def resume_purges(tx: Tx, destination: str) -> None:
+    """Start the time of the deleted backups that a destination has kept while it was read-only or append-only.
+
+    It is at least a day, so that a mode that was ended by mistake, or for a moment, destroys nothing.
+    """
+    purge_at_ms = tx.log_time_ms + max(load_rules(tx).delay_ms(tx.log_time_ms), _MIN_RESUMED_MS)
+    tx.execute(
+        "UPDATE deleted_backup SET purge_at_ms = ? WHERE destination = ? AND purge_at_ms = 0 AND NOT is_inherited",
+        (purge_at_ms, destination),
+    )
 
 
 def bring_back(tx: Tx, deleted: DeletedRow) -> None:

@@ -12,6 +12,7 @@ from girginosvm.core.errors import Conflict, InUse, Invalid, field_error
 from girginosvm.core.fields import Name, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.deleted.service import resume_purges
 from girginosvm.features.backup.destination import records
 from girginosvm.features.backup.destination.service import DestinationRef, require_mode_allowed, store_settings
 from girginosvm.features.backup.destination.validation import parse_time
@@ -59,6 +60,8 @@ class StoreDestination(Command, frozen=True, kw_only=True):
             destination, kind = records.get_destination(tx, self.id).id, "destination.changed"
             tx.execute("UPDATE destination SET name = ?, secrets = ? WHERE id = ?", (self.name, secrets, destination))
             store_settings(tx, records.get_destination(tx, destination), self.settings)
+            if self.settings.may_delete:
+                resume_purges(tx, destination)
         else:
             destination, kind = tx.new_id(), "destination.added"
             tx.insert(

@@ -10,13 +10,14 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.check.wishes import add_wish
 from girginosvm.features.backup.deleted.service import require_administrator
-from girginosvm.features.backup.destination.records import all_destinations
+from girginosvm.features.backup.destination.records import all_destinations, get_destination
 from girginosvm.features.backup.destination.service import require_writable
-from girginosvm.features.backup.vm_backup import runs, service
-from girginosvm.features.backup.vm_backup.records import get_backup
+from girginosvm.features.backup.vm_backup import places, runs, service
+from girginosvm.features.backup.vm_backup.records import StoredBackup, get_backup
 from girginosvm.features.backup.vm_backup.service import BackupRef, BackupStarted
 from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 @action(
@@ -93,24 +94,38 @@ class CancelVmBackup(Command, frozen=True, kw_only=True):
     summary="Keep a backup from being deleted; --off ends that",
     audit="change the protection of backup {backup}",
     response=dict[str, str | bool],
-    levels=(3,),
+    levels=(3, 5),
 )
 class ProtectVmBackup(Command, frozen=True, kw_only=True):
     """Neither a backup policy nor `vm backup rm` deletes a protected backup. `backup deletion show` says whether only
-    administrators can end a protection."""
+    administrators can end a protection. Each destination's place of a backup has a protection of its own: `differs_at`
+    names those that this request has left otherwise."""
 
     backup: BackupRef
     off: Annotated[bool, field("End the protection.")] = False
+    all_places: Annotated[bool, field("Do the same for its copies at all other destinations.", since=2)] = False
 
     def apply(self, tx: Tx) -> dict[str, str | bool]:
         row = service.get_usable_backup(tx, self.backup)
+        others = [place for place in places.other_places(tx, row) if place.project == row.project]
+        for place in (row, *others) if self.all_places else (row,):
+            self._change(tx, place)
+        differing = [] if self.all_places else [place for place in others if place.protected == self.off]
+        return {"backup": self.backup, "protected": not self.off} | _name_destinations(tx, differing)
+
+    def _change(self, tx: Tx, row: StoredBackup) -> None:
         if row.protected and self.off:
             require_administrator(tx, phrase("only administrators can end the protection of a backup"))
         if row.protected == self.off:
-            tx.execute("UPDATE vm_backup SET protected = ? WHERE id = ?", (int(not self.off), self.backup))
+            tx.execute("UPDATE vm_backup SET protected = ? WHERE id = ?", (int(not self.off), row.id))
             kind = "vm.backup-unprotected" if self.off else "vm.backup-protected"
             tx.event(kind, "vm", row.vm, event_text(kind, backup=row.id, name=row.vm_name), backup=row.id)
-        return {"backup": self.backup, "protected": not self.off}
+
+
+@since(version=2, before=lambda *_: {})
+def _name_destinations(tx: Tx, differing: list[StoredBackup]) -> dict[str, str | bool]:
+    names = sorted({get_destination(tx, place.destination).name for place in differing})
+    return {"differs_at": ", ".join(names)} if names else {}
 
 
 @action(

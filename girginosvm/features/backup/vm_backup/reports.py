@@ -24,7 +24,7 @@ from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import places, runs
 from girginosvm.features.backup.vm_backup.manifest import VmSpec, spec_to_store
 from girginosvm.features.backup.vm_backup.records import BackupRun, StoredBackup, find_backup, find_run
-from girginosvm.features.backup.vm_backup.service import MAY_SHARE_DAMAGE, mark_damaged
+from girginosvm.features.backup.vm_backup.service import MAY_SHARE_DAMAGE, NOT_FOUND, mark_damaged
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.features.vm.vm.records import find_observed
@@ -115,6 +115,18 @@ def insert_copy(tx: Tx, backup: StoredBackup, **columns: str | int) -> str:
     tx.insert("vm_backup", **row | new | columns)
     _distrust_before_repair(tx, place)
     return place
+
+
+def move_place(tx: Tx, place: StoredBackup, *, repository: str, snapshot: str, node: str) -> None:
+    """Let a listed place stand for another snapshot of its backup. What was known about the former one ends."""
+    places.set_files(tx, place.id, repository=repository, snapshot=snapshot, node=node)
+    tx.execute("UPDATE vm_backup SET damage = '', verified_at_ms = 0 WHERE id = ?", (place.id,))
+    _distrust_before_repair(tx, place.id)
+
+
+def await_copy(tx: Tx, place: str) -> None:
+    """Let a place that its destination lacks count as damaged until a copy has written it again."""
+    tx.execute("UPDATE vm_backup SET damage = ? WHERE id = ?", (NOT_FOUND, place))
 
 
 def _distrust_before_repair(tx: Tx, backup: str) -> None:

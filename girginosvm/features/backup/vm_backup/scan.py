@@ -17,7 +17,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.deleted.records import deleted_in, find_deleted
 from girginosvm.features.backup.destination.service import load_destination, load_keys
 from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, decode_manifest
-from girginosvm.features.backup.vm_backup.records import BackupScan, StoredBackup, backups_in
+from girginosvm.features.backup.vm_backup.records import BackupScan, StoredBackup, backups_in, find_backup
 from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure
 from girginosvm.features.backup.vm_backup.scan_commands import MAX_ROWS, ReportScan
@@ -46,7 +46,7 @@ class _Scanner:
         self._context = context
         self._scan = scan
         self._unreadable: dict[str, tuple[str, Message | str]] = {}  # error code and reason, by repository
-        self._missing: list[tuple[int, str]] = []  # time and ID
+        self._missing: list[tuple[int, str, str]] = []  # time, ID and snapshot
         self.report = partial(ReportScan, destination=scan.destination, node=scan.node, scan=scan.created_index)
 
     async def run(self) -> None:
@@ -63,7 +63,7 @@ class _Scanner:
             job = ReadRepositories(destination=destination, keys=keys, known=known, manifest_name=MANIFEST_FILE)
             await self._report_differences(listed, await context.workers.run(job))
         # The newest first, and after all that was found: whether a backup is lost depends on the later ones.
-        missing = [backup for _, backup in sorted(self._missing, reverse=True)]
+        missing = await context.read(self._still_missing)
         for start in range(0, len(missing), MAX_ROWS):
             await deliver(context, self.report(missing=tuple(missing[start : start + MAX_ROWS])))
         if self._unreadable:
@@ -100,7 +100,15 @@ class _Scanner:
         own = await self._context.read(
             lambda reader: [row for row in unseen if needed_node(reader, row) in ("", self._scan.node)]
         )
-        self._missing += [(row.taken_at_ms, row.id) for row in own]
+        self._missing += [(row.taken_at_ms, row.id, row.snapshot) for row in own]
+
+    def _still_missing(self, reader: Reader) -> list[str]:
+        """This scan or a copy may have given a backup another snapshot meanwhile."""
+        return [
+            backup
+            for _, backup, snapshot in sorted(self._missing, reverse=True)
+            if (row := find_backup(reader, backup)) is None or row.snapshot == snapshot
+        ]
 
     def _new_backups(self, repository: FoundRepository) -> Iterator[CompleteBackup]:
         if (problem := repository.problem) is not None:

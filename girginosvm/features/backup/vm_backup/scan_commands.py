@@ -11,8 +11,9 @@ from girginosvm.core.errors import Conflict, Unavailable
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.backup.check.generations import number_of
 from girginosvm.features.backup.deleted import service as deleted
-from girginosvm.features.backup.deleted.records import DeletedRow, find_deleted
+from girginosvm.features.backup.deleted.records import DeletedRow, deleted_places, find_deleted
 from girginosvm.features.backup.destination.commands import destination_at
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import places
@@ -25,7 +26,14 @@ from girginosvm.features.backup.vm_backup.records import (
     find_scan,
     resolve,
 )
-from girginosvm.features.backup.vm_backup.reports import CompleteBackup, Failure, NodeId, insert_backup, work_ended
+from girginosvm.features.backup.vm_backup.reports import (
+    CompleteBackup,
+    Failure,
+    NodeId,
+    insert_backup,
+    move_place,
+    work_ended,
+)
 from girginosvm.features.backup.vm_backup.service import NOT_FOUND, clear_damage, has_lost_its_node
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.operation import service as operations
@@ -46,6 +54,29 @@ def _marked_so_far(tx: Tx, scan: BackupScan) -> int:
 def _found_policy(tx: Tx, backup: CompleteBackup) -> str:
     """Without its policy, a backup would count as one on request: its customer would pay, and could delete it."""
     return backup.spec.policy and backup.spec.policy + FOUND_BY_SCAN
+
+
+@since(level=5, before=lambda *_: False)
+def _is_replacement(_tx: Tx, row: StoredBackup, found: CompleteBackup, scan_index: int) -> bool:
+    """Whether a listed place has to stand for another snapshot of its backup.
+
+    After damage, a copy writes a backup again into a repository with a higher number. An intruder could do that too,
+    so an intact place that was listed before this scan keeps its snapshot.
+    """
+    if (row.vm, row.taken_at_ms, row.key) != (found.spec.id, found.taken_at_ms, found.key) or row.deleter:
+        return False
+    if number_of(found.repository) > number_of(row.repository):
+        return bool(row.damage) or row.created_index > scan_index
+    return row.damage == NOT_FOUND and row.repository == found.repository and row.snapshot != found.snapshot
+
+
+def _deleted_in_repository(tx: Tx, destination: str, found: CompleteBackup) -> list[DeletedRow]:
+    return tx.load(DeletedRow, _DELETED_AT, (destination, found.repository, found.taken_at_ms))
+
+
+@since(level=5, before=_deleted_in_repository)
+def _deleted_candidates(tx: Tx, destination: str, found: CompleteBackup) -> list[DeletedRow]:
+    return deleted_places(tx, destination, found.spec.id, found.taken_at_ms, found.id)
 
 
 class ScanStarted(msgspec.Struct, frozen=True):
@@ -152,10 +183,12 @@ class ReportScan(Command, frozen=True, kw_only=True):
             row = here[0]
             node = self.node if has_lost_its_node(tx, row) else row.node
             tx.execute("UPDATE vm_backup SET node = ? WHERE id = ?", (node, row.id))
-            if (row.damage, row.snapshot) == (NOT_FOUND, backup.snapshot):
+            if _is_replacement(tx, row, backup, self.scan):
+                move_place(tx, row, repository=backup.repository, snapshot=backup.snapshot, node=self.node)
+            elif (row.damage, row.snapshot) == (NOT_FOUND, backup.snapshot):
                 clear_damage(tx, (row.id,))
             return False
-        for each in tx.load(DeletedRow, _DELETED_AT, (self.destination, backup.repository, backup.taken_at_ms)):
+        for each in _deleted_candidates(tx, self.destination, backup):
             if places.original_of(tx, each.id) == backup.id:
                 if each.is_inherited:
                     deleted.bring_back(tx, each)

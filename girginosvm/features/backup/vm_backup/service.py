@@ -176,8 +176,8 @@ def release_backups(tx: Tx, operation: str) -> None:
 
 
 def holds_other_backup(db: Database, operation: str, backup: str) -> bool:
-    """Whether an operation holds a backup other than this one."""
-    return bool(db.one("SELECT 1 FROM backup_use WHERE operation = ? AND backup <> ?", (operation, backup)))
+    """Whether an operation holds backups, and this one is not among them."""
+    return bool(db.value("SELECT min(backup <> ?) FROM backup_use WHERE operation = ?", (backup, operation)))
 
 
 def user_of(db: Database, backup: str) -> str:

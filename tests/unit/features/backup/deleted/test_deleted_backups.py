@@ -223,3 +223,20 @@ def test_file_that_was_deleted_under_two_names_of_its_destination_gets_the_later
     cluster.wait(7 * DAY_MS)
     cluster.engine.run(RemoveVmBackup(backup=cluster.backup))
     assert (cluster.purge(), [each.id for each in cluster.deleted()]) == ([], [cluster.backup])
+
+
+@pytest.mark.parametrize("mode", ["read_only", "append_only"])
+def test_purge_follows_when_the_mode_that_prevented_it_has_ended(cluster: Cluster, mode: str) -> None:
+    def set_mode(is_on: bool) -> None:
+        settings = DestinationSettings(kind="local", path="/srv/nas", **{mode: is_on})
+        cluster.engine.run(StoreDestination(id=cluster.destination, name="nas", settings=settings))
+
+    cluster.delete_both()
+    set_mode(True)
+    cluster.wait(7 * DAY_MS)
+    assert cluster.purge() == []
+    set_mode(False)
+    cluster.wait(6 * DAY_MS)
+    assert cluster.purge() == []
+    cluster.wait(DAY_MS)
+    assert cluster.purge() == [cluster.backup, cluster.archive]

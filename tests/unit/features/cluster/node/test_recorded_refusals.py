@@ -36,6 +36,7 @@ from girginosvm.features.backup.check.reports import (
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
 from girginosvm.features.backup.cluster_restore.copies import ReportCopyEnded, ReturnCopy
 from girginosvm.features.backup.copies.reports import BeginBackupCopy, EndBackupCopy, ReportBackupCopy
+from girginosvm.features.backup.copies.target_report import ReportCopyTarget
 from girginosvm.features.backup.deleted.purge import PurgeDeletedBackups
 from girginosvm.features.backup.destination.reports import ReportContact, ReportDestination
 from girginosvm.features.backup.policy import steps as policy_steps
@@ -160,6 +161,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "VerifyNewBackup": lambda: VerifyNewBackup(node=NODE, backup="b"),
     "BeginBackupCopy": lambda: BeginBackupCopy(copy="c", node=NODE, backup="b"),
     "ReportBackupCopy": lambda: ReportBackupCopy(copy="c", node=NODE, backup="b"),
+    "ReportCopyTarget": lambda: ReportCopyTarget(copy="c", node=NODE),
     "EndBackupCopy": lambda: EndBackupCopy(copy="c", node=NODE),
     "TakeOverBackupWork": lambda: TakeOverBackupWork(operation="o", node=NODE),
     "PurgeDeletedBackups": lambda: PurgeDeletedBackups(node=NODE),

@@ -1843,7 +1843,8 @@ END;
 CREATE TRIGGER customer_end_backup_added AFTER INSERT ON vm_backup WHEN true BEGIN
   INSERT INTO customer_end_check SELECT customer FROM customer_end WHERE customer = (SELECT customer FROM project WHERE name = new.project) ON CONFLICT DO NOTHING;
 END;
-CREATE TRIGGER deleted_vm_got_backup AFTER INSERT ON vm_backup WHEN EXISTS (SELECT 1 FROM vm_fate WHERE vm = new.vm AND is_deleted) BEGIN
+CREATE TRIGGER deleted_vm_got_backup AFTER INSERT ON vm_backup WHEN EXISTS (SELECT 1 FROM vm_fate f WHERE vm = new.vm AND is_deleted
+  AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE vm = new.vm AND taken_at_ms > f.at_ms)) BEGIN
   INSERT INTO vm_record_due SELECT DISTINCT * FROM (
     SELECT d.id AS destination, iif(d.kind = 'local' AND d.settings ->> 'shared' IS NOT 1, b.node, '') AS node,
       new.vm, b.key FROM (SELECT new.destination AS destination, new.node AS node, new.key AS key, new.cluster AS cluster) b JOIN destination d ON d.id = b.destination JOIN backup_key k ON k.id = b.key
@@ -1852,7 +1853,8 @@ CREATE TRIGGER deleted_vm_got_backup AFTER INSERT ON vm_backup WHEN EXISTS (SELE
     WHERE r.vm = new.vm AND (r.destination, r.node, r.key) = (place.destination, place.node, place.key))
   ON CONFLICT DO NOTHING;
 END;
-CREATE TRIGGER deleted_vm_got_node AFTER UPDATE OF node ON vm_backup WHEN EXISTS (SELECT 1 FROM vm_fate WHERE vm = new.vm AND is_deleted) BEGIN
+CREATE TRIGGER deleted_vm_got_node AFTER UPDATE OF node ON vm_backup WHEN EXISTS (SELECT 1 FROM vm_fate f WHERE vm = new.vm AND is_deleted
+  AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE vm = new.vm AND taken_at_ms > f.at_ms)) BEGIN
   INSERT INTO vm_record_due SELECT DISTINCT * FROM (
     SELECT d.id AS destination, iif(d.kind = 'local' AND d.settings ->> 'shared' IS NOT 1, b.node, '') AS node,
       new.vm, b.key FROM (SELECT new.destination AS destination, new.node AS node, new.key AS key, new.cluster AS cluster) b JOIN destination d ON d.id = b.destination JOIN backup_key k ON k.id = b.key

@@ -81,6 +81,8 @@ class Console:
                 columns = add_vm_columns(columns, value["items"])
             if invocation.command["name"] == "vm backup list" and any(b.get("excluded_disks") for b in value["items"]):
                 columns.append("excluded_disks")
+            if invocation.command["name"] == "vm backup list" and any(b.get("vm_deleted_at") for b in value["items"]):
+                columns.append("vm_deleted_at")
             if not value["items"] and (not columns or self.stdout_is_tty):  # an empty output could mean an error
                 self.print_message("No entries.")
         if invocation.is_table and invocation.command["name"] == "fw show":  # the table of all rules includes it

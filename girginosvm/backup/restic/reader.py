@@ -137,7 +137,11 @@ class StoredDisk:
         names = self._reader.index.packs
         chunks = (self._chunks[number] for number in self._data_chunks(range(len(self._chunks) if packs else 0)))
         wanted = {chunk for chunk in chunks if names[self._reader.locate(chunk).pack] in packs}
-        for_each(self._reader.group_requests(wanted), lambda group: list(self._reader.read_neighbours(group)))
+
+        def read(group: list[Wanted]) -> None:
+            list(self._reader.read_neighbours(group))
+
+        for_each(self._reader.group_requests(wanted), read)
 
     def copy(self, write: Write, on_progress: OnProgress | None = None) -> None:
         """Pass all chunks that are not zeros to ``write``, from several threads and not in order.

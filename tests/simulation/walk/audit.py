@@ -41,6 +41,7 @@ _EVENTS_OF_NODES = {
     "backup.work-taken-over",
     *("balance.planned", "balance.move-began"),
     "node.replication-address",
+    *("vm.backups-verified", "vm.restore-remark"),
     *("recovery-key.joined", "vm.backup-purged", "vm.backup-undeleted"),
     *("vm.restore-test-passed", "vm.restore-test-unconfirmed", "vm.restore-test-failed"),
     *("vm.drill-passed", "vm.drill-failed", "vm.drill-skipped"),

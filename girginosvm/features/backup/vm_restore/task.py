@@ -32,7 +32,11 @@ class Fallback(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     disks: tuple[int, ...] = ()
 
 
-@since(level=5, before=lambda *_: msgspec.UNSET)
+def _not_stored(*_: object) -> Fallback | msgspec.UnsetType:
+    return msgspec.UNSET
+
+
+@since(level=5, before=_not_stored)
 def as_stored(tx: Tx, fallback: Fallback | None) -> Fallback | msgspec.UnsetType:
     """Return the value for ``RestoreTask.fallback``. Nodes of older releases do not store that field."""
     return fallback or msgspec.UNSET

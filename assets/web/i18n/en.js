@@ -2294,6 +2294,7 @@ export default {
   "backup.verified": "verified {time}",
   "backup.unverified": "not verified yet",
   "backup.vm-deleted": "deleted",
+  "backup.vm-absent": "not here",
   "backup.damaged": "This backup is damaged.",
   "backup.policy": "Policy",
   "backup.consistency": "Consistency",

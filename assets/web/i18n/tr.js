@@ -2294,6 +2294,7 @@ export default {
   "backup.verified": "{time} tarihinde doğrulandı",
   "backup.unverified": "henüz doğrulanmadı",
   "backup.vm-deleted": "silinmiş",
+  "backup.vm-absent": "burada yok",
   "backup.damaged": "Bu yedek hasarlı.",
   "backup.policy": "Politika",
   "backup.consistency": "Tutarlılık",

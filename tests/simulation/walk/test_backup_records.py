@@ -52,6 +52,10 @@ async def test_deletion_reaches_each_destination_with_a_backup_and_a_later_copy(
     await run.do("wait", seconds=5)
     assert (records(run, "later"), records(run, "unused")) == ([True], [])
     assert [each.vm_deleted_at is not None for each in backups(run)] == [True, True]
+    run.world.archive.records.files["later"].clear()  # another disk takes its turn
+    await step(run, "CopyBackups", destination="nas", to="later")
+    await run.do("wait", seconds=5)
+    assert records(run, "later") == [True]
 
 
 @with_destination

@@ -16,7 +16,7 @@ import { runningOperations, workNote } from "./running_work.js";
 import { backupButtons, excludedText } from "./vm_backup_actions.js";
 
 const stateOf = (backup) => (backup.state === "running" ? "working" : backup.state);
-const deletedTag = (backup) => !backup.vm_exists && [" ", tag(t("backup.vm-deleted"))];
+const deletedTag = (backup) => !backup.vm_exists && [" ", tag(backup.vm_deleted_at ? t("backup.vm-deleted") : t("backup.vm-absent"))];
 const partTag = (backup) => excludedText(backup) && [" ", tag(t("backup.partial"))];
 const copyTag = (backup) => Boolean(backup.copy_of) && [" ", tag(t("backup.copy"))];
 const faultMark = ({ destination_fault: fault }) => Boolean(fault) && [" ", stateMark("failed", t(`destination.fault.${fault}`))];

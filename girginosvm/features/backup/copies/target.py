@@ -21,6 +21,7 @@ from girginosvm.features.backup.vm_backup.places import original_of
 from girginosvm.features.backup.vm_backup.records import StoredBackup, backups_in
 from girginosvm.features.backup.vm_backup.reporting import deliver
 from girginosvm.features.backup.vm_backup.service import NOT_FOUND
+from girginosvm.features.backup.vm_deletion.reading import compare_records
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
 
@@ -37,6 +38,8 @@ async def compare_archives(context: NodeContext, copy: Copy) -> set[str]:
 
 async def compare_backups(context: NodeContext, copy: Copy) -> None:
     """Let the list say which of the request's backups the second destination has now. Raises if it does not answer."""
+    if not copy.policy:  # another disk also lacks the records of deleted VMs
+        await compare_records(context, copy.destination)
     paths = await context.read(partial(listed_repositories, copy=copy))
     for start in range(0, len(paths), _REPOSITORIES_IN_A_JOB):
         some = paths[start : start + _REPOSITORIES_IN_A_JOB]

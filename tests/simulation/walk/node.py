@@ -22,7 +22,7 @@ from girginosvm.features.storage.shared_pool.requests import TryPool
 from girginosvm.features.vm.start_order.queries import CheckGuests
 from girginosvm.hypervisor.fake.leases import fake_guests
 from girginosvm.hypervisor.lease.guard import Guard
-from tests.simulation.walk import imports
+from tests.simulation.walk import destinations, imports
 from tests.simulation.walk.host import Host
 from tests.simulation.walk.loop import Process, require_alive
 from tests.support.stand_in_workers import StandInWorkers
@@ -140,6 +140,8 @@ class Node:
         yield chunks(await REGISTRY.handlers(type(question))[type(question)](peer.context, question, request.actor))
 
     def create_context(self, propose):
+        archive = self._world.archive
+        workers = destinations.serve(archive, archive.serve(StandInWorkers(self._world), self.name), self.name)
         return NodeContext(
             node=self.id,
             node_name=self.name,
@@ -151,7 +153,7 @@ class Node:
             decrypt=self.cluster.keyring.decrypt,
             encrypt=self.cluster.keyring.encrypt,
             clock=self._world,
-            workers=self._world.source_host.serve(self._world.archive.serve(StandInWorkers(self._world), self.name)),
+            workers=self._world.source_host.serve(workers),
             log=self._world.log,
             progress={},
             trigger=self.controllers.trigger,

@@ -14,6 +14,7 @@ from girginosvm.features.access.customer.records import IS_OF_CUSTOMER
 from girginosvm.features.backup.cluster_restore.lines import own_cluster, with_lines
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import DestinationRef
+from girginosvm.features.backup.destination.state import failing_destinations
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, disk_numbers
 from girginosvm.features.backup.vm_backup.places import other_places
 from girginosvm.features.backup.vm_backup.records import find_backup
@@ -66,7 +67,8 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     that has it: the further items have the ID of the first one as ``copy_of``. ``excluded_disks``: the numbers of
     the disks that it has left out. ``line``: `original`, or the time of the restore that its cluster came from.
     ``other_line``: it may have the data of a rehearsal. ``vm_deleted_at``: when a user deleted its VM, here or by a
-    record at a destination; null if the VM lives, or was lost."""
+    record at a destination; null if the VM lives, or was lost. ``destination_fault``: `unreachable` or `refused` if
+    its destination could not be read at the last contact."""
 
     id: str
     vm: str
@@ -94,6 +96,7 @@ class VmBackup(msgspec.Struct, frozen=True, kw_only=True):
     line: str = ""
     other_line: bool = False
     vm_deleted_at: str | None = None
+    destination_fault: str = ""
 
 
 class BackupPlace(msgspec.Struct, frozen=True):
@@ -151,6 +154,19 @@ def _to_response(row: Row) -> VmBackup:
     )
 
 
+def _with_faults(reader: Reader, rows: list[Row]) -> list[Row]:
+    """A directory on the own disk of a node counts as it is on the node that has the backup."""
+    failing = {each.name: each for each in failing_destinations(reader).values()}
+
+    def fault(row: Row) -> str:
+        known, node = failing[row["destination"]], ""
+        if known.only_on and get_destination(reader, known.id).is_on_own_disk:
+            node = reader.value("SELECT node FROM vm_backup WHERE id = ?", (row["id"],)) or ""
+        return known.state if known.is_unreadable(node) else ""
+
+    return [row | {"destination_fault": fault(row)} if row["destination"] in failing else row for row in rows]
+
+
 def _to_responses(reader: Reader, rows: list[Row]) -> list[VmBackup]:
     """Below feature level 5, and until its backfill has ended, only the row of a backup knows of a deletion."""
     deletions, cluster = recorded_deletions(reader, vms={row["vm"] for row in rows}), own_cluster(reader)
@@ -158,7 +174,8 @@ def _to_responses(reader: Reader, rows: list[Row]) -> list[VmBackup]:
         if row["vm_deleted_at_ms"] and row["cluster"] == cluster and not has_records(reader, row["vm"]):
             deletions[row["vm"]] = row["vm_deleted_at_ms"]
     times = {vm: rfc3339(at_ms) for vm, at_ms in deletions.items()}
-    return [_to_response(row | {"vm_deleted_at": times.get(row["vm"])}) for row in with_lines(reader, rows)]
+    rows = _with_faults(reader, with_lines(reader, rows))
+    return [_to_response(row | {"vm_deleted_at": times.get(row["vm"])}) for row in rows]
 
 
 def _page(reader: Reader, request: ListQuery, condition: str, *values: str) -> VmBackups:

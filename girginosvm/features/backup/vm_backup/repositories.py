@@ -10,6 +10,7 @@ from girginosvm.core.backup.vm_jobs import FindSnapshot
 from girginosvm.core.errors import HostError, NotFound, Problem
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.destination.service import load_destination, load_key
+from girginosvm.features.backup.destination.state import unreadable_destinations
 from girginosvm.features.backup.vm_backup.loss_reports import report_damage
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import needed_node, readable_places
@@ -33,12 +34,14 @@ async def read_backup(
 ) -> T:
     """Call ``read`` with each place of a backup and its repository, until it succeeds. Returns its result.
 
-    A place that does not answer at once is tried last. If none can be read, the error is ``backup-damaged`` if one of
-    them is damaged, and otherwise that of the first one.
+    A place whose destination is failing, or does not answer at once, is tried last. If none can be read, the error is
+    ``backup-damaged`` if one of them is damaged, and otherwise that of the first one.
     """
 
     def load(reader: Reader) -> list[StoredBackup]:
-        return [each for each in readable_places(reader, backup) if needed_node(reader, each) in ("", context.node)]
+        own = [each for each in readable_places(reader, backup) if needed_node(reader, each) in ("", context.node)]
+        failing = unreadable_destinations(reader, context.node) if len(own) > 1 else []
+        return sorted(own, key=lambda each: (bool(each.damage), each.destination in failing)) if failing else own
 
     places = await context.read(load) or [backup]
     turns, failures = [(place, len(places) > 1) for place in places], list[Problem]()

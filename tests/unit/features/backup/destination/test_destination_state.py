@@ -30,6 +30,7 @@ from girginosvm.features.backup.destination.responses import Destination
 from girginosvm.features.backup.destination.state import unreadable_destinations
 from girginosvm.features.backup.policy.report import ShowBackupReport
 from girginosvm.features.backup.policy.status import ListBackupStatus
+from girginosvm.features.backup.vm_backup.queries import ListVmBackups
 from girginosvm.features.backup.vm_backup.reports import Failure
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
 from girginosvm.features.cluster.node.commands import ReportNode, ReportReachability
@@ -240,6 +241,7 @@ async def test_every_view_says_the_same_until_it_works_again(engine: Engine, tmp
     since = shown(engine).failing_since[:16].replace("T", " ")
     assert [f"destination nas {words}, since {since} UTC" in text for text in views()] == [True] * 5
     assert [vm.state for vm in ListBackupStatus().fetch(engine.reader).items] == ["unreachable"]
+    assert ListVmBackups().fetch(engine.reader).items[0].destination_fault == ("" if fault == "full" else fault)
     gauge = next(each for each in cluster_gauges(engine.reader, NODE, is_leader=True) if "destination" in each[0])
     assert gauge[2] == [({"destination": "nas", "state": fault}, 1)]
     report(engine, None)

@@ -46,6 +46,7 @@ _EVENTS_OF_NODES = {
     *("vm.restore-test-passed", "vm.restore-test-unconfirmed", "vm.restore-test-failed"),
     *("vm.drill-passed", "vm.drill-failed", "vm.drill-skipped"),
     *("destination.added", "recovery-key.created", "recovery-key.rotated", "vm.backup-failed", "vm.backup-damaged"),
+    *("destination.failing", "destination.working"),
     *("vm.copy-failed", "vm.copy-restored", "vm.copies-retained", "vm.standby-copy-retained"),
     *("vm.failed-over", "vm.failover-held", "vm.flapping", "vm.device-lost", "vm.start-failed", "vm.migration-asked"),
 }

@@ -5,9 +5,11 @@ from __future__ import annotations
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from girginosvm.cli.table_additions import safety_of
 from tests.support.backup_servers import run_server
 from tests.support.node_processes import REPO, Node, create_qcow2
 
@@ -34,8 +36,11 @@ def test_failed_restore_shows_everywhere_until_the_server_is_back(tmp_path: Path
         server.stop()
         assert "cannot use destination offsite" in say(node, "vm backup restore web --name copy --yes")
         assert backups_line(node.call("GET", "/v1/checklist"))["code"] == "backups.unreachable"
-        for line in ("backup destination list", "backup status", "vm show web", "vm backup list", "doctor"):
+        for line in ("backup destination list", "backup status", "vm backup list", "doctor"):
             assert "destination offsite does not answer" in say(node, line), line
+        client = SimpleNamespace(get=lambda path, *_: SimpleNamespace(value=node.call("GET", path)))
+        at_terminal = safety_of(node.call("GET", "/v1/vms/web"), client)["backups"]
+        assert at_terminal.startswith("at risk; destination offsite does not answer, since 20")
         server.start()
         say(node, "backup destination test offsite")
         assert backups_line(node.call("GET", "/v1/checklist"))["state"] == "ok"

@@ -12,7 +12,7 @@ from girginosvm.core.texts.messages import event_text, message
 from girginosvm.core.texts.stored_messages import as_value
 from girginosvm.features.backup.center_backup import rows as archives
 from girginosvm.features.backup.center_backup import service as center_backups
-from girginosvm.features.backup.check.records import schedule_of, site_of
+from girginosvm.features.backup.check.records import check_at, schedule_of, site_of
 from girginosvm.features.backup.copies import service
 from girginosvm.features.backup.copies.records import MAX_LATER, Copy, find_copy, place_at
 from girginosvm.features.backup.deleted import service as deleted
@@ -23,7 +23,13 @@ from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.backup.vm_backup.losses import make_check_due
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup, get_backup
 from girginosvm.features.backup.vm_backup.reports import Failure, NodeId, insert_copy, move_place, work_ended
-from girginosvm.features.backup.vm_backup.service import clear_damage, hold_backup, holds_other_backup, release_backups
+from girginosvm.features.backup.vm_backup.service import (
+    LOST_DATA,
+    clear_damage,
+    hold_backup,
+    holds_other_backup,
+    release_backups,
+)
 from girginosvm.features.cluster.node.service import require_own_node
 from girginosvm.features.cluster.operation import service as operations
 from girginosvm.state.tx import Tx
@@ -148,7 +154,8 @@ class ReportBackupCopy(Command, frozen=True, kw_only=True):
         else:
             places.set_files(tx, listed.id, **files)
             # A copy finds chunks that are gone. Only a verification finds out whether changed ones were replaced.
-            if listed.damage and not schedule_of(tx, site_of(tx, listed)).needs_repair:
+            needs_repair = schedule_of(tx, site_of(tx, listed)).needs_repair
+            if listed.damage and not needs_repair and not _awaits_check(tx, listed, copied):
                 clear_damage(tx, (listed.id,))
         return _is_intact(tx, listed.id)
 
@@ -166,6 +173,14 @@ class ReportBackupCopy(Command, frozen=True, kw_only=True):
 @since(version=2, before=lambda *_: False)
 def _has_other_files(_tx: Tx, place: StoredBackup, repository: str, snapshot: str) -> bool:
     return (place.repository, place.snapshot) != (repository, snapshot)
+
+
+@since(version=2, before=lambda *_: False)
+def _awaits_check(tx: Tx, place: StoredBackup, copied: CopiedBackup) -> bool:
+    """Whether a copy has changed nothing about damage that a reader has met, and that no check has examined yet."""
+    site = site_of(tx, place)
+    is_due = schedule_of(tx, site).due_at_ms <= tx.log_time_ms or check_at(tx, site) is not None
+    return place.damage == LOST_DATA and not copied.sent_bytes and is_due
 
 
 @since(version=2, before=lambda *_: True)

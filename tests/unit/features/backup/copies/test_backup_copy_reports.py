@@ -11,6 +11,7 @@ from girginosvm.features.backup.copies.records import find_copy, later_backups, 
 from girginosvm.features.backup.copies.reports import BeginBackupCopy, CopiedBackup, ReportBackupCopy
 from girginosvm.features.backup.copies.target_report import ReportCopyTarget
 from girginosvm.features.backup.vm_backup.commands import ProtectVmBackup, RemoveVmBackup, RunVmBackup
+from girginosvm.features.backup.vm_backup.losses import ReportLostBackups
 from girginosvm.features.registry import REGISTRY
 from tests.support.feature_engine import NODE, Engine
 from tests.support.policy_cluster import HOUR_MS, PolicyCluster
@@ -59,6 +60,15 @@ def test_late_report_of_a_missing_copy_does_not_mark_the_new_one(cluster: Cluste
     run(ReportBackupCopy(**ids, backup=backup, snapshot="2" * 64))
     run(missing)
     assert cluster.copies("damage") == [""]
+
+
+def test_copy_that_sends_nothing_does_not_end_damage_that_a_reader_has_met(cluster: Cluster) -> None:
+    backup, run, ids = cluster.back_up(cluster.create_vm("web")), cluster.engine.run, cluster.request_copy()
+    run(ReportBackupCopy(**ids, backup=backup, snapshot="1" * 64))
+    run(ReportLostBackups(destination=cluster.second, node=NODE, incomplete=tuple(cluster.copies("id"))))
+    for sent_bytes, is_damaged in ((0, 1), (4096, 0)):
+        run(ReportBackupCopy(**ids, backup=backup, snapshot="1" * 64, sent_bytes=sent_bytes))
+        assert cluster.copies("damage <> ''") == [is_damaged]
 
 
 def test_one_worker_gets_the_backups_of_one_repository_which_are_held_until_its_report(cluster: Cluster) -> None:

@@ -41,8 +41,6 @@ from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 MAX_ROWS: Final = 100  # of each kind in one report
-_DELETED_AT: Final = """SELECT * FROM deleted_backup WHERE destination = ? AND repository = ? AND taken_at_ms = ?
-ORDER BY id"""
 
 
 def _marked_so_far(tx: Tx, scan: BackupScan) -> int:
@@ -71,7 +69,11 @@ def _is_replacement(_tx: Tx, row: StoredBackup, found: CompleteBackup, scan_inde
 
 
 def _deleted_in_repository(tx: Tx, destination: str, found: CompleteBackup) -> list[DeletedRow]:
-    return tx.load(DeletedRow, _DELETED_AT, (destination, found.repository, found.taken_at_ms))
+    return tx.load(
+        DeletedRow,
+        "SELECT * FROM deleted_backup WHERE destination = ? AND repository = ? AND taken_at_ms = ? ORDER BY id",
+        (destination, found.repository, found.taken_at_ms),
+    )
 
 
 @since(level=5, before=_deleted_in_repository)

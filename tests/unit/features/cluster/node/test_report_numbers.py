@@ -269,7 +269,8 @@ def test_late_report_does_not_overwrite_newer_one(engine: Engine, vm: str, repor
 def test_every_report_of_changing_state_has_a_number() -> None:
     reports = {name for name, kind in REGISTRY.commands.items() if name.startswith("Report")}
     numbered = {name for name in reports if "sequence" in REGISTRY.commands[name].__struct_fields__}
-    assert numbered == set(SUBJECTS)
+    # It is compared with the number that has begun the last copy of its request; see test_backup_copy_reports.py.
+    assert numbered == {*SUBJECTS, "ReportCopyTarget"}
     assert reports - numbered == UNNUMBERED
 
 

@@ -1255,6 +1255,8 @@ export default {
   "it exists here, but its cluster has deleted it at {time}": "burada mevcut, ancak kendi kümesinde {time} tarihinde silinmiş",
   "it was deleted at {time}; --with-deleted restores it": "{time} tarihinde silinmiş; --with-deleted ile geri yüklenir",
   "it exists here, and its cluster has no newer backup": "burada mevcut ve kümesinin daha yeni bir yedeği yok",
+  "--leave-out or --only keeps VM {name} as it is; delete or change it": "--leave-out veya --only nedeniyle {name} sanal makinesine dokunulmuyor; onu silin veya değiştirin",
+  "it exists here and stays off, and its cluster has no newer backup": "burada mevcut ve kapalı kalır; kümesinin daha yeni bir yedeği yok",
   "--leave-out names it": "--leave-out ile hariç tutulmuş",
   "VM {name} exists here, but its cluster has a newer backup": "{name} sanal makinesi burada mevcut, ancak kümesinin daha yeni bir yedeği var",
   "the outdated VM {name} of this cluster has {what}": "{what}, bu kümedeki güncel olmayan {name} sanal makinesinde",

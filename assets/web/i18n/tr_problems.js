@@ -606,6 +606,7 @@ export default {
   "title.start-order-refused": "Bu başlatma sırası mümkün değil",
   "title.vm-ambiguous": "Birden çok projede bu adda sanal makine var",
   "title.restore-not-pending": "Onay bekleyen bir geri yükleme yok",
+  "title.vm-outdated": "Sanal makinenin eski bir hali burada mevcut",
   "title.vm-brought": "Sanal makine zaten kümede",
   "title.vm-busy": "Sanal makinenin son isteği henüz yerine getirilmedi",
   "title.vm-delete-protected": "Sanal makine silinmeye karşı korunuyor",

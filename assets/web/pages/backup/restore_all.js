@@ -1,9 +1,13 @@
 // The dialog that restores all VMs, and the fields that it shares with the settings of a second site.
+import { h } from "../../components/dom.js";
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { fetchAll, get } from "../../http.js";
-import { number, t } from "../../i18n.js";
+import { number, t, translateMessage } from "../../i18n.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { namePairs } from "./name_pairs.js";
+
+const MAX_NAMED_VMS = 50;
+const TYPING_PAUSE_MS = 300;
 
 /** The controls for the networks and the pools. The old names are those in the backups of `destination`, if given. */
 async function pairControls(destination, isAdded) {
@@ -27,12 +31,54 @@ export async function siteFields(names, values, { isRestore = false } = {}) {
   return overrides;
 }
 
-/** The button for the `count` VMs of a second site, or without a `site` for the missing ones. */
-export function restoreAllButton(count, site) {
-  const names = ["networks", "pools", "only", "left_out", "other_lines", "before", "despite_disks", "start"];
-  const { destination = "", other_lines: otherLines = "refuse", networks = [], pools = [] } = site ?? {};
-  const show = (overrides) =>
-    keyedDialog("RestoreVms", "restore-all", { n: number(count) }, { fixed: { destination }, formOptions: { overrides }, danger: true });
-  const open = () => siteFields(names, { destination, networks, pools, other_lines: otherLines }, { isRestore: true }).then(show, showFailure);
+/** Why a VM is refused, left out or replaced, and what it does not get back. */
+export const remarksOf = (vm) => (vm.remarks ?? []).map((remark) => translateMessage(remark) ?? remark.says);
+
+function planLines({ items, left_out: leftOut }) {
+  const notesOf = (vm) => (vm.problem ? [translateMessage(vm.problem_said) ?? vm.problem] : remarksOf(vm));
+  const noted = [...items.toSorted((a, b) => !a.problem - !b.problem), ...leftOut].filter((vm) => notesOf(vm).length > 0);
+  const lineOf = (vm) =>
+    h("p", { class: vm.problem ? "small bad" : "small" }, h("b", { class: "strong" }, vm.name), `: ${notesOf(vm).join("; ")}`);
+  const rest = noted.length - MAX_NAMED_VMS;
+  return [
+    h("p", {}, t("restore-all.count", { n: number(items.length) })),
+    ...noted.slice(0, MAX_NAMED_VMS).map(lineOf),
+    ...(rest > 0 ? [h("p", { class: "small" }, t("restore-all.more", { n: number(rest) }))] : []),
+  ];
+}
+
+/** The dry run for the values of the form. `load(values)` asks the server again, when the user has stopped typing. */
+function planView(destination) {
+  const element = h("div", { class: "restore-plan", role: "status" });
+  let lastQuery = null;
+  let timer = 0;
+  async function show(query) {
+    const failure = (problem) => [h("p", { class: "small" }, problem.message)];
+    const lines = await get(`/v1/batches/restore/preview?${query}`).then(planLines, failure);
+    if (query === lastQuery) element.replaceChildren(...lines);
+  }
+  function load({ start, ...values }) {
+    const fields = Object.entries({ destination, ...values }).map(([name, value]) => [name, String(value ?? "")]);
+    const query = String(new URLSearchParams(fields.filter(([, value]) => value)));
+    if (query === lastQuery) return;
+    clearTimeout(timer);
+    timer = setTimeout(() => show(query), lastQuery === null ? 0 : TYPING_PAUSE_MS);
+    lastQuery = query;
+  }
+  return { element, load };
+}
+
+/** The button for the VMs of a second site, or without a `site` for the missing ones. */
+export function restoreAllButton(site) {
+  const ofSite = site ? ["replace"] : [];
+  const names = ["networks", "pools", "only", "left_out", "with_deleted", ...ofSite, "other_lines", "before", "despite_disks", "start"];
+  const { destination = "", other_lines = "refuse", networks = [], pools = [], with_deleted = false } = site ?? {};
+  function show(overrides) {
+    const plan = planView(destination);
+    const formOptions = { overrides, without: site ? [] : ["replace"], onChange: plan.load };
+    keyedDialog("RestoreVms", "restore-all", {}, { fixed: { destination }, details: [plan.element], formOptions, danger: true });
+  }
+  const values = { destination, networks, pools, other_lines, with_deleted };
+  const open = () => siteFields(names, values, { isRestore: true }).then(show, showFailure);
   return changeButton(t("restore-all"), "restore.vms", open, site?.destination);
 }

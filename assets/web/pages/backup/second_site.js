@@ -10,12 +10,23 @@ import { to } from "../../router.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { withDestinations } from "./backup_dialog.js";
 import { backupPage } from "./backup_frame.js";
-import { restoreAllButton, siteFields } from "./restore_all.js";
+import { remarksOf, restoreAllButton, siteFields } from "./restore_all.js";
 
-const FIELDS = ["networks", "pools", "left_out", "other_lines", "scan", "max_age", "restore_test"];
-const NEW_SITE = { other_lines: "refuse", scan: "1h", max_age: "36h", restore_test: "30d" };
-const SHAPES = { ready: "ready", old: "overdue", blocked: "failed", "test-failed": "failed", "left-out": "disabled" };
-const TABLES = ["second_site", "scan_result", "vm_backup", "restore_test_status", "vm", "network", "pool"];
+const FIELDS = ["networks", "pools", "left_out", "with_deleted", "other_lines", "scan", "max_age", "restore_test"];
+const NEW_SITE = { with_deleted: false, other_lines: "refuse", scan: "1h", max_age: "36h", restore_test: "30d" };
+const SHAPES = {
+  ready: "ready",
+  present: "ready",
+  old: "overdue",
+  outdated: "overdue",
+  blocked: "failed",
+  "test-failed": "failed",
+  "left-out": "disabled",
+  deleted: "disabled",
+};
+// Problems come first, and the VMs that need nothing last.
+const rank = (vm) => ["ready", "present", "left-out", "deleted"].indexOf(vm.state);
+const TABLES = ["second_site", "scan_result", "vm_backup", "vm_record", "restore_test_status", "vm", "network", "pool"];
 
 const siteDialog = (action, key, site, options) =>
   keyedDialog(action, key, site, { done: () => toast(t(`${key}.said`)), ...options });
@@ -50,7 +61,7 @@ function siteLine(site) {
       problemNote(site),
     ],
     [
-      site.vms > 0 && restoreAllButton(site.vms, site),
+      (site.vms > 0 || !site.problem) && restoreAllButton(site),
       moreMenu(site.destination, [
         ["vm-set", "secondsite.change", change],
         ["delete", "secondsite.change", remove, true],
@@ -67,7 +78,7 @@ const vmLine = (vm) =>
       vm.backup && h("a", { class: "link", href: to("backups", vm.backup) }, t("site.age", { age: period(vm.age) })),
       t(`site.test.${vm.restore_test || "none"}`),
     ),
-    problemNote(vm),
+    problemNote(vm) || (vm.remarks.length > 0 && h("p", { class: "small secondary" }, remarksOf(vm).join("; "))),
   ]);
 
 /** The page. */
@@ -86,7 +97,7 @@ export const secondSitePage = () =>
       path: "/v1/backup-site-vms",
       tables: TABLES,
       title: t("site.vms"),
-      lines: (vms) => vms.toSorted((a, b) => (a.state === "ready") - (b.state === "ready")).map(vmLine),
+      lines: (vms) => vms.toSorted((a, b) => rank(a) - rank(b)).map(vmLine),
       emptyText: t("site.vms.none"),
     }),
   ]);

@@ -47,7 +47,7 @@ def find_obstacle(db: Reader | Tx, vm: Vm, last_backup_ms: int, *, is_named: boo
     if is_named or vm.deletion or not has_run(db, vm.id) or since_ms < last_backup_ms:
         return None
     return Conflict(
-        "vm-brought",
+        "vm-outdated",
         phrase("VM {name} has run here after the last backup of its cluster, so it may be in production", name=vm.name),
         hint=phrase("to keep it, add --leave-out {vm}; to replace it all the same, name it with --only", vm=vm.id),
     )

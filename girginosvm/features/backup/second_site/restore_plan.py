@@ -213,7 +213,7 @@ class _Planner:
         for each, here in affected:
             is_meant = not each.is_left_out and (self._is_chosen(each) or each.reason_to_skip(self._order) == "deleted")
             if not (here.deletion or (self._may_replace and is_meant)):
-                return _exists(here, blockers.get(each.id))
+                return _exists(here, blockers.get(each.id), is_meant=is_meant)
             if problem := existing_vms.find_obstacle(self._db, here, self._last_ms, is_named=self._is_named(each)):
                 return problem
         result = affected and planned.step and self._order.foresee(self._db, self._lines, vm.id, planned.step)
@@ -230,12 +230,14 @@ def _why_skipped(vm: KnownVm, reason: Action) -> Message:
         return phrase("it exists here, but its cluster has deleted it at {time}", time=rfc3339(vm.deleted_at_ms))
     if reason == "deleted":
         return phrase("it was deleted at {time}; --with-deleted restores it", time=rfc3339(vm.deleted_at_ms))
+    if reason == "present" and vm.here and vm.here.power == "off":
+        return phrase("it exists here and stays off, and its cluster has no newer backup")
     if reason == "present":
         return phrase("it exists here, and its cluster has no newer backup")
     return phrase("--leave-out names it")
 
 
-def _exists(here: Vm, claim: Claim | None) -> Conflict:
+def _exists(here: Vm, claim: Claim | None, *, is_meant: bool) -> Conflict:
     if claim is None:
         detail = phrase("VM {name} exists here, but its cluster has a newer backup", name=here.name)
     else:
@@ -246,4 +248,6 @@ def _exists(here: Vm, claim: Claim | None) -> Conflict:
         name=here.name,
         vm=here.id,
     )
-    return Conflict("vm-brought", detail, hint=hint)
+    if not is_meant:
+        hint = phrase("--leave-out or --only keeps VM {name} as it is; delete or change it", name=here.name)
+    return Conflict("vm-outdated", detail, hint=hint)

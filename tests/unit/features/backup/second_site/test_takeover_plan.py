@@ -155,7 +155,7 @@ def test_vm_of_a_drill_is_a_problem_and_is_replaced_only_on_request(engine, site
     newer = site.saved("db", 4, name="data")
     site.find(newer)
     assert (site.state("db"), unready_sites(engine.reader, site.now_ms)) == ("outdated", ("far",))
-    assert (site.take_over(), site.has("db")) == ({id_of("db"): "vm-brought"}, ("db", "on", 0))
+    assert (site.take_over(), site.has("db")) == ({id_of("db"): "vm-outdated"}, ("db", "on", 0))
     assert [item.action for item in site.plan(replace=True).values()] == ["replace", "present"]
     assert site.take_over(replace=True) == {id_of("db"): ""}
     assert (site.has("db"), site.data_ms("db")) == (("data", "on", 4), newer.taken_at_ms)
@@ -170,7 +170,7 @@ def test_vm_that_has_taken_over_is_replaced_only_by_name_when_a_late_scan_finds_
     site.find(site.saved("db", 0, days=1))
     assert "may be in production" in site.plan(replace=True)[id_of("db")].problem
     assert (site.take_over(replace=True), site.value("SELECT count(*) FROM disk_kept")) == (
-        {id_of("db"): "vm-brought"},
+        {id_of("db"): "vm-outdated"},
         0,
     )
     assert site.take_over(replace=True, only=("db",)) == {id_of("db"): ""}
@@ -181,7 +181,7 @@ def test_vm_of_a_drill_makes_way_for_the_vm_that_has_its_name_now(site):
     site.take_over()
     site.wait(DAY_MS)
     site.find(site.saved("b", 0, name="web"))
-    refused = {id_of("b"): "vm-brought"}
+    refused = {id_of("b"): "vm-outdated"}
     assert site.state("b") == "blocked"
     assert site.take_over() == refused
     assert site.take_over(replace=True, left_out=(id_of("a"),)) == refused

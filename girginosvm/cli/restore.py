@@ -73,8 +73,7 @@ def restore_all(invocation: Invocation, client: Client, console: Console, send: 
         _ask_for_all(invocation, client, console)
     else:
         with contextlib.suppress(CliError):  # the command itself says what is wrong
-            for item in _preview_all(invocation, client).get("left_out", ()):
-                console.print_message(_with_remarks(item, "left out"))
+            _print_left_out(console, _preview_all(invocation, client))
     return follow_batch(invocation, client, console, send(), "restored")
 
 
@@ -158,9 +157,16 @@ def _preview_all(invocation: Invocation, client: Client) -> dict[str, Any]:
     return preview
 
 
-def _with_remarks(item: dict[str, Any], outcome: str) -> str:
-    remarks = "".join(f"\n  {remark['says']}" for remark in item.get("remarks", ()))
-    return f"{item['project']}/{item['name']} ({item['id']}): {outcome}{remarks}"
+def _describe(item: dict[str, Any], outcome: str) -> list[str]:
+    """Return the lines for one VM of the plan."""
+    remarks = [f"  {remark['says']}" for remark in item.get("remarks", ())]
+    return [f"{item['project']}/{item['name']} ({item['id']}): {outcome}", *remarks]
+
+
+def _print_left_out(console: Console, preview: dict[str, Any]) -> None:
+    for item in preview.get("left_out", ()):
+        for line in _describe(item, "left out"):
+            console.print_message(line)
 
 
 def _print_plan(invocation: Invocation, console: Console, preview: dict[str, Any]) -> None:
@@ -168,14 +174,14 @@ def _print_plan(invocation: Invocation, console: Console, preview: dict[str, Any
     left_out = preview.get("left_out", [])
     if not invocation.is_table:
         console.print_result(preview, invocation)
-        for item in left_out:
-            console.print_message(_with_remarks(item, "left out"))
+        _print_left_out(console, preview)
         return
     items = [item | {"disks": " ".join(item.get("disks", ()))} for item in (*preview["items"], *left_out)]
     columns = [name for name in _PREVIEW_COLUMNS if name != "disks" or any(item["disks"] for item in items)]
     console.print_result({"items": [{name: item.get(name) for name in columns} for item in items]}, invocation)
     for item in (item for item in items if item.get("remarks")):
-        console.print_line(_with_remarks(item, item["action"]))
+        for line in _describe(item, item["action"]):
+            console.print_line(line)
 
 
 def _ask_for_all(invocation: Invocation, client: Client, console: Console) -> None:
@@ -183,12 +189,12 @@ def _ask_for_all(invocation: Invocation, client: Client, console: Console) -> No
         detail = f"{invocation.command['name']} needs confirmation, but stdin is not a terminal"
         raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
     preview = _preview_all(invocation, client)
-    for item in preview.get("left_out", ()):
-        console.stderr.write(_with_remarks(item, "left out") + "\n")
+    _print_left_out(console, preview)
     for item in preview["items"]:
         source = "its intact disks, with all its writes" if item.get("disks") else f"backup of {item['backup_at']}"
         outcome = f"will be refused: {item['problem']}" if item["problem"] else source
-        console.stderr.write(_with_remarks(item, outcome) + "\n")
+        for line in _describe(item, outcome):
+            console.print_message(line)
     console.stderr.write("\nIf their originals still run, these VMs will run twice. Restore them? [y/N] ")
     console.stderr.flush()
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):

@@ -157,7 +157,7 @@ class RestoreVms(Command, frozen=True, kw_only=True):
         tx.event("cluster.restore-all-asked", "cluster", "", text)
         for network, address in plan.addresses:
             former.hold_back(tx, network, address)
-        return start_batch(tx, self, {each.vm.id: each.vm.name for each in wanted}, order, wanted)
+        return start_batch(tx, self, {each.vm.id: each.name for each in wanted}, order, wanted)
 
 
 def start_batch(

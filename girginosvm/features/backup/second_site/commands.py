@@ -19,6 +19,7 @@ from girginosvm.features.backup.restore_test.intervals import refuse_months
 from girginosvm.features.backup.second_site import absent_vms
 from girginosvm.features.backup.second_site.absent_vms import LeftOut, Networks, Pools
 from girginosvm.features.backup.second_site.left_out import to_ids
+from girginosvm.features.backup.second_site.addresses import hold_back_addresses
 from girginosvm.features.backup.second_site.records import SiteSettings, find_site, get_site
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.state.tx import Tx
@@ -102,6 +103,7 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
             "INSERT INTO second_site VALUES (?, ?, ?, 0) ON CONFLICT DO UPDATE SET settings = excluded.settings",
             (destination.id, tx.log_time_ms, msgspec.json.encode(settings, order="sorted").decode()),
         )
+        hold_back_addresses(tx, destination.id, settings)
         tx.event("backup.site-set", "destination", destination.id, event_text("backup.site-set", name=destination.name))
         return {"destination": destination.id, "name": destination.name}
 

@@ -45,6 +45,11 @@ class PlannedVm(msgspec.Struct, frozen=True, kw_only=True):
     remarks: tuple[Message, ...] = ()
     needs_address: bool = False
 
+    @property
+    def name(self) -> str:
+        """The name that the VM gets."""
+        return self.step.assignment.name if self.step and self.step.assignment else self.vm.name
+
 
 class Plan(msgspec.Struct, frozen=True):
     """``vms`` are by name. ``addresses`` has all that the VMs had, also the VMs that are not restored now."""

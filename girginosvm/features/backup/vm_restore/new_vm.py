@@ -39,7 +39,7 @@ from girginosvm.features.network.network import expected_leases
 from girginosvm.features.network.network import service as networks
 from girginosvm.features.network.network.leases import macs
 from girginosvm.features.network.network.leases.changes import regain_secondary
-from girginosvm.features.network.network.leases.former import is_address
+from girginosvm.features.network.network.leases.former import hold_back, is_address
 from girginosvm.features.network.network.projects import check_project
 from girginosvm.features.network.network.records import Network
 from girginosvm.features.shared.restore_pause import is_rehearsal
@@ -62,6 +62,7 @@ from girginosvm.features.vm.vm.service import get_vm, save_placement
 from girginosvm.state import removals
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 class NewVmTask(RestoreTask, frozen=True, kw_only=True):
@@ -126,6 +127,8 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     if plan.returns:
         expected_vms.take_over(tx, spec.id)
         vm, generation = spec.id, generation_after_return(tx)
+    else:
+        _spare_original_addresses(tx, plan)
     placement = nodes.place(tx, *placement_inputs(tx, backup, plan, request.node))
     insert_planned_vm(tx, vm, generation, replace(plan, spec=spec), placement, new_disks(tx, vm, plan.pools))
     task = (LiveTask if request.live else NewVmTask)(backup=backup.id, start=request.start, generation=generation)
@@ -138,6 +141,14 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     if has_changed_hands(tx, backup):
         removals.leave_customer(tx, vm)
     return get_vm(tx, vm), task, remarks
+
+
+@since(level=5)
+def _spare_original_addresses(tx: Tx, plan: NewVmPlan) -> None:
+    """A copy must not get the addresses of an original that is not in this cluster."""
+    for nic, network in plan.networks.items():
+        for address in filter(is_address, (nic.address, nic.address6, *nic.secondary)):
+            hold_back(tx, network, address)
 
 
 def generation_after_return(tx: Tx) -> int:

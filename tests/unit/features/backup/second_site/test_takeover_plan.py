@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.errors import Problem
-from girginosvm.features.administration.batch.restores import NEXT_PARTS, PreviewRestores, RestoreVms
+from girginosvm.features.administration.batch.restores import NEXT_PARTS, VMS_IN_AN_ENTRY, PreviewRestores, RestoreVms
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.second_site.queries import ListSecondSites, ListSiteVms, unready_sites
 from girginosvm.features.backup.vm_backup.manifest import SavedNic
@@ -19,6 +19,13 @@ from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanD
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.vm.vm.reports import ReportVm
 from girginosvm.features.vm.vm.tasks import ReportTask
+from girginosvm.features.backup.vm_backup.commands import RunVmBackup
+from girginosvm.features.backup.cluster_restore.lines import own_cluster
+from girginosvm.features.shared.timestamps import rfc3339
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from tests.support.member_records import FIRST
+from tests.unit.features.backup.cluster_restore.test_lines import ID, later_backup, results, scan
+from tests.unit.features.backup.cluster_restore.test_recovered_settings import Site
 from tests.support.feature_engine import NODE
 from tests.support.policy_cluster import DAY_MS
 from tests.unit.features.backup.second_site.test_second_site import MAPPING, SecondSite
@@ -56,6 +63,20 @@ class Takeover(SecondSite):
         index = self.value("SELECT created_index FROM backup_scan")
         report = ReportScan(destination=destination, node=NODE, scan=index, found=found, is_last=True)
         self.engine.run(report)
+
+    def record_deletion(self, vm):
+        row = (self.far, id_of(vm), id_of(vm), self.now_ms)
+        self.execute("INSERT INTO vm_record VALUES (?, '', ?, 'k', ?, 'first', 0, ?, 1)", *row)
+
+    def execute(self, sql, *values):
+        with closing(apsw.Connection(str(self.engine.path))) as db:
+            db.execute(sql, values)
+
+    def back_up(self, vm):
+        self.engine.run(RunVmBackup(vm=vm, destination=self.destination))
+        backup = self.finish(vm)
+        self.execute("UPDATE vm_backup SET cluster = ? WHERE id = ?", own_cluster(self.engine.reader), backup)
+        return backup
 
     def plan(self, **options):
         answer = PreviewRestores(destination=self.far, **options).fetch(self.engine.reader)
@@ -138,13 +159,13 @@ def test_leave_out_stores_ids_and_refuses_a_name_of_two_vms(engine, site):
 
 
 def test_another_name_gives_a_copy(engine, site):
-    backup = site.saved("db", 3)
+    backup = site.saved("db", 0)
     site.find(backup)
     pool = site.value("SELECT id FROM pool")
     copy = engine.run(RestoreBackup(backup=backup.id, name="db-check", pool=pool, networks=MAPPING["networks"]))
     assert (copy["vm"] != id_of("db"), site.state("db")) == (True, "ready")
     site.take_over()
-    assert site.has("db") == ("db", "on", 3)
+    assert site.has("db") == ("db", "on", 0)
 
 
 def test_vm_of_a_drill_is_a_problem_and_is_replaced_only_on_request(engine, site):
@@ -204,8 +225,103 @@ def test_vm_comes_from_any_destination_with_the_name_of_its_last_backup(engine, 
     lost, intact = site.saved("db", 2, name="data"), site.saved("db", 0, days=1)
     site.find(lost)
     site.find(intact, site.saved("new", 1), replace(site.saved("stranger", 3), cluster="third"), at=usb)
-    with closing(apsw.Connection(str(engine.path))) as db:
-        db.execute("UPDATE vm_backup SET damage = 'a byte has changed' WHERE id = ?", (lost.id,))
+    site.execute("UPDATE vm_backup SET damage = 'a byte has changed' WHERE id = ?", lost.id)
     assert "is damaged" in says(site.plan()[id_of("db")])
     assert site.take_over() == {id_of("db"): "", id_of("new"): ""}
     assert (site.has("db"), site.data_ms("db")) == (("data", "on", 2), intact.taken_at_ms)
+
+
+def test_deleted_vm_is_left_out_and_gets_nothing_of_a_living_one_when_it_is_wanted(site):
+    site.find(site.saved("dead", 0, name="web", days=1), site.saved("living", 0, name="web", days=2))
+    site.record_deletion("dead")
+    assert (site.state("dead"), site.plan()[id_of("dead")].action) == ("deleted", "deleted")
+    assert site.plan(before=rfc3339(site.now_ms - 1000))[id_of("dead")].action == "restore"
+    with pytest.raises(Problem, match="were deleted"):
+        site.take_over(only=(id_of("dead"),))
+    site.watch(with_deleted=True)
+    assert (site.state("dead"), site.plan(with_deleted=False)[id_of("dead")].action) == ("ready", "deleted")
+    site.take_over(only=(id_of("dead"),))
+    site.take_over()
+    assert (site.has("dead"), site.has("living")) == ((f"web-{id_of('dead')[:8]}", "off", 1), ("web", "on", 0))
+
+
+def test_deleted_vm_of_a_drill_makes_way_although_this_site_has_backed_it_up(site):
+    site.find(site.saved("dead", 0), site.saved("idle", 1))
+    site.take_over()
+    site.wait(DAY_MS)
+    site.find(site.saved("dead", 0), site.saved("living", 0))
+    for vm in ("dead", "idle"):
+        site.record_deletion(vm)
+    site.back_up(id_of("dead"))
+    assert "make way" in says(site.plan(replace=True)[id_of("dead")])
+    assert site.take_over(replace=True) == {id_of("living"): ""}
+    assert [site.has(vm) for vm in ("dead", "idle", "living")] == [None, ("idle", "on", 1), ("living", "on", 0)]
+
+
+def test_backup_of_a_drill_is_not_taken_for_that_of_the_original(site):
+    original = site.saved("db", 0)
+    site.find(original)
+    site.take_over()
+    site.back_up(id_of("db"))
+    site.delete_vm(id_of("db"))
+    assert site.plan()[id_of("db")].backup == original.id
+
+
+def test_new_vm_of_this_site_gets_no_address_of_the_first_one(site):
+    site.find(site.saved("db", 0), site.saved("web", 1))
+    site.scan()
+    site.create_vm("own")
+    site.take_over()
+    assert (site.has("db"), site.has("web")) == (("db", "on", 0), ("web", "on", 1))
+
+
+def test_vm_that_this_cluster_had_first_keeps_its_settings_when_it_comes_back(site):
+    vm = site.create_vm("db")
+    site.back_up(vm)
+    site.wait(DAY_MS)
+    site.find(site.backup("db", id=vm))
+    assert site.take_over(replace=True) == {vm: ""}
+    assert site.value("SELECT memory_bytes FROM vm") == 64 * 2**20
+    assert (site.value("SELECT count(*) FROM disk_kept"), site.states()) == (1, {"db": "present"})
+
+
+def test_more_vms_are_replaced_than_one_entry_begins(site):
+    names = [f"vm{number}" for number in range(VMS_IN_AN_ENTRY + 2)]
+    for _ in range(2):  # each takes the address of its neighbour
+        site.wait(DAY_MS)
+        names.append(names.pop(0))
+        site.find(*(site.saved(vm, number, memory_bytes=2**26) for number, vm in enumerate(names)))
+        assert set(site.take_over(replace=True).values()) == {""}
+        assert [site.has(vm) for vm in names] == [(vm, "on", number) for number, vm in enumerate(names)]
+    assert site.value("SELECT count(*) FROM batch_step") == 0
+
+
+def test_vm_that_was_deleted_here_is_named_and_restored_on_request(engine, site):
+    vm = site.create_vm("gone")
+    site.back_up(vm)
+    site.delete_vm(vm)
+    with pytest.raises(Problem, match="such as gone"):
+        engine.run(RestoreVms(destination=site.destination))
+    engine.run(RestoreVms(destination=site.destination, with_deleted=True))
+    assert site.value("SELECT id FROM vm") == vm
+
+
+def test_vm_that_is_newer_than_the_archive_gets_the_name_and_address_that_a_missing_one_reserves(engine):
+    site = Site(engine)
+    site.back_up()
+    site.lose_cluster(archive_at_ms=site.written.taken_at_ms)
+    newer = later_backup(site, id=ID, external_id="")
+    scan(engine, site.policies.destination, newer)
+    started = engine.run(RestoreVms(destination=site.policies.destination), node=FIRST)
+    assert [result.problem for result in results(engine, started)] == [None, None]
+    found = engine.rows("SELECT name, address, mac FROM vm JOIN vm_nic ON vm = id WHERE id = ?", ID)
+    assert found == [{"name": "mail", "address": newer.spec.nics[0].address, "mac": newer.spec.nics[0].mac}]
+
+
+def test_missing_vm_has_the_name_of_an_archive_that_is_newer_than_its_backup(engine):
+    site = Site(engine)
+    site.back_up()
+    engine.run(ChangeVm(vm=site.written.spec.id, name="post"), node=FIRST)
+    site.lose_cluster(archive_at_ms=site.written.taken_at_ms + 1000)
+    engine.run(RestoreVms(), node=FIRST)
+    assert engine.reader.column("SELECT name FROM vm") == ["post"]

@@ -48,8 +48,8 @@ function planLines({ items, left_out: leftOut }) {
 }
 
 /** The dry run for the values of the form. `load(values)` asks the server again, when the user has stopped typing. */
-function planView(destination) {
-  const element = h("div", { class: "restore-plan", role: "status" });
+function planView(destination, count) {
+  const element = h("div", { role: "status" }, h("p", {}, t("restore-all.count", { n: number(count) })));
   let lastQuery = null;
   let timer = 0;
   async function show(query) {
@@ -68,13 +68,13 @@ function planView(destination) {
   return { element, load };
 }
 
-/** The button for the VMs of a second site, or without a `site` for the missing ones. */
-export function restoreAllButton(site) {
+/** The button for the `count` VMs of a second site, or without a `site` for the missing ones. */
+export function restoreAllButton(count, site) {
   const ofSite = site ? ["replace"] : [];
   const names = ["networks", "pools", "only", "left_out", "with_deleted", ...ofSite, "other_lines", "before", "despite_disks", "start"];
   const { destination = "", other_lines = "refuse", networks = [], pools = [], with_deleted = false } = site ?? {};
   function show(overrides) {
-    const plan = planView(destination);
+    const plan = planView(destination, count);
     const formOptions = { overrides, without: site ? [] : ["replace"], onChange: plan.load };
     keyedDialog("RestoreVms", "restore-all", {}, { fixed: { destination }, details: [plan.element], formOptions, danger: true });
   }

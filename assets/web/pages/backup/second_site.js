@@ -61,7 +61,7 @@ function siteLine(site) {
       problemNote(site),
     ],
     [
-      (site.vms > 0 || !site.problem) && restoreAllButton(site),
+      (site.vms > 0 || !site.problem) && restoreAllButton(site.vms, site),
       moreMenu(site.destination, [
         ["vm-set", "secondsite.change", change],
         ["delete", "secondsite.change", remove, true],

@@ -18,8 +18,8 @@ from girginosvm.features.backup.destination.service import DestinationRef
 from girginosvm.features.backup.restore_test.intervals import refuse_months
 from girginosvm.features.backup.second_site import absent_vms
 from girginosvm.features.backup.second_site.absent_vms import LeftOut, Networks, Pools
-from girginosvm.features.backup.second_site.left_out import to_ids
 from girginosvm.features.backup.second_site.addresses import hold_back_addresses
+from girginosvm.features.backup.second_site.left_out import to_ids
 from girginosvm.features.backup.second_site.records import SiteSettings, find_site, get_site
 from girginosvm.features.shared.restore_pause import is_rehearsal
 from girginosvm.state.tx import Tx

@@ -48,8 +48,12 @@ class RestoreOrder(Mapping, frozen=True, kw_only=True, tag="restore"):
         """Begin the restore of one VM."""
         step = step or Step(source=Source(self.destination))
         for each in () if step.in_place else (vm, *step.displaces):
-            if present := find_vm(tx, each):  # the restore would make a copy
+            # The VM itself would get a copy. Another one that it has displaced may be back, with what is its own.
+            if (present := find_vm(tx, each)) and (each == vm or present.deletion):
                 raise Conflict("vm-brought", phrase("VM {name} is already in the cluster", name=present.name))
+        if step.assignment:  # from now on, no other VM makes way
+            displaces = tuple(each for each in step.displaces if each == vm)
+            step = replace(step, assignment=replace(step.assignment, displaces=displaces))
         way, start = self._way(tx, Lines(tx, self.before_ms), vm, step), self.start and not step.stays_off
         if isinstance(way, ReturnPlan):
             return return_from_disks(tx, way, start=start)

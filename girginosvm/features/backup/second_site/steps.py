@@ -14,8 +14,8 @@ from girginosvm.features.backup.cluster_restore.lines import Lines
 from girginosvm.features.backup.restore_test.records import RETRY_MS, is_any_running
 from girginosvm.features.backup.restore_test.service import attempt_test
 from girginosvm.features.backup.second_site.absent_vms import Source, newest_backup
-from girginosvm.features.backup.second_site.known_vms import known_vms
 from girginosvm.features.backup.second_site.addresses import hold_back_addresses
+from girginosvm.features.backup.second_site.known_vms import known_vms
 from girginosvm.features.backup.second_site.records import Site, all_sites, find_site
 from girginosvm.features.backup.vm_backup.records import find_scan
 from girginosvm.features.backup.vm_backup.scan_commands import ScanDestination

@@ -12,22 +12,22 @@ from msgspec.structs import replace
 from girginosvm.core.backup.destinations import DestinationSettings
 from girginosvm.core.errors import Problem
 from girginosvm.features.administration.batch.restores import NEXT_PARTS, VMS_IN_AN_ENTRY, PreviewRestores, RestoreVms
+from girginosvm.features.backup.cluster_restore.lines import own_cluster
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.second_site.queries import ListSecondSites, ListSiteVms, unready_sites
+from girginosvm.features.backup.vm_backup.commands import RunVmBackup
 from girginosvm.features.backup.vm_backup.manifest import SavedNic
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
-from girginosvm.features.vm.vm.reports import ReportVm
-from girginosvm.features.vm.vm.tasks import ReportTask
-from girginosvm.features.backup.vm_backup.commands import RunVmBackup
-from girginosvm.features.backup.cluster_restore.lines import own_cluster
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.vm.reports import ReportVm
+from girginosvm.features.vm.vm.tasks import ReportTask
+from tests.support.feature_engine import NODE
 from tests.support.member_records import FIRST
+from tests.support.policy_cluster import DAY_MS
 from tests.unit.features.backup.cluster_restore.test_lines import ID, later_backup, results, scan
 from tests.unit.features.backup.cluster_restore.test_recovered_settings import Site
-from tests.support.feature_engine import NODE
-from tests.support.policy_cluster import DAY_MS
 from tests.unit.features.backup.second_site.test_second_site import MAPPING, SecondSite
 
 

@@ -59,8 +59,8 @@ async def _read(
     context: NodeContext, spec: DestinationSpec, paths: tuple[RecordPath, ...], keys: dict[str, RecoveryKey]
 ) -> list[RecordFile]:
     """A file that is no record fails no scan: at an append-only destination, nobody could remove it."""
-    found = []
-    for path, content in zip(paths, await context.workers.run(ReadRecords(spec, paths)), strict=True):
+    found, contents = [], await context.workers.run(ReadRecords(spec, paths))
+    for path, content in zip(paths, contents, strict=True):
         if record := decode_record(content, keys[path.key]):
             found.append(RecordFile(path.file, path.key, record))
         else:

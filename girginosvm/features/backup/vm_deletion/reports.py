@@ -19,11 +19,6 @@ MAX_RECORDS: Final = 100  # of each kind in one report
 # A record from the future would outweigh all backups until then. Clocks of two sites differ less than this.
 _MAX_AHEAD_MS: Final = 86_400_000
 _Name = Annotated[str, msgspec.Meta(max_length=64)]
-_IS_PRESENT_FATE: Final = "SELECT 1 FROM vm_fate WHERE (vm, at_ms, is_deleted) = (?, ?, ?)"
-_IS_OUTDATED: Final = """SELECT 1 FROM vm_fate WHERE vm = ?1 AND at_ms >= ?2
-  UNION ALL SELECT 1 FROM vm_backup WHERE vm = ?1 AND taken_at_ms >= ?2 AND ?3 LIMIT 1"""
-_IS_OWN_KEY: Final = """SELECT 1 FROM backup_key WHERE id = ?2 AND origin <> 'added'
-  UNION ALL SELECT 1 FROM vm_backup WHERE vm = ?1 AND key = ?2 LIMIT 1"""
 _SET_FATE: Final = """INSERT INTO vm_fate VALUES (?, ?, ?, ?, 0) ON CONFLICT DO UPDATE SET at_ms = excluded.at_ms,
   is_deleted = excluded.is_deleted, line_s = excluded.line_s, undone_by = 0"""
 
@@ -65,19 +60,27 @@ class ReportVmRecords(Command, frozen=True, kw_only=True):
 
 def _store(tx: Tx, place: tuple[str, str], found: RecordFile, lines: Lines) -> None:
     record, is_own = found.record, found.record.cluster == own_cluster(tx)
-    fate = record.vm, record.at_ms, int(record.is_deleted)
-    is_ahead = record.at_ms > tx.log_time_ms + _MAX_AHEAD_MS and not tx.one(_IS_PRESENT_FATE, fate)
+    event = record.vm, record.at_ms, int(record.is_deleted)
+    is_present_fate = is_own and tx.one("SELECT 1 FROM vm_fate WHERE vm = ? AND at_ms = ? AND is_deleted = ?", event)
+    is_ahead = record.at_ms > tx.log_time_ms + _MAX_AHEAD_MS and not is_present_fate
     if is_ahead or not tx.one("SELECT 1 FROM backup_key WHERE id = ?", (found.key,)):
         return
     tx.execute(
         "INSERT OR REPLACE INTO vm_record VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
-        (*place, found.file, found.key, record.vm, record.cluster, record.line_s, *fate[1:]),
+        (*place, found.file, found.key, record.vm, record.cluster, record.line_s, *event[1:]),
     )
-    if is_own and tx.one(_IS_PRESENT_FATE, fate):
+    if is_present_fate:
         sql = "DELETE FROM vm_record_due WHERE destination = ?1 AND (?2 = '' OR node IN ('', ?2)) AND vm = ?3"
         tx.execute(f"{sql} AND key = ?4", (*place, record.vm, found.key))
-    elif is_own and not tx.one(_IS_OUTDATED, fate):
+    elif is_own and not _is_outdated(tx, record):
         _learn(tx, found, lines)
+
+
+def _is_outdated(tx: Tx, record: VmRecord) -> bool:
+    values = record.vm, record.at_ms
+    has_newer_backup = tx.one("SELECT 1 FROM vm_backup WHERE vm = ? AND taken_at_ms >= ?", values)
+    has_later_event = tx.one("SELECT 1 FROM vm_fate WHERE vm = ? AND at_ms >= ?", values)
+    return bool(has_later_event or (record.is_deleted and has_newer_backup))
 
 
 def _learn(tx: Tx, found: RecordFile, lines: Lines) -> None:
@@ -88,15 +91,19 @@ def _learn(tx: Tx, found: RecordFile, lines: Lines) -> None:
     record = found.record
     if record.is_deleted and tx.one("SELECT 1 FROM vm WHERE id = ?", (record.vm,)):
         tx.execute(_SET_FATE, (record.vm, max(tx.log_time_ms, record.at_ms + 1), 0, present_line(tx)))
-    elif tx.one(_IS_OWN_KEY, (record.vm, found.key)) and not lines.is_other(
-        record.cluster, record.line_s, record.at_ms
-    ):
+    elif _has_own_key(tx, found) and not lines.is_other(record.cluster, record.line_s, record.at_ms):
         tx.execute(_SET_FATE, (record.vm, record.at_ms, int(record.is_deleted), record.line_s))
+
+
+def _has_own_key(tx: Tx, found: RecordFile) -> bool:
+    """A key from after the archive was added by hand, like that of a stranger. The backups tell them apart."""
+    is_own = tx.one("SELECT 1 FROM backup_key WHERE id = ? AND origin <> 'added'", (found.key,))
+    return bool(is_own or tx.one("SELECT 1 FROM vm_backup WHERE vm = ? AND key = ?", (found.record.vm, found.key)))
 
 
 def _write_again(tx: Tx, place: tuple[str, str], file: str) -> None:
     """The update changes nothing, but its trigger makes each record due that a destination lacks."""
-    condition = "FROM vm_record WHERE (destination, node, file) = (?, ?, ?)"
-    if vm := tx.value(f"SELECT vm {condition}", (*place, file)):
-        tx.execute(f"DELETE {condition}", (*place, file))
+    values = *place, file
+    if vm := tx.value("SELECT vm FROM vm_record WHERE destination = ? AND node = ? AND file = ?", values):
+        tx.execute("DELETE FROM vm_record WHERE destination = ? AND node = ? AND file = ?", values)
         tx.execute("UPDATE vm_fate SET at_ms = at_ms WHERE vm = ?", (vm,))

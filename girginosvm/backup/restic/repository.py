@@ -105,11 +105,11 @@ class Repository:
         )
 
     def copy_snapshot(
-        self, source: Repository, snapshot: str, on_progress: OnProgress | None = None, *, is_repeated: bool = False
+        self, source: Repository, snapshot: str, on_progress: OnProgress | None = None, earlier: str | None = None
     ) -> Summary:
         """Save a snapshot of another repository. If this one has it already, only the chunks that it lacks are sent.
 
-        ``is_repeated``: it was copied before. Its tree would show that, but a repair removes a damaged one.
+        ``earlier`` is a copy that may still be here. Its tree would show that, but a repair removes a damaged one.
         """
         with source._reading() as reader, locks.lock_for_writing(self.documents, self._lock_wait_s) as lock:
             if lock.appears_in(source.documents):  # deleting such a copy would delete the original
@@ -124,9 +124,11 @@ class Repository:
             tree = bytes.fromhex(file.tree)
             # Each snapshot has a tree of its own. Without that tree, only a loss can have left an earlier copy here.
             has_losses = index.has_lost_packs or bool(index.broken) or not index.packs
-            may_have_it = is_repeated or has_losses or tree in index.blobs["tree"]
+            may_have_it = has_losses or tree in index.blobs["tree"]
             read_bytes = copying.copy_tree(reader, tree, index.blobs["data"], blobs, on_progress)
-            same = [each.id for each in self.snapshots() if each.tree == file.tree] if may_have_it else []
+            same = [each.id for each in self._load_snapshots([earlier] if earlier else []) if each.tree == file.tree]
+            if may_have_it and not same:
+                same = [each.id for each in self.snapshots() if each.tree == file.tree]
             lock.confirm()
             snapshot_id = same[0] if same else self._commit(msgspec.structs.replace(file, parent=None), lock)
         size_bytes = (file.summary or SnapshotTotals()).total_bytes_processed
@@ -134,6 +136,9 @@ class Repository:
 
     def snapshots(self) -> list[Snapshot]:
         """Return the snapshots, the oldest first. One whose own file is damaged is left out."""
+        return self._load_snapshots(self.documents.store.list("snapshots"))
+
+    def _load_snapshots(self, names: Iterable[str]) -> list[Snapshot]:
         found = []
 
         def load(name: str) -> None:
@@ -143,7 +148,7 @@ class Repository:
                     sizes = totals.total_bytes_processed, totals.data_added_packed
                     found.append(Snapshot(name, time_ms, file.tags or (), *sizes, file.tree))
 
-        for_each(self.documents.store.list("snapshots"), load)
+        for_each(names, load)
         return sorted(found, key=lambda snapshot: (snapshot.time_ms, snapshot.id))
 
     def list_files(self, snapshot: str) -> dict[str, int]:

@@ -11,7 +11,7 @@ class CopyBackup(Job[WrittenBackup], frozen=True, kw_only=True):
     """Gives the target a snapshot with the same content. It can be repeated, and sends only what the target lacks.
 
     The worker continues with the snapshots in ``later`` until one fails, or the copies should be listed. ``later`` of
-    the result has those that are complete.
+    the result has those that are complete. ``earlier`` has the listed copies at the target, by their originals.
     """
 
     function = "copies.copy_backup"
@@ -20,6 +20,7 @@ class CopyBackup(Job[WrittenBackup], frozen=True, kw_only=True):
     target: RepositorySpec
     snapshot: str
     later: tuple[str, ...] = ()
+    earlier: dict[str, str] = {}
     bandwidth_bytes_s: int = 0
 
 

@@ -2,8 +2,10 @@
 
 from msgspec.structs import replace
 
+from girginosvm.core.backup.copy_jobs import CopyBackup
 from girginosvm.features.backup.check.records import schedule_of, site_of
 from girginosvm.features.backup.check.service import store_schedule
+from girginosvm.features.backup.copies import reconciler
 from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.backup.vm_backup.service import LOST_DATA, mark_damaged
 from tests.simulation.walk.sequences import run_sequence, step
@@ -117,6 +119,18 @@ async def test_damage_at_an_append_only_destination_gives_the_copies_a_new_repos
     find_damage(run, first.id)
     assert await copy(run) == "done"
     assert [(each.state, each.repository) for each in copies(run)] == [("complete", f"{first.repository}.n2")] * 2
+
+
+@with_destination
+async def test_worker_learns_which_snapshot_a_repeated_copy_completes(run, monkeypatch):
+    await back_up(run)
+    await step(run, "add_destination", name="cloud")
+    await copy(run)
+    (first,), jobs = copies(run), []
+    monkeypatch.setattr(reconciler, "CopyBackup", lambda **fields: jobs.append(CopyBackup(**fields)) or jobs[-1])
+    swap_disk(run, {})
+    assert await copy(run) == "done"
+    assert [job.earlier for job in jobs] == [{jobs[0].snapshot: first.snapshot}]
 
 
 def test_copy_that_is_listed_as_damaged_fails_its_operation():

@@ -39,12 +39,13 @@ def copy_backup(job: CopyBackup, progress: ReportProgress) -> WrittenBackup:
     ):
         source = Repository.open(first.repository(job.source.path), job.source.password)
         target = Repository.open(second.repository(job.target.path), job.target.password, create=True)
-        first_copy, later = target.copy_snapshot(source, job.snapshot, progress), []
+        first_copy = target.copy_snapshot(source, job.snapshot, progress, job.earlier.get(job.snapshot))
+        later = []
         with contextlib.suppress(HostError):  # the next job begins with that backup, and reports its error
             for snapshot in job.later:
                 if time.monotonic() > until_s:
                     break
-                summary = target.copy_snapshot(source, snapshot, progress)
+                summary = target.copy_snapshot(source, snapshot, progress, job.earlier.get(snapshot))
                 later.append(WrittenBackup(summary.snapshot_id, summary.read_bytes, summary.sent_bytes))
         return replace(describe_written(target, first_copy), later=tuple(later))
 

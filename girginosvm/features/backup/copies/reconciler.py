@@ -159,11 +159,13 @@ class _Copier:
     async def _run_worker(self, backups: list[StoredBackup], path: str) -> WrittenBackup:
         context, copy, first = self._context, self._copy, backups[0]
         source = await repository_of(context, first)
+        listed = await context.read(lambda reader: [place_at(reader, row, copy.destination) for row in backups])
         job = CopyBackup(
             source=source,
             target=replace(source, destination=await load_destination(context, copy.destination), path=path),
             snapshot=first.snapshot,
             later=tuple(backup.snapshot for backup in backups[1:]),
+            earlier={row.snapshot: place.snapshot for row, place in zip(backups, listed, strict=True) if place},
             bandwidth_bytes_s=copy.bandwidth_bytes_s,
         )
         try:

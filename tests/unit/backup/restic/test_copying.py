@@ -67,7 +67,9 @@ def test_repeated_copy_completes_the_snapshot_whose_tree_a_repair_has_removed(pa
     copied = pair.copy(snapshot, b"later")
     for file in {*files_of(pair.paths[1], "data"), *files_of(pair.paths[1], "index")}.difference(before):
         file.unlink()
-    assert pair.target.copy_snapshot(pair.source, snapshot, is_repeated=True).snapshot_id == copied.snapshot_id
+    assert (
+        pair.target.copy_snapshot(pair.source, snapshot, earlier=copied.snapshot_id).snapshot_id == copied.snapshot_id
+    )
     assert pair.target.read_file(copied.snapshot_id, "disk") == b"later"
 
 

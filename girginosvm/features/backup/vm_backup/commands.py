@@ -111,7 +111,7 @@ class ProtectVmBackup(Command, frozen=True, kw_only=True):
         for place in (row, *others) if self.all_places else (row,):
             self._change(tx, place)
         differing = [] if self.all_places else [place for place in others if place.protected == self.off]
-        return {"backup": self.backup, "protected": not self.off} | _name_destinations(tx, differing)
+        return {"backup": self.backup, "protected": not self.off, **_name_destinations(tx, differing)}
 
     def _change(self, tx: Tx, row: StoredBackup) -> None:
         if row.protected and self.off:

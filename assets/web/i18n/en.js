@@ -2724,6 +2724,8 @@ export default {
   "restored.settings.say": "A host differed from the backup. Security groups are those of the backup; networks and pools, those of the host.",
   "restored.users": "Users",
   "restored.users.say": "They can sign in with the passwords of the backup. Lock again those that you had locked since.",
+  "restored.grants": "Roles in projects",
+  "restored.grants.say": "They hold. Revoke again those that you had revoked since the backup.",
   "restored.tokens": "API tokens",
   "restored.tokens.say": "They work. Revoke again those that you had revoked since the backup.",
   "restored.backup": "backup of {time}",

@@ -2724,6 +2724,8 @@ export default {
   "restored.settings.say": "Bir sunucu yedekten farklıydı. Güvenlik grupları yedekteki gibi, ağlar ve havuzlar sunucudaki gibidir.",
   "restored.users": "Kullanıcılar",
   "restored.users.say": "Yedekteki parolalarıyla oturum açabilirler. O zamandan beri kilitlediklerinizi yeniden kilitleyin.",
+  "restored.grants": "Projelerdeki roller",
+  "restored.grants.say": "Bunlar geçerli. Yedekten sonra geri aldığınız rolleri yeniden geri alın.",
   "restored.tokens": "API token'ları",
   "restored.tokens.say": "Bunlar geçerli. Yedekten sonra iptal ettiklerinizi yeniden iptal edin.",
   "restored.backup": "{time} tarihli yedek",

@@ -2241,6 +2241,8 @@ export default {
   "girginosvm plan contents set --help lists the settings": "ayarları girginosvm plan contents set --help listeler",
   "girginosvm vm order set --help lists the settings": "ayarları girginosvm vm order set --help listeler",
   "no node has the tag {tag}": "hiçbir düğümde {tag} etiketi yok",
+  "no node is left for its placement rule {name}; it may run on any": "{name} yerleşim kuralına uyan düğüm kalmadı; herhangi bir düğümde çalışabilir",
+  "it has the firewall of its backup, since its newer one needs the missing security group {name}": "daha yeni güvenlik duvarı artık var olmayan {name} güvenlik grubunu gerektirdiği için yedekteki güvenlik duvarını alır",
   "no node is in its location {location}; it may run on any": "konumu olan {location} içinde düğüm yok; herhangi bir düğümde çalışabilir",
   "plan {plan} has only these locations: {names}": "{plan} planında yalnızca şu konumlar var: {names}",
   "the VM has more addresses than this plan includes; ask your provider": "sanal makinenin bu pakete dahil olandan fazla adresi var; sağlayıcınıza başvurun",

@@ -47,6 +47,7 @@ const stoppedLine = (vm) =>
 const settingLine = ({ kind, name, node }) =>
   line(name, tag(findText(`restored.kind.${kind}`) ?? kind), detail(onNode(node)));
 const loginLine = ({ name, role }) => line(name, tag(t(`role.${role}`)), []);
+const grantLine = ({ who, project, role }) => line(who, tag(t(`role.${role}`)), detail(project));
 
 /** A list with what to do about it; nothing if it is empty. `count`: how many there are, also beyond `lines`. */
 function part(name, lines, count = lines.length, button = "") {
@@ -96,6 +97,7 @@ const parts = (status) => [
   part("settings", status.settings.map(settingLine)),
   part("users", status.users.map(loginLine)),
   part("tokens", status.tokens.map(loginLine)),
+  part("grants", status.grants.map(grantLine)),
   part("tenants", status.tenants.map(loginLine)),
   part("tenant-tokens", status.tenant_tokens.map(loginLine)),
 ];

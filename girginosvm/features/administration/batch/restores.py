@@ -26,6 +26,7 @@ from girginosvm.features.backup.second_site.records import Mapping, find_site
 from girginosvm.features.backup.second_site.restore_plan import Action, Plan, PlannedVm, plan_restores
 from girginosvm.features.backup.vm_restore.commands import DESPITE_DISKS
 from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan
+from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan
 from girginosvm.features.backup.vm_restore.request import Remark, as_remarks
 from girginosvm.features.cluster.chore.runner import Chore, Findings
 from girginosvm.features.cluster.node.service import require_own_node
@@ -338,6 +339,8 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
             result = planned.refusal or (step and order.foresee(reader, lines, vm.id, step))
             disks = [disk.path for disk in result.disks.values()] if isinstance(result, ReturnPlan) else []
             backup = None if disks else planned.backup
+            new_vm = result.vm if isinstance(result, ReturnPlan) else result
+            remarks = new_vm.remarks if isinstance(new_vm, NewVmPlan) else ()
             refusal = result if isinstance(result, Problem) else None
             (answer.items if step else answer.left_out).append(
                 PlannedRestore(
@@ -350,7 +353,7 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
                     problem_said=phrase("{reason}", reason=refusal.cause) if refusal else None,
                     id=vm.id,
                     action=planned.action,
-                    remarks=as_remarks(planned.remarks),
+                    remarks=as_remarks([*planned.remarks, *(each for each in remarks if each not in planned.remarks)]),
                 )
             )
         return answer

@@ -16,6 +16,7 @@ from girginosvm.features.backup.cluster_restore.responses import (
     MissingVm,
     RestoreStatus,
     StoppedVm,
+    WorkingGrant,
     WorkingLogin,
 )
 from girginosvm.features.backup.vm_restore.intact_disks import find_intact_disks
@@ -44,6 +45,10 @@ _MISSING: Final = """SELECT e.name, e.project, e.node_name AS node, e.vm AS id, 
 _USERS: Final = "SELECT email AS name, role FROM user WHERE NOT disabled AND created_index < ? ORDER BY email"
 _TOKENS: Final = """SELECT name, role FROM token WHERE created_index < ? AND revoked_at_ms IS NULL
   AND ifnull(expires_at_ms > ?, 1) ORDER BY name"""
+_GRANTS: Final = """SELECT coalesce(user.email, 'token:' || token.name, 'group:' || holder) AS who, project, g.role
+  FROM access_grant g LEFT JOIN user ON user.id = holder LEFT JOIN token ON token.id = holder
+  WHERE g.created_index < ? AND NOT ifnull(user.disabled, 0) AND token.revoked_at_ms IS NULL
+  AND ifnull(token.expires_at_ms > ?, 1) ORDER BY who, project"""
 # The users of customers, and their API tokens. The parameters are as above.
 TENANTS: Final = """SELECT c.name || '/' || u.email AS name, u.role FROM tenant_user u
   JOIN customer c ON c.id = u.customer WHERE NOT u.is_locked AND u.created_index < ? ORDER BY 1"""
@@ -87,7 +92,7 @@ def absent_nodes(db: Database) -> tuple[str, ...]:
     response=RestoreStatus,
 )
 class ShowRestore(Query, frozen=True, kw_only=True):
-    """The VMs that are missing, new or changed since the backup, and the users and API tokens that work again."""
+    """The VMs that are missing, new or changed since the backup, and the users, tokens and grants that work again."""
 
     computes_long = True
     etag_rows = (("cluster_restore", "one"),)
@@ -119,6 +124,7 @@ class ShowRestore(Query, frozen=True, kw_only=True):
             settings=msgspec.convert(notes, tuple[DifferingSetting, ...]),
             users=msgspec.convert(reader.all(_USERS, (restore.created_index,)), logins),
             tokens=msgspec.convert(reader.all(_TOKENS, (restore.created_index, reader.log_time_ms)), logins),
+            grants=msgspec.convert(reader.all(_GRANTS, (index, reader.log_time_ms)), tuple[WorkingGrant, ...]),
             tenants=msgspec.convert(reader.all(TENANTS, (index,)), logins),
             tenant_tokens=msgspec.convert(reader.all(TENANT_TOKENS, (index, reader.log_time_ms)), logins),
             rehearsal=is_rehearsal(reader),

@@ -60,6 +60,15 @@ class WorkingLogin(msgspec.Struct, frozen=True, kw_only=True):
     role: str
 
 
+class WorkingGrant(msgspec.Struct, frozen=True, kw_only=True):
+    """A role in one project that the backup has, even if it was revoked after the backup. ``who`` is the e-mail address
+    of a user, `token:NAME` or `group:PROVIDER/GROUP`, as `access revoke` takes it."""
+
+    who: str
+    project: str
+    role: str
+
+
 class DifferingSetting(msgspec.Struct, frozen=True, kw_only=True):
     """A security group whose rules on ``node`` differed from the backup's, which apply; or a network or pool of the
     backup that was replaced by the one that the VMs of ``node`` use."""
@@ -93,6 +102,7 @@ class RestoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     settings: tuple[DifferingSetting, ...] = ()
     users: tuple[WorkingLogin, ...] = ()
     tokens: tuple[WorkingLogin, ...] = ()
+    grants: tuple[WorkingGrant, ...] = ()
     tenants: tuple[WorkingLogin, ...] = ()
     tenant_tokens: tuple[WorkingLogin, ...] = ()
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from girginosvm.core.errors import Problem
 from girginosvm.core.texts.messages import event_text
+from girginosvm.features.backup.recovery.last_settings import keep_last_settings
 from girginosvm.features.backup.recovery.plan import Takeover, has_unfinished_disks, plan_recovery
 from girginosvm.features.backup.recovery.records import RecoveryRequest
 from girginosvm.features.backup.recovery.service import take_over
@@ -43,14 +44,17 @@ def _describe(db: Reader | Tx, vm: Vm) -> list[LostRow]:
 
 
 def rescue_vms(tx: Tx, node: str) -> None:
-    """Give the VMs on shared pools of a node that is declared lost to other nodes, or keep what their return needs."""
+    """Give the VMs on shared pools of a lost node to other nodes, and keep what the return of the other VMs needs."""
     for vm in tx.column("SELECT id FROM vm WHERE node = ? AND doomed = '' AND NOT adopted ORDER BY id", (node,)):
         if not any(disk.is_shared for disk in disks_of(tx, vm)):
+            keep_last_settings(tx, get_vm(tx, vm))
             continue
         with contextlib.suppress(Problem), tx.savepoint():
             _move(tx, get_vm(tx, vm))
-        if (row := get_vm(tx, vm)).node == node and not has_unfinished_disks(tx, row):
-            lost_rows.keep(tx, _describe(tx, row))
+        if (row := get_vm(tx, vm)).node == node:
+            keep_last_settings(tx, row)
+            if not has_unfinished_disks(tx, row):
+                lost_rows.keep(tx, _describe(tx, row))
 
 
 def _move(tx: Tx, vm: Vm) -> None:

@@ -14,7 +14,7 @@ from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.backup.vm_restore.assignment import Assignment
 from girginosvm.features.backup.vm_restore.from_disks import ReturnPlan, return_from_disks
 from girginosvm.features.backup.vm_restore.in_place import plan_in_place
-from girginosvm.features.backup.vm_restore.new_vm_plan import plan_new_vm
+from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan, plan_new_vm
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted
 from girginosvm.features.backup.vm_restore.service import start_restore
 from girginosvm.features.vm.vm.records import find_vm
@@ -59,13 +59,15 @@ class RestoreOrder(Mapping, frozen=True, kw_only=True, tag="restore"):
             return return_from_disks(tx, way, start=start)
         return start_restore(tx, replace(way, start=way.start and start))
 
-    def foresee(self, db: Reader | Tx, lines: Lines, vm: str, step: Step) -> ReturnPlan | Problem | None:
-        """Return the plan of a VM that would get its disks, or why it could not return, apart from a lack of room."""
+    def foresee(self, db: Reader | Tx, lines: Lines, vm: str, step: Step) -> ReturnPlan | NewVmPlan | Problem | None:
+        """Return the plan of a VM, or why it could not return, apart from a lack of room; None if it is in place."""
         try:
             way = self._way(db, lines, vm, step)
             if isinstance(way, ReturnPlan):
                 return way
-            (plan_in_place if step.in_place else plan_new_vm)(db, get_backup(db, way.backup), way)
+            if not step.in_place:
+                return plan_new_vm(db, get_backup(db, way.backup), way)
+            plan_in_place(db, get_backup(db, way.backup), way)
         except Problem as problem:
             return problem
         return None

@@ -13,6 +13,7 @@ from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.vm_external_ids import taken_remark
+from girginosvm.features.backup.recovery.last_settings import with_last_settings
 from girginosvm.features.backup.vm_backup.manifest import SavedDisk, SavedNic, VmSpec
 from girginosvm.features.backup.vm_backup.records import StoredBackup
 from girginosvm.features.backup.vm_backup.service import needed_node
@@ -44,7 +45,7 @@ from girginosvm.features.vm.order.locations import within
 from girginosvm.features.vm.order.restores import locations_for
 from girginosvm.features.vm.passthrough.arrivals import nodes_to_avoid
 from girginosvm.features.vm.placement_rule.selection import NewVm
-from girginosvm.features.vm.placement_rule.service import with_rules_for_new
+from girginosvm.features.vm.placement_rule.service import rules_without_node, with_rules_for_new
 from girginosvm.features.vm.vm.records import find_vm
 from girginosvm.features.vm.vm.requirements import require_uefi, with_processor, with_requirements
 from girginosvm.features.vm.vm.service import group_members_by_node
@@ -70,6 +71,7 @@ class NewVmPlan(msgspec.Struct, frozen=True, kw_only=True):
     remarks: tuple[Message, ...]
     locations: tuple[str, ...] = ()
     is_trial: bool = False
+    waived_rules: tuple[str, ...] = ()  # the names of the placement rules that give way
     assignment: Assignment | None = None
 
     @property
@@ -103,7 +105,8 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     if has_changed_hands(db, backup):
         remarks.append(phrase("the project has changed its customer, so the VM lacks the settings of the former one"))
     if returns:
-        remarks += require_no_newer_disks(db, spec, request, is_deleted=bool(backup.vm_deleted_at_ms))
+        spec, about_settings = with_last_settings(db, spec, backup.taken_at_ms)
+        remarks += about_settings + require_no_newer_disks(db, spec, request, is_deleted=bool(backup.vm_deleted_at_ms))
     return _fit_into_cluster(db, spec, request, remarks, returns=returns, live=backup if request.live else None)
 
 
@@ -139,7 +142,12 @@ def _fit_into_cluster(
     if live:
         require_possible(live, pools.values())
     locations, about_location = locations_for(db, spec.id, spec.options.plan, spec.settings)
+    rules = _rules_to_waive(db, spec) if returns else ()
+    about_location += [
+        phrase("no node is left for its placement rule {name}; it may run on any", name=rule) for rule in rules
+    ]
     return NewVmPlan(
+        waived_rules=rules,
         locations=() if request.is_isolated else locations,
         spec=spec,
         returns=returns,
@@ -154,6 +162,12 @@ def _fit_into_cluster(
             *lacking_disks(spec),
         ),
     )
+
+
+@since(level=5, before=lambda *_: tuple[str, ...]())
+def _rules_to_waive(db: Reader | Tx, spec: VmSpec) -> tuple[str, ...]:
+    """A rule for lost nodes must not prevent the return of a VM, just as a lost location does not."""
+    return rules_without_node(db, NewVm(spec.project, spec.tags, spec.options.plan, spec.id))
 
 
 def placement_inputs(
@@ -182,7 +196,7 @@ def placement_for(
     request = within(db, request, plan.locations)
     labels = NewVm(spec.project, spec.tags, spec.options.plan)
     if plan.returns:  # it was lost, so it may be away from the VMs that it belongs together with
-        request = with_rules_for_new(db, request, labels._replace(id=spec.id), "failover")
+        request = with_rules_for_new(db, request, labels._replace(id=spec.id), "failover", except_for=plan.waived_rules)
     else:
         request = with_rules_for_new(db, request, labels, "trial" if plan.is_trial else "move")
     request = with_processor(db, with_requirements(db, request, spec.options, plan.demand), plan.processor)

@@ -66,7 +66,7 @@ def _move_shared_vms(tx: Tx, node: str) -> tuple[str, ...]:
 def _record_lost_vms(tx: Tx, node: str) -> None:
     """Write an event for each VM that goes with a node, since its tenants do not see the one of the removal."""
     for vm, name in tx.mapping("SELECT id, name FROM vm WHERE node = ? AND doomed = '' ORDER BY id", (node,)).items():
-        is_kept = tx.one("SELECT 1 FROM lost_row WHERE vm = ? LIMIT 1", (vm,))
+        is_kept = tx.one("SELECT 1 FROM lost_row WHERE vm = ? AND part = 'vm'", (vm,))
         tx.event("vm.lost", "vm", vm, event_text("vm.lost.kept" if is_kept else "vm.lost", name=name))
 
 

@@ -38,7 +38,7 @@ MANIFEST: Final = Feature(
             "lost_row",
             vm=Keep(),
             project=Delete(
-                where="vm IN (SELECT vm FROM lost_row WHERE part = 'vm' "
+                where="vm IN (SELECT vm FROM lost_row WHERE part IN ('vm', 'last_settings') "
                 "AND content ->> 'project' = (SELECT name FROM project WHERE id = ?1))"
             ),
             restore=Keep(),

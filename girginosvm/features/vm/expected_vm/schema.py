@@ -12,7 +12,8 @@ that join later.
 
 ``lost_settings`` has what a VM had in the tables of other features (``state.saved_settings``) at the time ``at_ms``:
 that of the backup of the center, or that at which its node was declared lost. A row goes when its VM is back.
-``lost_row`` has further rows from that time for each VM with a disk in a shared pool (``lost_rows.py``).
+``lost_row`` has further rows from that time for each VM with a disk in a shared pool (``lost_rows.py``), and the
+firewall, tags and notes of each VM of a lost node.
 """
 
 from typing import Final

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 import msgspec
@@ -44,13 +44,26 @@ def with_rules(
 
 
 def with_rules_for_new(
-    db: Database, request: PlacementRequest, vm: NewVm, purpose: Purpose = "move"
+    db: Database, request: PlacementRequest, vm: NewVm, purpose: Purpose = "move", *, except_for: Collection[str] = ()
 ) -> PlacementRequest:
-    """Return the request for a VM that is created, cloned, imported or restored, with what the rules say."""
+    """Return the request for a VM that is created, cloned, imported or restored, with what the rules say.
+
+    ``except_for`` has the names of rules that give way.
+    """
     book = book_for_new(db, vm)
+    if except_for:
+        book = book_with(db, [rule for rule in book.rules if rule.name not in except_for], vm.id)
     if purpose == "move" and (reason := too_many_together(book, vm.id) or opposed_for(book, vm.id)):
         raise Conflict("rule-impossible", reason, hint="girginosvm placement rule list")
     return _with_objections(request, book.objections(vm.id, purpose))
+
+
+def rules_without_node(db: Database, vm: NewVm) -> tuple[str, ...]:
+    """Return the names of the hard rules that allow a VM only on nodes which the cluster has lost."""
+    book = book_for_new(db, vm)
+    left = set(book.nodes).difference(db.column("SELECT id FROM member_gone ORDER BY id"))
+    rules = (rule for rule in book.rules_of(vm.id) if rule.kind == "on" and not rule.is_soft)
+    return tuple(rule.name for rule in rules if left.isdisjoint(rule.nodes))
 
 
 def book_after(db: Database, vm: str, planned: Mapping[str, str] | None = None) -> RuleBook:

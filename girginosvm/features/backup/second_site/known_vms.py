@@ -9,7 +9,7 @@ import msgspec
 
 from girginosvm.features.backup.cluster_restore.lines import Lines, own_cluster
 from girginosvm.features.backup.second_site.absent_vms import Source, absent_vms, newest_backup
-from girginosvm.features.backup.second_site.records import Mapping, all_sites
+from girginosvm.features.backup.second_site.records import Mapping, all_sites, find_site
 from girginosvm.features.backup.vm_deletion.service import recorded_deletions
 from girginosvm.features.backup.vm_restore.origin import find_origin
 from girginosvm.features.shared.restore_pause import is_paused
@@ -81,9 +81,25 @@ def known_vms(db: Reader | Tx, lines: Lines, destination: str, mapping: Mapping)
     find = partial(recorded_deletions, db, lines.before_ms, destination=destination, trusts_other_lines=trusts)
     # The backups that this cluster makes of the VM of a drill do not keep the original alive.
     deletions = find(vms=[vm.id for vm in vms if not vm.here])
-    deletions |= find(vms=[vm.id for vm in vms if vm.here], only_others=True)
+    deletions |= find(
+        vms=[vm.id for vm in vms if vm.here and not _has_moved_here(db, vm, destination)], only_others=True
+    )
     vms = [msgspec.structs.replace(vm, deleted_at_ms=vm.deleted_at_ms or deletions.get(vm.id, 0)) for vm in vms]
     return sorted(vms, key=lambda vm: (vm.name, vm.project, vm.id))
+
+
+def _has_moved_here(db: Database, vm: KnownVm, destination: str) -> bool:
+    """Whether a VM is in service here with the last data of the other cluster, as after the way back.
+
+    That cluster then deletes only what it has left over. The VM of a drill at a second site does not count.
+    """
+    origin = find_origin(db, vm.id)
+    if origin is None or vm.is_outdated:
+        return False
+    if not origin.is_created:
+        return True
+    sql = "SELECT 1 FROM vm_backup WHERE vm = ? AND taken_at_ms > ? AND cluster = ? LIMIT 1"
+    return find_site(db, destination) is None and bool(db.one(sql, (vm.id, origin.restored_at_ms, own_cluster(db))))
 
 
 def _of_clusters(db: Reader | Tx, lines: Lines, destination: str, mapping: Mapping) -> list[KnownVm]:

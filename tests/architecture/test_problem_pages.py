@@ -219,7 +219,7 @@ def is_valid_command(words: list[str]) -> bool:
             return False
         elif options[argument].nargs != 0:
             remaining.pop(0)
-            positionals += options[argument].dest in command["positionals"]
+            positionals += options[argument].dest in (*command["positionals"], "_filter")  # it stands for names
     required = [field for field in command["fields"] if field.get("required")]
     minimum = sum(field["name"] in command["positionals"] for field in required)
     return minimum <= positionals <= len(command["positionals"])

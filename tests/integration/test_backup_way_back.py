@@ -126,7 +126,8 @@ def test_vms_go_back_with_all_writes_and_the_second_site_can_take_them_over_agai
     second.call_ok("POST", "/v1/backup-sites/s3-prod", {"networks": ["public=dr-public"], "restore_test": "off"})
     second.wait_for("/v1/backup-sites", lambda sites: sites["items"][0]["scanned_at"])
     run(second, "vm backup restore-all --destination s3-prod --start --yes")
-    manual.run_next("second", second)
+    for _ in range(2):
+        manual.run_next("second", second)
     wait_for_policy(second)
     ended, (address,) = vms_of(second)["ended"][:2]
     finish(second, "DELETE", "/v1/vms/ended", force=True, purge=True)

@@ -135,8 +135,10 @@ class _Copier:
         context, copy = self._context, self._copy
         path = await context.read(lambda reader: target_repository(reader, copy, first))
         backups = [first, *await context.read(lambda reader: later_backups(reader, copy, first, path))]
-        ids = {"backup": first.id, "repository": "" if path == first.repository else path}
-        await deliver(context, self._begin(**ids, later=tuple(each.id for each in backups[1:])))
+        other_path = "" if path == first.repository else path
+        await deliver(
+            context, self._begin(backup=first.id, repository=other_path, later=tuple(each.id for each in backups[1:]))
+        )
         backups = await context.read(lambda reader: list(takewhile(partial(_is_held, reader), backups)))
         if not backups:
             return
@@ -149,7 +151,14 @@ class _Copier:
         copied = list(zip(backups[1:], written.later, strict=False))
         later = tuple(CopiedBackup(backup.id, result.snapshot, result.sent_bytes) for backup, result in copied)
         await deliver(
-            context, self._report(**ids, snapshot=written.snapshot, sent_bytes=written.sent_bytes, later=later)
+            context,
+            self._report(
+                backup=first.id,
+                repository=other_path,
+                snapshot=written.snapshot,
+                sent_bytes=written.sent_bytes,
+                later=later,
+            ),
         )
         for backup in backups[: 1 + len(copied)]:
             self._position = backup

@@ -35,9 +35,12 @@ class Damage:
         self._repositories = repositories
         self.changed, self.missing = defaultdict(set), defaultdict(set)
 
+    def unreadable(self, place):
+        return self.changed[place] | self.missing[place]
+
     def is_intact(self, place, snapshot):
         saved = self._repositories.get(place, {}).get(snapshot)
-        return saved is not None and chunks_of(saved).isdisjoint(self.changed[place] | self.missing[place])
+        return saved is not None and chunks_of(saved).isdisjoint(self.unreadable(place))
 
     def get_snapshot(self, place, snapshot):
         """Raises ``backup-damaged``."""
@@ -47,7 +50,7 @@ class Damage:
 
     def read(self, place, chunks):
         """Raises ``backup-damaged``."""
-        if lost := chunks & (self.changed[place] | self.missing[place]):
+        if lost := chunks & self.unreadable(place):
             raise errors.chunk_missing(min(lost).encode())
 
     def indexed(self, place):

@@ -7,7 +7,6 @@ nights with backups, and costs seconds.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 from random import Random
 
@@ -19,7 +18,6 @@ from girginosvm.features.backup.destination.service import load_keys
 from girginosvm.features.cluster.node.reconciler import NodeReconciler
 from girginosvm.features.registry import REGISTRY
 from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.state.sqlite import open_writer
 from tests.simulation.walk import incidents
 from tests.simulation.walk.backup_year_ledger import Ledger, State
 from tests.simulation.walk.cluster import Cluster
@@ -53,9 +51,6 @@ class Site:
     async def found(cls, year, name):
         site = cls(year, name, await Cluster.create(year.world, node_count=1))
         await asyncio.sleep(1)
-        # All simulated clusters begin with the same ID, by which a cluster tells its own backups from those of others.
-        with contextlib.closing(open_writer(site.cluster.engine.path)) as database:
-            database.execute("UPDATE machine_state SET incarnation = ?", (site.node.context.cluster,))
         for network, prefix in NETWORKS.items():
             await site.send("AddNetwork", name=network, bridge=f"br-{network}", cidr=f"{prefix}.0/24")
         return site
@@ -80,6 +75,9 @@ class Site:
                     await asyncio.sleep(_LOOK_S)
             problem = operation and self.cluster.query("ShowOperation", operation=operation).problem
             code = problem.code if problem else ""
+            if code == "batch-failed":
+                results = self.cluster.list("ListBatchResults", operation=operation)
+                self._history[-1] += "".join(f"\n    {each.name}: {each.problem}" for each in results if each.problem)
         self._history[-1] += f"  # {code}" * bool(code)
         return code
 

@@ -70,16 +70,20 @@ class Site:
         except Problem as problem:
             code = problem.code
         else:
-            async with asyncio.timeout(_PATIENCE_S):
-                while operation and self.cluster.query("ShowOperation", operation=operation).state == "running":
-                    await asyncio.sleep(_LOOK_S)
-            problem = operation and self.cluster.query("ShowOperation", operation=operation).problem
+            problem = operation and (await self._wait_for(operation)).problem
             code = problem.code if problem else ""
             if code == "batch-failed":
                 results = self.cluster.list("ListBatchResults", operation=operation)
                 self._history[-1] += "".join(f"\n    {each.name}: {each.problem}" for each in results if each.problem)
         self._history[-1] += f"  # {code}" * bool(code)
         return code
+
+    async def _wait_for(self, operation):
+        async with asyncio.timeout(_PATIENCE_S):
+            while True:
+                if (shown := self.cluster.query("ShowOperation", operation=operation)).state != "running":
+                    return shown
+                await asyncio.sleep(_LOOK_S)
 
     async def require(self, command, /, **fields):
         assert not await self.attempt(command, **fields), self._history[-1]

@@ -115,15 +115,15 @@ class _Judge:
             state, backup = states.get(fate.vm.id), fate.intact.state
             if state == self._at_first.get(fate.vm.id) and (fate.may_stay_away or self._is_as_new_as_drill(fate)):
                 continue
+            has_its_name = state and any(state.name == each.state.name for each in fate.learned)
             if state is None:
                 yield f"{fate.vm} has an intact backup, and is missing"
             elif state.data != backup.data:
                 yield f"{fate.vm} has the data {state.data}, and not {backup.data}"
             elif not any(self._has_what_is_due(fate, each, state) for each in fate.learned):
                 yield f"{fate.vm} is {state}, and the destinations have learned {fate.learned}"
-            elif backup.is_on != state.is_on and any(state.name == each.state.name for each in fate.learned):
-                if all(each.state.is_on != state.is_on for each in fate.learned):
-                    yield f"{fate.vm} is {'on' if state.is_on else 'off'}, unlike in its backup"
+            elif has_its_name and state.is_on not in {each.state.is_on for each in (fate.intact, *fate.learned)}:
+                yield f"{fate.vm} is {'on' if state.is_on else 'off'}, unlike in its backup"
 
     def _is_as_new_as_drill(self, fate):
         """A drill with the newest intact backup cannot be told from an earlier takeover, whose writes have to stay."""

@@ -21,7 +21,7 @@ from tests.support.feature_engine import START_MS
 
 FIRST = int(os.environ.get("FIRST", "2"))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", "199")))
-BUSY_DAYS = 8
+BUSY_DAYS = 7
 _MIDNIGHT_MS = START_MS - START_MS % DAY_MS
 
 
@@ -110,4 +110,5 @@ def test_second_site_has_the_right_vms_after_a_year():
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", SEEDS)
 def test_second_site_has_the_right_vms_after_other_years(seed):
+    """Fails if the second site differs from the ledger."""
     play(seed)

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import functools
 import os
 from collections import Counter
 from unittest.mock import patch
@@ -22,6 +23,13 @@ from tests.support.feature_engine import START_MS
 FIRST = int(os.environ.get("FIRST", "2"))
 SEEDS = range(FIRST, FIRST + int(os.environ.get("SEEDS", "199")))
 BUSY_DAYS = 7
+SITUATIONS = (
+    *("reused name", "reused address", "deletion after a change", "destination lost with the site"),
+    *("stopped VM to bring back", "VM with two interfaces to bring back", "VM whose newest backup is lost"),
+    *("VM without an intact backup", "deletion that has arrived", "deletion that has not arrived"),
+    *("deleted VM with a claim of a living one", "drill left behind", "copy with old data left behind"),
+    "takeover that fails",
+)
 _MIDNIGHT_MS = START_MS - START_MS % DAY_MS
 
 
@@ -85,6 +93,7 @@ async def pass_year(year):
     await take_over(year)
 
 
+@functools.cache
 def play(seed):
     """Return what has happened in the year of a seed. Raises AssertionError with its history."""
 
@@ -112,3 +121,13 @@ def test_second_site_has_the_right_vms_after_a_year():
 def test_second_site_has_the_right_vms_after_other_years(seed):
     """Fails if the second site differs from the ledger."""
     play(seed)
+
+
+@pytest.mark.soak
+def test_years_have_each_kind_of_event_and_situation():
+    """Any change of timing gives a seed another year, so further seeds follow until nothing is missing."""
+    missing = {*SITUATIONS, *(event.__name__ for event in events.WEIGHTS | events.POLICY_WEIGHTS)}
+    for seed in range(1, 61):
+        if missing:
+            missing -= set(+play(seed))
+    assert missing == set()

@@ -25,6 +25,9 @@ _WITH_BACKUPS: Final = """SELECT vm AS id, vm_name AS name, project, max(taken_a
   sum(destination = ?2) > 0 AS is_at_destination, sum(cluster <> ?1) > 0 AS is_of_other_cluster,
   sum(vm_deleted_at_ms > 0) > 0 AS is_deleted_here
   FROM vm_backup WHERE deleter = '' AND cluster IN (SELECT value FROM json_each(?3)) GROUP BY vm ORDER BY vm"""
+# The VMs that were restored from one of the clusters ``?1``, which has recorded their deletion since.
+_OUTLIVING: Final = """SELECT vm FROM vm_origin o WHERE is_created AND EXISTS (SELECT 1 FROM vm_record r
+  WHERE r.vm = o.vm AND is_deleted AND cluster IN (SELECT value FROM json_each(?1))) ORDER BY vm"""
 
 
 class _Listed(Record, frozen=True, kw_only=True):
@@ -53,6 +56,7 @@ class KnownVm(msgspec.Struct, frozen=True, kw_only=True):
     deleted_at_ms: int = 0
     here: Vm | None = None
     is_outdated: bool = False
+    has_backups: bool = True
 
     def reason_to_skip(self, mapping: Mapping) -> Literal["left-out", "deleted", "present"] | None:
         """Return why the VM needs no restore, or None."""
@@ -85,7 +89,7 @@ def known_vms(db: Reader | Tx, lines: Lines, destination: str, mapping: Mapping)
         vms=[vm.id for vm in vms if vm.here and not _has_moved_here(db, vm, destination)], only_others=True
     )
     vms = [msgspec.structs.replace(vm, deleted_at_ms=vm.deleted_at_ms or deletions.get(vm.id, 0)) for vm in vms]
-    return sorted(vms, key=lambda vm: (vm.name, vm.project, vm.id))
+    return sorted((vm for vm in vms if vm.has_backups or vm.deleted_at_ms), key=lambda vm: (vm.name, vm.project, vm.id))
 
 
 def _has_moved_here(db: Database, vm: KnownVm, destination: str) -> bool:
@@ -131,7 +135,26 @@ def _of_clusters(db: Reader | Tx, lines: Lines, destination: str, mapping: Mappi
                 is_outdated=here is not None and _is_outdated(db, lines, here, source, mapping),
             )
         )
+    vms += _without_backups(db, of_others, mapping, {vm.id for vm in vms})
     return [*vms, *(msgspec.structs.replace(vm, is_asked=False) for vm in lost.values())]
+
+
+def _without_backups(db: Database, source: Source, mapping: Mapping, listed: set[str]) -> list[KnownVm]:
+    """The VM of a drill keeps its name and its addresses here when the backups of its deleted original have expired."""
+    ids = db.column(_OUTLIVING, (msgspec.json.encode(source.clusters).decode(),))
+    return [
+        KnownVm(
+            id=vm.id,
+            name=vm.name,
+            project=vm.project,
+            source=source,
+            is_left_out=mapping.leaves_out(vm.id, vm.name, vm.project),
+            here=vm,
+            has_backups=False,
+        )
+        for each in ids
+        if each not in listed and (vm := find_vm(db, each))
+    ]
 
 
 def _destinations(db: Database, vm: str) -> list[str]:

@@ -15,12 +15,14 @@ from girginosvm.core.errors import Conflict, Problem
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.lines import Lines, NewestBackup
+from girginosvm.features.backup.destination.state import failing_destinations
 from girginosvm.features.backup.second_site import existing_vms
 from girginosvm.features.backup.second_site.absent_vms import newest_backup
 from girginosvm.features.backup.second_site.claims import Claim, Claims, last_identity
 from girginosvm.features.backup.second_site.known_vms import KnownVm, known_vms
 from girginosvm.features.backup.second_site.order import RestoreOrder, Step
 from girginosvm.features.backup.second_site.records import is_named
+from girginosvm.features.backup.vm_backup.records import get_backup
 from girginosvm.features.backup.vm_restore.assignment import Assignment
 from girginosvm.features.network.network.leases import former
 from girginosvm.features.network.network.records import Network
@@ -92,7 +94,7 @@ class _Planner:
 
     def __init__(self, db: Reader | Tx, order: RestoreOrder, only: Sequence[str], *, may_replace: bool) -> None:
         self._db, self._order, self._only, self._may_replace = db, order, frozenset(only), may_replace
-        self._lines, self._claims = Lines(db, order.before_ms), Claims(db)
+        self._lines, self._claims, self._failing = Lines(db, order.before_ms), Claims(db), failing_destinations(db)
         self._vms = {vm.id: vm for vm in known_vms(db, self._lines, order.destination, order)}
         self._identities = {vm.id: last_identity(db, self._lines, vm, order) for vm in self._vms.values()}
         self._last_ms = max((identity.at_ms for identity in self._identities.values()), default=0)
@@ -208,6 +210,10 @@ class _Planner:
         if planned.backup and last and last.taken_at_ms > planned.backup.taken_at_ms:
             time = rfc3339(last.taken_at_ms)
             yield phrase("its newer backup of {time} is damaged, or its destination does not answer", time=time)
+        if planned.backup and self._failing:
+            state = self._failing.get(get_backup(self._db, planned.backup.id).destination)
+            if state and state.is_unreadable():  # such a backup is chosen only if there is no other one
+                yield state.said
         if planned.backup and planned.backup.vm_name != identity.name:
             yield phrase("it was renamed to {name} after this backup", name=identity.name)
 

@@ -17,6 +17,7 @@ from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.second_site.queries import ListSecondSites, ListSiteVms, unready_sites
 from girginosvm.features.backup.vm_backup.commands import RunVmBackup
 from girginosvm.features.backup.vm_backup.manifest import SavedNic
+from girginosvm.features.backup.vm_backup.reports import Failure
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.shared.timestamps import rfc3339
@@ -256,6 +257,26 @@ def test_deleted_vm_of_a_drill_makes_way_although_this_site_has_backed_it_up(sit
     assert "make way" in says(site.plan(replace=True)[id_of("dead")])
     assert site.take_over(replace=True) == {id_of("living"): ""}
     assert [site.has(vm) for vm in ("dead", "idle", "living")] == [None, ("idle", "on", 1), ("living", "on", 0)]
+
+
+def test_deleted_vm_of_a_drill_makes_way_although_its_backups_have_expired(site):
+    site.find(site.saved("dead", 0, name="web"), site.saved("unheard", 1))
+    site.take_over()
+    site.wait(DAY_MS)
+    site.execute("DELETE FROM vm_backup")
+    site.find(site.saved("living", 0, name="web"))
+    site.record_deletion("dead")
+    assert (site.state("dead"), site.take_over()) == ("deleted", {id_of("living"): "vm-outdated"})
+    assert site.take_over(replace=True) == {id_of("living"): ""}
+    assert [site.has(vm) for vm in ("dead", "unheard", "living")] == [None, ("unheard", "on", 1), ("web", "on", 0)]
+
+
+def test_dry_run_says_that_the_only_backup_is_at_a_destination_that_does_not_answer(site):
+    site.find(site.saved("db", 0))
+    assert says(site.plan()[id_of("db")]) == ""
+    site.wait(DAY_MS)
+    site.scan(failure=Failure("destination-failed", "Connection refused"))
+    assert "destination far does not answer" in says(site.plan()[id_of("db")])
 
 
 def test_backup_of_a_drill_is_not_taken_for_that_of_the_original(site):

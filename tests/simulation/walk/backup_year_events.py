@@ -212,8 +212,6 @@ async def rehearse(year):
     if not restored:
         raise Unsuitable
     for vm, state in restored.items():
-        backups = year.ledger.vms[vm].backups.values()
-        year.drilled[vm] = max(each.number for each in backups if each.state.data == state.data)
         if state.is_on:
             site.write(vm, "drill")
         if (luck := year.random.random()) < 0.3:

@@ -78,6 +78,7 @@ class Fate(NamedTuple):
     vm: Vm
     intact: Backup | None
     learned: list[Backup]
+    has_files: bool
     is_readable: bool
     must_stay_away: bool
     may_stay_away: bool
@@ -154,6 +155,7 @@ class Ledger:
                 vm=vm,
                 intact=intact,
                 learned=[*filter(None, [readable]), *seen],
+                has_files=bool(own),
                 is_readable=readable is not None,
                 must_stay_away=vm.is_deleted and not vm.told.isdisjoint(media),
                 may_stay_away=vm.is_deleted or not vm.misled.isdisjoint(map(self.medium, {*destinations, *watched})),

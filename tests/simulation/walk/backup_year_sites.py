@@ -129,7 +129,7 @@ class Year:
         self.history, self.faults = [], []
         self.first = self.second = self.announced = None
         self.primary, self.copy, self.lost, self.away = "nas", "far", set(), {}
-        self.leftovers, self.drilled = set(), {}
+        self.leftovers = set()
         self.archive.duration_s = 0.5
 
     async def begin(self):

@@ -74,7 +74,13 @@ def _dry_run(year, request):
 
 
 async def _delete_leftovers_in_the_way(year, request):
-    """The operator deletes a copy with old data only if the dry run says that it has something of a wanted VM."""
+    """The operator deletes only what the dry run names: the VM of a drill that the site cannot tell from one in
+    production, and a copy with old data that has something of a wanted VM."""
+    plan, states = _dry_run(year, request | {"replace": True}), year.second.states()
+    for vm, line in plan.vms.items():
+        if vm in states and (line.action == "present" or "may be in production" in line.problem):
+            year.happened["drill that looks like a takeover"] += 1
+            await year.second.require("DestroyVm", vm=vm, force=True, purge=True)
     plan, states = _dry_run(year, request | {"replace": True}), year.second.states()
     texts = [text for each in plan.wanted.values() for text in (each.problem, *(r.says for r in each.remarks))]
     for vm in sorted(year.leftovers & states.keys()):
@@ -113,7 +119,7 @@ class _Judge:
         learned."""
         for fate in (fate for fate in self._fates.values() if fate.intact and not fate.vm.is_deleted):
             state, backup = states.get(fate.vm.id), fate.intact.state
-            if state == self._at_first.get(fate.vm.id) and (fate.may_stay_away or self._is_as_new_as_drill(fate)):
+            if state == self._at_first.get(fate.vm.id) and fate.may_stay_away:
                 continue
             has_its_name = state and any(state.name == each.state.name for each in fate.learned)
             if state is None:
@@ -124,10 +130,6 @@ class _Judge:
                 yield f"{fate.vm} is {state}, and the destinations have learned {fate.learned}"
             elif has_its_name and state.is_on not in {each.state.is_on for each in (fate.intact, *fate.learned)}:
                 yield f"{fate.vm} is {'on' if state.is_on else 'off'}, unlike in its backup"
-
-    def _is_as_new_as_drill(self, fate):
-        """A drill with the newest intact backup cannot be told from an earlier takeover, whose writes have to stay."""
-        return fate.vm.id in self._at_first and self._year.drilled.get(fate.vm.id, 0) >= fate.intact.number
 
     def _has_what_is_due(self, fate, learned, state):
         """A VM loses only what a later backup shows with another VM, whose deletion may not have arrived."""
@@ -155,6 +157,8 @@ class _Judge:
             fate, is_promised = self._fates.get(vm), vm in plan.wanted and not line.problem
             if is_promised and fate.intact and (new is None or (new == old and new.data != fate.intact.state.data)):
                 yield f"the dry run has promised {fate.vm}, which is {new}"
+            elif is_promised and not (fate.has_files or line.remarks):
+                yield f"the dry run has promised {fate.vm}, although no destination with a backup of it answers"
             elif new != old and not is_promised and not (new is None and line and line.remarks):
                 yield f"the dry run has not said that {old} becomes {new}"
             elif new != old and old and not line.remarks:

@@ -48,10 +48,12 @@ async def happen(year, weights):
 
 
 def kept_backups(year):
-    """The snapshots that the first site lists. A deleted one may stay at its destination for a while, or for good."""
+    """Each backup that a destination has, and that the first site lists there. A deleted one may stay for a while, or
+    for good. A damaged copy that is replaced by a new one is the same backup."""
     rows = year.first.cluster.engine.rows("SELECT snapshot FROM vm_backup WHERE deleter = ''")
     listed = {row["snapshot"] for row in rows}
-    return {each for each in year.ledger.snapshots(year.first.destinations) if each.name in listed}
+    snapshots = year.ledger.snapshots(year.first.destinations)
+    return {(each.destination, each.backup) for each in snapshots if each.name in listed}
 
 
 async def pass_night(year, day):
@@ -61,7 +63,7 @@ async def pass_night(year, day):
     before = kept_backups(year)
     await year.skip_to(_MIDNIGHT_MS + (day + 1) * DAY_MS + HOUR_MS)
     await year.share_keys()
-    deleted = Counter(each.destination for each in before - kept_backups(year))
+    deleted = Counter(destination for destination, _ in before - kept_backups(year))
     if year.announced:
         announced = Counter({each.destination: each.next_run for each in year.announced.destinations})
         year.happened["deletion after a change"] += deleted.total()

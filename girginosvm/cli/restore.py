@@ -69,12 +69,18 @@ def restore_all(invocation: Invocation, client: Client, console: Console, send: 
         _print_plan(invocation, console, _preview_all(invocation, client))
         console.print_message("dry run: nothing was changed")
         return 0
+    failure = None
     if not options._yes:
         _ask_for_all(invocation, client, console)
     else:
-        with contextlib.suppress(CliError):  # the command itself says what is wrong
+        try:
             _print_left_out(console, _preview_all(invocation, client))
-    return follow_batch(invocation, client, console, send(), "restored")
+        except CliError as error:  # as a rule, the command itself fails for the same reason
+            failure = error
+    started = send()
+    if failure:
+        console.print_message(f"Warning: the VMs that are left out could not be listed: {failure.detail}")
+    return follow_batch(invocation, client, console, started, "restored")
 
 
 class _BatchProgress(ProgressPrinter):
@@ -188,7 +194,15 @@ def _ask_for_all(invocation: Invocation, client: Client, console: Console) -> No
     if not confirmation.can_ask(console):
         detail = f"{invocation.command['name']} needs confirmation, but stdin is not a terminal"
         raise CliError("Unsafe", "confirm-missing", detail, hint="use --yes to confirm, or --dry-run to see the effect")
-    preview = _preview_all(invocation, client)
+    confirmed = None
+    while (preview := _preview_all(invocation, client)) != confirmed:  # a scan may end while the question is open
+        if confirmed:
+            console.print_message("\nThe plan has changed meanwhile:")
+        _ask_for_plan(console, preview)
+        confirmed = preview
+
+
+def _ask_for_plan(console: Console, preview: dict[str, Any]) -> None:
     _print_left_out(console, preview)
     for item in preview["items"]:
         source = "its intact disks, with all its writes" if item.get("disks") else f"backup of {item['backup_at']}"

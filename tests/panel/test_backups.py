@@ -445,6 +445,13 @@ def test_second_site_is_set_up_and_takes_the_vms_over(chromium: Browser, node: B
         assert violations == []
         press(page, "Restore all VMs…")
         expect(page.locator("#f-pools").get_by_label("In place of default")).to_have_value("")
+        with page.expect_response("**/restore/preview?*only=web*"):
+            page.locator("dialog [name=only]").fill("web")
+        gone = {"id": "1", "name": "mail", "action": "deleted", "remarks": [{"says": "it was deleted"}]}
+        page.route("**/restore/preview?*", lambda route: route.fulfill(json={"items": [], "left_out": [gone]}))
+        page.get_by_role("button", name="Restore all", exact=True).click()
+        expect(page.locator("dialog")).to_contain_text("The plan has changed")
+        expect(page.locator("dialog")).to_contain_text("mail: it was deleted")
         submit(page)
         expect_toast(page, "The VMs are restored.")
         assert second.call("GET", "/v1/vms/web")["id"] == node.call("GET", "/v1/vms/web")["id"]

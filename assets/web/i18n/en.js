@@ -2769,6 +2769,7 @@ export default {
   "restore-all.title": "Restore all VMs?",
   "restore-all.count": "VMs to restore: {n}.",
   "restore-all.say": "A VM whose disks are still on Ceph or NFS gets those; any other one comes from its newest intact backup. Each has its addresses and settings. Make sure that the originals are off, or they will run twice.",
+  "restore-all.changed": "The plan has changed, so nothing was restored yet. Read it below, and confirm again.",
   "restore-all.do": "Restore all",
   "restore-all.said": "The VMs are restored.",
   "field.site-networks": "Other networks",

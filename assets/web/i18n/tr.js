@@ -2769,6 +2769,7 @@ export default {
   "restore-all.title": "Tüm sanal makineler geri yüklensin mi?",
   "restore-all.count": "Geri yüklenecek sanal makine sayısı: {n}.",
   "restore-all.say": "Diskleri hâlâ Ceph ya da NFS üzerinde duran sanal makineler bu disklerle, diğerleri en yeni sağlam yedeklerinden geri gelir. Adresleri ve ayarları korunur. Asıllarının kapalı olduğundan emin olun; yoksa iki yerde birden çalışırlar.",
+  "restore-all.changed": "Plan değiştiği için henüz hiçbir şey geri yüklenmedi. Aşağıdaki planı okuyup yeniden onaylayın.",
   "restore-all.do": "Tümünü geri yükle",
   "restore-all.said": "Sanal makineler geri yüklendi.",
   "field.site-networks": "Ağ eşlemesi",

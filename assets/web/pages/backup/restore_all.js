@@ -35,7 +35,7 @@ export async function siteFields(names, values, { isRestore = false } = {}) {
 export const remarksOf = (vm) => (vm.remarks ?? []).map((remark) => translateMessage(remark) ?? remark.says);
 
 function planLines({ items, left_out: leftOut }) {
-  const notesOf = (vm) => (vm.problem ? [translateMessage(vm.problem_said) ?? vm.problem] : remarksOf(vm));
+  const notesOf = (vm) => [...(vm.problem ? [translateMessage(vm.problem_said) ?? vm.problem] : []), ...remarksOf(vm)];
   const noted = [...items.toSorted((a, b) => !a.problem - !b.problem), ...leftOut].filter((vm) => notesOf(vm).length > 0);
   const lineOf = (vm) =>
     h("p", { class: vm.problem ? "small bad" : "small" }, h("b", { class: "strong" }, vm.name), `: ${notesOf(vm).join("; ")}`);
@@ -47,25 +47,54 @@ function planLines({ items, left_out: leftOut }) {
   ];
 }
 
-/** The dry run for the values of the form. `load(values)` asks the server again, when the user has stopped typing. */
+/** One text for each VM that a plan replaces, or leaves out as deleted. */
+const risksOf = ({ items, left_out: leftOut }) =>
+  [...items.filter((vm) => vm.action === "replace" && !vm.problem), ...leftOut.filter((vm) => vm.action === "deleted")].map(
+    (vm) => [vm.id, ...remarksOf(vm)].join(" "),
+  );
+
+/**
+ * The dry run for the values of the form. `load(values)` asks the server again, when the user has stopped typing.
+ * `requireSeen(values)` throws if the plan now replaces or leaves out a VM that the dialog has not shown so.
+ */
 function planView(destination, count) {
   const element = h("div", { role: "status" }, h("p", {}, t("restore-all.count", { n: number(count) })));
   let lastQuery = null;
   let timer = 0;
-  async function show(query) {
-    const failure = (problem) => [h("p", { class: "small" }, problem.message)];
-    const lines = await get(`/v1/batches/restore/preview?${query}`).then(planLines, failure);
-    if (query === lastQuery) element.replaceChildren(...lines);
-  }
-  function load({ start, ...values }) {
+  let shownRisks = new Set();
+  const fetchPlan = (query) => get(`/v1/batches/restore/preview?${query}`);
+  function queryOf({ start, ...values }) {
     const fields = Object.entries({ destination, ...values }).map(([name, value]) => [name, String(value ?? "")]);
-    const query = String(new URLSearchParams(fields.filter(([, value]) => value)));
+    return String(new URLSearchParams(fields.filter(([, value]) => value)));
+  }
+  function draw(plan, problem) {
+    shownRisks = new Set(plan ? risksOf(plan) : []);
+    element.replaceChildren(...(plan ? planLines(plan) : [h("p", { class: "small" }, problem.message)]));
+  }
+  async function show(query) {
+    const result = await fetchPlan(query).then(
+      (plan) => [plan],
+      (problem) => [null, problem],
+    );
+    if (query === lastQuery) draw(...result);
+  }
+  async function requireSeen(values) {
+    const seen = shownRisks;
+    const plan = await fetchPlan(queryOf(values)).catch((problem) => {
+      if (values.replace) throw problem;
+    });
+    if (!plan || risksOf(plan).every((risk) => seen.has(risk))) return;
+    draw(plan);
+    throw new Error(t("restore-all.changed"));
+  }
+  function load(values) {
+    const query = queryOf(values);
     if (query === lastQuery) return;
     clearTimeout(timer);
     timer = setTimeout(() => show(query), lastQuery === null ? 0 : TYPING_PAUSE_MS);
     lastQuery = query;
   }
-  return { element, load };
+  return { element, load, requireSeen };
 }
 
 /** The button for the `count` VMs of a second site, or without a `site` for the missing ones. */
@@ -76,7 +105,8 @@ export function restoreAllButton(count, site) {
   function show(overrides) {
     const plan = planView(destination, count);
     const formOptions = { overrides, without: site ? [] : ["replace"], onChange: plan.load };
-    keyedDialog("RestoreVms", "restore-all", {}, { fixed: { destination }, details: [plan.element], formOptions, danger: true });
+    const options = { fixed: { destination }, details: [plan.element], formOptions, beforeSending: plan.requireSeen };
+    keyedDialog("RestoreVms", "restore-all", {}, { ...options, danger: true });
   }
   const values = { destination, networks, pools, other_lines, with_deleted };
   const open = () => siteFields(names, values, { isRestore: true }).then(show, showFailure);

@@ -95,11 +95,13 @@ def _as_tuple(value: str | tuple[str, ...] | None) -> tuple[str, ...]:
 
 
 def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRestores) -> Plan:
-    """Raises NotFound if there is no VM to restore."""
+    """Raises NotFound if there is no VM to restore, or if a VM that the user has named would be left out."""
     only = absent_vms.parse_names(_as_tuple(request.only))
     absent_vms.require_known(db, order.destination, only, "/only")
     plan = plan_restores(db, order, only, may_replace=request.replace)
     if plan.wanted:
+        if plan.refusal:
+            raise plan.refusal
         return plan
     if deleted := [each.vm.name for each in plan.vms if each.action == "deleted"]:
         why = phrase("all that are absent were deleted or are left out, such as {name}", name=deleted[0])

@@ -7,6 +7,7 @@ from typing import Final
 from girginosvm.core.errors import Conflict, Problem
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.lines import own_cluster
+from girginosvm.features.backup.second_site.records import find_site
 from girginosvm.features.backup.vm_restore.origin import find_origin
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.vm.vm import rows
@@ -34,7 +35,7 @@ def has_run(db: Database, vm: str) -> bool:
     return origin is None or origin.has_run
 
 
-def find_obstacle(db: Reader | Tx, vm: Vm, last_backup_ms: int, *, is_named: bool) -> Problem | None:
+def find_obstacle(db: Reader | Tx, vm: Vm, destination: str, last_backup_ms: int, *, is_named: bool) -> Problem | None:
     """Return why a VM is not replaced although the user has allowed that for all VMs, or None.
 
     ``last_backup_ms`` is the time of the other cluster's last backup. A VM that was restored and started after that
@@ -44,13 +45,27 @@ def find_obstacle(db: Reader | Tx, vm: Vm, last_backup_ms: int, *, is_named: boo
         return node_unreachable(vm, nodes.node_name(db, vm.node))
     origin = find_origin(db, vm.id)
     since_ms = origin.restored_at_ms if origin else vm.created_at_ms
-    if is_named or vm.deletion or not has_run(db, vm.id) or since_ms < last_backup_ms:
+    if is_named or vm.deletion or not has_run(db, vm.id):
         return None
-    return Conflict(
-        "vm-outdated",
-        phrase("VM {name} has run here after the last backup of its cluster, so it may be in production", name=vm.name),
-        hint=phrase("to keep it, add --leave-out {vm}; to replace it all the same, name it with --only", vm=vm.id),
-    )
+    if since_ms >= last_backup_ms:
+        detail = phrase(
+            "VM {name} has run here after the last backup of its cluster, so it may be in production", name=vm.name
+        )
+    elif origin and find_site(db, destination) is None and _has_stayed_off_elsewhere(db, vm.id, origin.taken_at_ms):
+        detail = phrase(
+            "VM {name} has run here, and is off in all newer backups of the other cluster, so it may be in production",
+            name=vm.name,
+        )
+    else:
+        return None
+    hint = phrase("to keep it, add --leave-out {vm}; to replace it all the same, name it with --only", vm=vm.id)
+    return Conflict("vm-outdated", detail, hint=hint)
+
+
+def _has_stayed_off_elsewhere(db: Database, vm: str, since_ms: int) -> bool:
+    """After the way back, the second site may still back up its stopped VMs. Such a new backup has old data."""
+    sql = "SELECT min(spec ->> 'was_on' IS 0) FROM vm_backup WHERE vm = ? AND taken_at_ms > ? AND cluster <> ?"
+    return bool(db.value(sql, (vm, since_ms, own_cluster(db))))
 
 
 def delete(tx: Tx, vm: str) -> None:

@@ -5,13 +5,13 @@ The command, its dry run and the state of a second site all ask ``plan_restores`
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
 
-from girginosvm.core.errors import Conflict, Problem
+from girginosvm.core.errors import Conflict, NotFound, Problem
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.lines import Lines, NewestBackup
@@ -54,10 +54,14 @@ class PlannedVm(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """``vms`` are by name. ``addresses`` has all that the VMs had, also the VMs that are not restored now."""
+    """``vms`` are by name. ``addresses`` has all that the VMs had, also the VMs that are not restored now.
+
+    ``refusal``: why a VM that the user has named would be missing afterwards.
+    """
 
     vms: list[PlannedVm]
     addresses: list[tuple[Network, str]] = []
+    refusal: Problem | None = None
 
     @property
     def wanted(self) -> list[PlannedVm]:
@@ -118,24 +122,42 @@ class _Planner:
                 planned[vm.id] = self._plan_vm(vm)
         claims = (claim for owners in self._owners.values() for claim in owners if claim.kind == "address")
         addresses = [(network, claim.text) for claim in claims if (network := self._claims.network(claim.scope))]
-        return Plan([planned[vm] for vm in self._vms if vm in planned], addresses)
+        vms = [planned[vm] for vm in self._vms if vm in planned]
+        refusals = (self._find_omission(text, vms) for text in sorted(self._only))
+        return Plan(vms, addresses, next(filter(None, refusals), None))
+
+    def _find_omission(self, text: str, vms: list[PlannedVm]) -> Problem | None:
+        """Return why the plan has nothing for one entry of ``only``. A VM that exists needs nothing."""
+        named = [each for each in vms if self._has_name(each.vm, (text,))]
+        if any(each.action != "deleted" or each.vm.here for each in named):
+            return None
+        if named:
+            time = rfc3339(named[0].vm.deleted_at_ms)
+            detail = phrase("--only names VM {name}, which was deleted at {time}", name=text, time=time)
+            return NotFound("vm-backup-missing", detail, hint=phrase("to restore deleted VMs, add --with-deleted"))
+        if self._db.one("SELECT 1 FROM vm WHERE ? IN (id, name, lower(project) || '/' || name)", (text,)):
+            return None
+        detail = phrase("--only names VM {name}, which is not among the VMs that this command restores", name=text)
+        return NotFound("vm-backup-missing", detail, hint=f"girginosvm vm backup list {text}")
 
     def _is_named(self, vm: KnownVm) -> bool:
+        return self._has_name(vm, self._only)
+
+    def _has_name(self, vm: KnownVm, texts: Collection[str]) -> bool:
         names = (vm.name, self._identities[vm.id].name, *([vm.here.name] if vm.here else []))
-        return any(is_named(self._only, vm.id, name, vm.project) for name in names)
+        return any(is_named(texts, vm.id, name, vm.project) for name in names)
 
     def _is_chosen(self, vm: KnownVm) -> bool:
         return vm.is_asked and (not self._only or self._is_named(vm))
 
     def _plan_vm(self, vm: KnownVm) -> PlannedVm:
         backup, reason = newest_backup(self._lines, vm.id, vm.source, self._order), vm.reason_to_skip(self._order)
-        displacer = self._displaced.get(vm.id)
+        displacer, making_way = self._displaced.get(vm.id), list[Message]()
+        if displacer:
+            text = phrase("it is deleted here to make way for VM {name}; its disks stay", name=_label(displacer))
+            making_way.append(text)
         if reason and not (reason == "present" and displacer):
-            remarks = [_why_skipped(vm, reason)]
-            if displacer:
-                text = phrase("it is deleted here to make way for VM {name}; its disks stay", name=_label(displacer))
-                remarks.append(text)
-            return PlannedVm(vm=vm, action=reason, backup=backup, remarks=tuple(remarks))
+            return PlannedVm(vm=vm, action=reason, backup=backup, remarks=(_why_skipped(vm, reason), *making_way))
         planned = PlannedVm(vm=vm, action="replace" if vm.here else "restore", backup=backup)
         if vm.here and not (vm.here.deletion or displacer) and existing_vms.is_at_home(self._db, vm.id):
             remark = phrase("it gets the disks of the newer backup, and keeps its settings; its old disks are retained")
@@ -147,6 +169,8 @@ class _Planner:
             if other not in self._displaced:
                 self._displaced[other] = vm
                 self._to_plan_again.append(other)
+        if refusal and displacer:
+            planned = replace(planned, remarks=tuple(making_way))
         return replace(planned, refusal=refusal)
 
     def _assign(self, planned: PlannedVm) -> tuple[PlannedVm, dict[str, Claim]]:
@@ -225,7 +249,8 @@ class _Planner:
             is_meant = not each.is_left_out and (self._is_chosen(each) or each.reason_to_skip(self._order) == "deleted")
             if not (here.deletion or (self._may_replace and is_meant)):
                 return _exists(here, blockers.get(each.id), is_meant=is_meant)
-            if problem := existing_vms.find_obstacle(self._db, here, self._last_ms, is_named=self._is_named(each)):
+            destination, is_by_name = self._order.destination, self._is_named(each)
+            if problem := existing_vms.find_obstacle(self._db, here, destination, self._last_ms, is_named=is_by_name):
                 return problem
         result = affected and planned.step and self._order.foresee(self._db, self._lines, vm.id, planned.step)
         return result if isinstance(result, Problem) else None

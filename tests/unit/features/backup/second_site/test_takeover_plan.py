@@ -346,3 +346,42 @@ def test_missing_vm_has_the_name_of_an_archive_that_is_newer_than_its_backup(eng
     site.lose_cluster(archive_at_ms=site.written.taken_at_ms + 1000)
     engine.run(RestoreVms(), node=FIRST)
     assert engine.reader.column("SELECT name FROM vm") == ["post"]
+
+
+def test_vm_that_only_names_is_not_left_out_in_silence(engine, site):
+    settings = DestinationSettings(kind="local", path="/srv/usb", shared=True, read_only=True)
+    usb = engine.run(StoreDestination(name="usb", settings=settings))["destination"]
+    site.find(site.saved("db", 0), site.saved("dead", 1), site.saved("web", 2), site.saved("old", 3, name="web"))
+    site.find(replace(site.saved("stranger", 4), cluster="third"), at=usb)
+    for vm in ("dead", "old"):
+        site.record_deletion(vm)
+    for other, reason in (("dead", "was deleted"), ("stranger", "not among")):
+        with pytest.raises(Problem, match=reason):
+            site.take_over(only=("db", other))
+    assert site.take_over(only=("db",)) == {id_of("db"): ""}
+    assert site.take_over(only=("db", "web")) == {id_of("web"): ""}
+
+
+def test_repeated_way_back_keeps_a_vm_that_has_run_since(site):
+    site.execute("DELETE FROM second_site")
+    options = {"replace": True, **MAPPING}
+    site.find(site.saved("db", 0, was_on=False), site.saved("spare", 1, was_on=False))
+    site.take_over(**options)
+    site.execute("UPDATE vm SET power = 'on' WHERE name = 'db'")
+    site.wait(DAY_MS)
+    site.find(site.saved("db", 0, was_on=False), site.saved("spare", 1, was_on=False))  # the VMs that were left there
+    assert site.take_over(**options) == {id_of("db"): "vm-outdated", id_of("spare"): ""}
+    site.wait(DAY_MS)
+    site.find(site.saved("db", 0))  # the other site has taken over again
+    assert site.take_over(**options) == {id_of("db"): ""}
+
+
+def test_plan_says_that_a_refused_vm_is_deleted_for_another_one(site):
+    first = site.saved("a", 0, name="web")
+    site.find(first)
+    site.take_over()
+    site.wait(DAY_MS)
+    site.find(site.saved("b", 0, name="web"))
+    site.execute("UPDATE vm_backup SET damage = 'a byte has changed' WHERE id = ?", first.id)
+    planned = site.plan(replace=True)[id_of("a")]
+    assert (planned.problem, "deleted here to make way" in says(planned)) == ("it has no intact backup", True)

@@ -195,7 +195,7 @@ def test_node_restores_from_a_bucket_whose_files_were_deleted(minio: MinIo, tmp_
         at = rfc3339(next_second_ms())
         with open_destination(minio.spec(), retry_s=0) as intruder:
             intruder.delete_tree("node")
-        done(node, "POST", f"{DESTINATIONS}/vault/scan")
+        assert node.finish("POST", f"{DESTINATIONS}/vault/scan")["ended"]["problem"]["code"] == "vm-backup-missing"
         scanned = done(node, "POST", f"{DESTINATIONS}/vault/scan", at=at)["destination"]
         past = node.call("GET", f"{DESTINATIONS}/{scanned}")
         assert (past["mode"], past["at"]) == ("read-only", f"{at[:19]}Z")

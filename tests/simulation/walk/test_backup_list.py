@@ -17,8 +17,9 @@ from tests.simulation.walk.test_returning_copies import remove
 @pytest.mark.parametrize("reason", ["protected", "being read"])
 @with_destination
 async def test_scan_marks_a_missing_backup_that_cannot_be_deleted(run, reason):
-    await back_up(run)
-    backup, (snapshots,) = backups(run)[0].id, run.world.archive.repositories.values()
+    for _ in range(2):
+        await back_up(run)
+    backup, (snapshots,) = backups(run)[1].id, run.world.archive.repositories.values()
     if reason == "protected":
         await run.do("ProtectVmBackup", backup=backup)
     else:
@@ -27,7 +28,7 @@ async def test_scan_marks_a_missing_backup_that_cannot_be_deleted(run, reason):
     saved = snapshots.popitem()
     await run.do("ScanDestination", destination="nas", node="h2")
     await until(lambda: outcome(run, "backup.scan") == "done")
-    assert [each.state for each in backups(run)] == ["damaged"]
+    assert [each.state for each in backups(run)] == ["complete", "damaged"]
     snapshots.update([saved])
     change(run, lambda tx: service.mark_verified(tx, [backup]))
 
@@ -82,8 +83,7 @@ async def test_backup_keeps_its_policy_while_the_destination_is_empty(run):
     change(run, lambda tx: tx.execute("UPDATE vm_backup SET policy = 'nightly'"))
     repositories = dict(run.world.archive.repositories)
     run.world.archive.repositories.clear()
-    await run.do("ScanDestination", destination="nas", node="h2")
-    await until(lambda: outcome(run, "backup.scan") == "done")
+    await scan(run, "nas", "vm-backup-missing")
     assert [(each.state, each.policy) for each in backups(run)] == [("damaged", "nightly")]
     run.world.archive.repositories.update(repositories)
     await step(run, "ScanDestination", destination="nas", node="h2")
@@ -102,9 +102,10 @@ async def back_up_by_policy(run):
     await run.do("wait", seconds=5)
 
 
-async def scan(run, destination):
+async def scan(run, destination, expected="done"):
     assert await run.do("ScanDestination", destination=destination, node="h2") == ""
-    await until(lambda: outcome(run, "backup.scan") == "done")
+    await until(lambda: outcome(run, "backup.scan") != "running")
+    assert outcome(run, "backup.scan") == expected
 
 
 def test_copy_of_an_emptied_destination_can_be_scanned_and_restored():
@@ -115,8 +116,8 @@ def test_copy_of_an_emptied_destination_can_be_scanned_and_restored():
             archive.repositories["offline", place[1]] = archive.repositories.pop(place)
             archive.passwords["offline", place[1]] = archive.passwords[place]
         await run.do("add_destination", name="offline")
-        for destination in ("nas", "offline"):
-            await scan(run, destination)
+        await scan(run, "nas", "vm-backup-missing")
+        await scan(run, "offline")
         intact = [each.id for each in backups(run) if each.state == "complete"]
         assert intact, [(each.destination, each.state) for each in backups(run)]
         assert await run.do("RestoreBackup", backup=intact[0], name="copy") == ""
@@ -141,8 +142,11 @@ def test_backup_of_a_policy_is_not_billed_after_a_scan():
         billed = run.cluster.engine.rows("SELECT kind FROM usage_interval WHERE until_ms = ?", OPEN_MS)
         assert (len(backups(run)), [row["kind"] for row in billed]) == (1, ["vm"])
         assert backups(run)[0].policy == "nightly (scan)"
-        run.world.archive.repositories.clear()  # as at a second site, when the first one has deleted it
+        await run.do("RunVmBackup", vm="web")
+        await until(lambda: outcome(run) == "done")
+        (snapshots,) = run.world.archive.repositories.values()
+        del snapshots[next(iter(snapshots))]  # as at a second site, when the first one has deleted it
         await scan(run, "nas")
-        assert backups(run) == []
+        assert [(each.state, bool(each.policy)) for each in backups(run)] == [("complete", False)]
 
     run_sequence(sequence, settles=False)

@@ -88,7 +88,10 @@ async def test_scan_finds_the_copies_again_and_counts_what_it_changes(run):
     await step(run, "add_destination", name="cloud")
     await step(run, "ScanDestination", destination="cloud", node="h2")
     assert (counts(run, "cloud"), places(run)) == ((1, 0, 0), [("cloud", "complete"), ("nas", "complete")])
-    run.world.archive.repositories.clear()
+    for name in ("nas", "cloud"):  # an empty destination would keep all its backups in the list
+        await step(run, "RunVmBackup", vm="web", destination=name)
+    for snapshots in run.world.archive.repositories.values():
+        del snapshots[next(iter(snapshots))]
     await scan(run, "cloud")
     await run.do("ProtectVmBackup", backup=backups(run)[0].id)
     await scan(run, "nas")
@@ -143,7 +146,7 @@ async def run_policy_again(run):
 
 async def recover(run, archive):
     await bring_back(run, archive, center.lose_cluster(run), "h1", "h2")
-    await scan(run, "nas")
+    await scan(run, "nas", "done" if run.world.archive.repositories else "vm-backup-missing")
 
 
 @pytest.mark.parametrize(("is_emptied", "expected"), [(False, "complete"), (True, "damaged")])

@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from girginosvm.core.errors import Conflict
 from girginosvm.features.backup.destination.commands import StoreDestination
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import load_keys, new_key
@@ -10,7 +11,7 @@ from girginosvm.features.backup.vm_deletion.reconciler import MAX_RETRY_S
 from girginosvm.features.backup.vm_deletion.service import recorded_deletions
 from girginosvm.features.backup.vm_deletion.signing import VmRecord, encode_record
 from tests.simulation.walk import restore as center
-from tests.simulation.walk.sequences import step
+from tests.simulation.walk.sequences import run_sequence, step
 from tests.simulation.walk.test_backup_list import scan
 from tests.simulation.walk.test_backups import back_up, backups, outcome, until, with_destination
 from tests.simulation.walk.test_restored_center import bring_back, confirm
@@ -174,3 +175,40 @@ async def test_record_about_an_existing_vm_is_answered_and_one_without_the_key_i
     await scan(run, "nas")
     await run.do("wait", seconds=5)
     assert (records(run)[2:], deleted(run), backups(run)[0].state) == ([True, False], [], "complete")
+
+
+@pytest.mark.soak
+def test_rehearsal_writes_no_record():
+    async def sequence(run):
+        await step(run, "add_destination", name="nas")
+        await back_up(run)
+        archive = center.back_up(run)
+        await bring_back(run, archive, center.lose_cluster(run), "h1", "h2")
+        await run.cluster.report("RecordOrigin", line_s=0, rehearsal=True)
+        await confirm(run)
+        with pytest.raises(Conflict, match="stay read-only"):
+            await change_settings(run, "nas", read_only=False)
+        assert await run.do("DestroyVm", vm="web", force=True, purge=True) == ""
+        await run.do("wait", seconds=MAX_RETRY_S)
+        assert (run.cluster.list("ListVms"), records(run)) == ([], [])
+        assert "records-not-written" not in run.world.output.getvalue()
+
+    run_sequence(sequence, settles=False)
+
+
+@pytest.mark.soak
+def test_end_of_a_customer_is_recorded():
+    """The files of its backups stay for some days, and a second site would restore its VMs from them."""
+
+    async def sequence(run):
+        await step(run, "add_destination", name="nas")
+        await run.do("CreateCustomer", name="acme", email="ops@acme.example")
+        await step(run, "ChangeVm", vm="web", project="acme")
+        await back_up(run)
+        vm = run.find_vm("web").id
+        assert await run.do("EndCustomer", customer="acme") == ""
+        await until(lambda: not run.cluster.list("ListCustomers"))
+        await run.do("wait", seconds=5)
+        assert (backups(run), records(run), deleted(run)) == ([], [True], [vm])
+
+    run_sequence(sequence, settles=False)

@@ -193,3 +193,25 @@ async def test_vm_gets_the_disks_of_the_older_backup(run, damaged, case):
     await until(lambda: retained(run) == (sorted(old) if case == "in place" else []))
     assert ("the old disks are retained in spite of --purge" in remarks(run)) == (case == "in place")
     assert any("the backup has no disk 3" in each for each in remarks(run))
+
+
+@cases("in place", soak=("new", "recovery", "both damaged"))
+@with_damage
+async def test_copy_that_does_not_answer_is_passed_over_only_in_a_recovery_and_with_a_remark(run, damaged, case):
+    older, newest = await two_backups(run)
+    await step(run, "add_destination", name="cloud")
+    await step(run, "CopyBackups", destination="nas", to="cloud")
+    damaged.add(("nas", newest.backup))
+    damaged.add(("cloud", newest.backup)) if case == "both damaged" else run.world.archive.away.add("cloud")
+    old = paths(run)
+    if case == "recovery":
+        await fail(run)
+        assert (await recover(run), content(run)) == ("done", older.disks["disk0.raw"])
+        assert any("could not be read at destination cloud, and may be intact there" in each for each in remarks(run))
+        return
+    fields = {"name": "new"} if case == "new" else {"replace": True}
+    assert await run.do("RestoreBackup", backup=newest.backup, or_older=True, **fields) == ""
+    if case == "both damaged":
+        assert (await wait_for_end(run), len(remarks(run))) == ("done", 1)
+    else:
+        assert (await wait_for_end(run), paths(run), remarks(run)) == ("backup-damaged", old, [])

@@ -45,11 +45,19 @@ def record_absence(tx: Tx, destination: str, backup: str) -> Outcome:
     if row is None or row.destination != destination or row.deleter:
         return "unchanged"
     if row.protected or user_of(tx, backup) or (row.follows_policy and not _has_expired_since_archive(tx, row)):
-        mark_damaged(tx, (backup,), row.damage or NOT_FOUND)
-        return "unchanged" if row.damage else "marked"
+        return mark_missing(tx, destination, backup)
     deleted.hold_key(tx, row.key)
     tx.execute("DELETE FROM vm_backup WHERE id = ?", (backup,))
     return "removed"
+
+
+def mark_missing(tx: Tx, destination: str, backup: str) -> Outcome:
+    """Keep a backup that a scan has not found in the list, as damaged until a later scan finds it."""
+    row = find_backup(tx, backup)
+    if row is None or row.destination != destination or row.deleter or row.damage:
+        return "unchanged"
+    mark_damaged(tx, (backup,), NOT_FOUND)
+    return "marked"
 
 
 @since(level=4, before=lambda *_: False)

@@ -11,10 +11,11 @@ import msgspec
 
 from girginosvm.core import codec
 from girginosvm.core.backup.vm_jobs import FoundRepository, ListRepositories, ReadRepositories
-from girginosvm.core.errors import HostError, Invalid, PreconditionFailed, as_problem
+from girginosvm.core.errors import HostError, Invalid, NotFound, PreconditionFailed, as_problem
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.deleted.records import deleted_in, find_deleted
+from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.destination.service import load_destination, load_keys
 from girginosvm.features.backup.vm_backup.manifest import MANIFEST_FILE, decode_manifest
 from girginosvm.features.backup.vm_backup.records import BackupScan, StoredBackup, backups_in, find_backup
@@ -25,6 +26,7 @@ from girginosvm.features.backup.vm_backup.service import NOT_FOUND, has_lost_its
 from girginosvm.features.backup.vm_deletion.reading import compare_records
 from girginosvm.features.shared.context import NodeContext
 from girginosvm.state.reader import Reader
+from girginosvm.state.versions import since
 
 _REPOSITORIES_IN_A_JOB: Final = 25
 _MAX_REPORT_BYTES: Final = codec.MAX_COMMAND_BYTES // 2
@@ -47,10 +49,11 @@ class _Scanner:
         self._scan = scan
         self._unreadable: dict[str, tuple[str, Message | str]] = {}  # error code and reason, by repository
         self._missing: list[tuple[int, str, str]] = []  # time, ID and snapshot
+        self._is_empty = True  # no repository has a snapshot
         self.report = partial(ReportScan, destination=scan.destination, node=scan.node, scan=scan.created_index)
 
     async def run(self) -> None:
-        """Raises HostError at the end if some repositories could not be read."""
+        """Raises at the end if the destination has lost all backups, or if some repositories could not be read."""
         context = self._context
         destination, keys = await load_destination(context, self._scan.destination), await load_keys(context)
         found = await context.workers.run(ListRepositories(destination))
@@ -64,8 +67,12 @@ class _Scanner:
             await self._report_differences(listed, await context.workers.run(job))
         # The newest first, and after all that was found: whether a backup is lost depends on the later ones.
         missing = await context.read(self._still_missing)
+        loss = await context.read(lambda reader: _loss_of_all(reader, missing)) if self._is_empty else None
+        failure = Failure.of(loss) if loss else None
         for start in range(0, len(missing), MAX_ROWS):
-            await deliver(context, self.report(missing=tuple(missing[start : start + MAX_ROWS])))
+            await deliver(context, self.report(missing=tuple(missing[start : start + MAX_ROWS]), failure=failure))
+        if loss:
+            raise loss
         if self._unreadable:
             path, (code, reason) = next(iter(self._unreadable.items()))
             detail = phrase(
@@ -96,6 +103,7 @@ class _Scanner:
         for batch in _batches(new):
             await deliver(self._context, self.report(found=batch))
         seen = {each.path: set(each.snapshots) for each in found}
+        self._is_empty = self._is_empty and not any(seen.values())
         unseen = [row for path, snapshots in seen.items() for row in listed[path] if row.snapshot not in snapshots]
         own = await self._context.read(
             lambda reader: [row for row in unseen if needed_node(reader, row) in ("", self._scan.node)]
@@ -118,6 +126,29 @@ class _Scanner:
                 yield _to_backup(repository, snapshot, content)
             except Invalid as error:
                 self._unreadable[repository.path] = error.code, error.cause
+
+
+def _no_loss(reader: Reader, missing: list[str]) -> NotFound | None:
+    return None
+
+
+@since(level=5, before=_no_loss)
+def _loss_of_all(reader: Reader, missing: list[str]) -> NotFound | None:
+    """Return the error for an empty destination, unless the list expects nothing there either.
+
+    The own disk of this node says nothing about the backups of a host that was removed.
+    """
+    rows = [row for backup in missing if (row := find_backup(reader, backup))]
+    rows = [row for row in rows if not (row.deleter or has_lost_its_node(reader, row))]
+    if not rows:
+        return None
+    detail = phrase(
+        "destination {name} has no backup of any VM, but the list has {count} there, now marked as damaged; "
+        "bring its files back and scan again, or delete these backups if they are lost",
+        name=get_destination(reader, rows[0].destination).name,
+        count=len(rows),
+    )
+    return NotFound("vm-backup-missing", detail)
 
 
 def _known_snapshots(listed: dict[str, list[StoredBackup]], reader: Reader) -> dict[str, tuple[str, ...]]:

@@ -17,7 +17,7 @@ from girginosvm.features.backup.deleted.records import DeletedRow, deleted_place
 from girginosvm.features.backup.destination.commands import destination_at
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup import places
-from girginosvm.features.backup.vm_backup.losses import record_absence
+from girginosvm.features.backup.vm_backup.losses import mark_missing, record_absence
 from girginosvm.features.backup.vm_backup.records import (
     FOUND_BY_SCAN,
     BackupScan,
@@ -167,7 +167,9 @@ class ReportScan(Command, frozen=True, kw_only=True):
         if scan is None or (scan.created_index, scan.node) != (self.scan, self.node):
             raise work_ended(self.destination)
         added = scan.added + sum(self._add(tx, backup) for backup in self.found)
-        outcomes = [record_absence(tx, self.destination, backup) for backup in self.missing]
+        # Only the scan of an empty destination sends a failure together with missing backups, from feature level 5 on.
+        record = mark_missing if self.failure and self.failure.code == "vm-backup-missing" else record_absence
+        outcomes = [record(tx, self.destination, backup) for backup in self.missing]
         removed = scan.removed + outcomes.count("removed")
         self._store_result(tx, scan, added, removed, outcomes.count("marked"))
         tx.execute(

@@ -158,7 +158,7 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
         request = replace(
             request, purge=self.purge, other_customer=self.other_customer, despite_disks=self.despite_disks
         )
-        return with_disks(replace(request, or_older=self.or_older), self.disks)
+        return with_disks(replace(request, or_older=self.or_older, is_strict=True), self.disks)
 
 
 @action(

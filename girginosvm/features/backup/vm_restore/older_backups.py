@@ -20,9 +20,16 @@ from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import customer_of_project
 from girginosvm.features.backup.cluster_restore.lines import Lines
+from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup.records import StoredBackup, backups_of, get_backup
 from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
-from girginosvm.features.backup.vm_backup.service import has_lost_its_node, hold_places, needed_node, release_backups
+from girginosvm.features.backup.vm_backup.service import (
+    has_lost_its_node,
+    hold_places,
+    needed_node,
+    readable_places,
+    release_backups,
+)
 from girginosvm.features.backup.vm_restore.in_place import InPlaceTask, require_firmware, system_of
 from girginosvm.features.backup.vm_restore.ownership import has_changed_hands, is_of_other_customer
 from girginosvm.features.backup.vm_restore.request import bytes_by_pool, choose_pools, new_disks
@@ -64,12 +71,17 @@ class TakeOlderBackup(Command, frozen=True, kw_only=True):
         if task.backup != self.damaged:  # the report was repeated
             return {"backup": task.backup}
         vm, damaged = get_vm(tx, self.vm), get_backup(tx, self.damaged)
-        if task.fallback and not task.has_disks:
+        if task.fallback and not task.has_disks and not (task.fallback.is_strict and _unread_places(tx, damaged)):
             for older in islice(_older_backups(tx, vm, damaged, task.fallback), _MAX_TRIES):
                 with contextlib.suppress(Problem), tx.savepoint():
                     _continue_with(tx, vm, task, damaged, older)
                     return {"backup": older.id}
         raise NotFound("vm-backup-missing", phrase("VM {name} has no older backup that can be taken", name=vm.name))
+
+
+def _unread_places(tx: Tx, backup: StoredBackup) -> list[StoredBackup]:
+    """Return the places that may be intact. The node has marked each one in which it has met damage."""
+    return [each for each in readable_places(tx, backup) if not (each.damage or has_lost_its_node(tx, each))]
 
 
 def _older_backups(tx: Tx, vm: Vm, damaged: StoredBackup, fallback: Fallback) -> Iterator[StoredBackup]:
@@ -111,7 +123,15 @@ def _continue_with(tx: Tx, vm: Vm, task: RestoreTask, damaged: StoredBackup, old
         backup=older.id,
         time=rfc3339(older.taken_at_ms),
     )
-    log_remarks(tx, vm, operation, [taken, *remarks])
+    unread = [
+        phrase(
+            "backup {backup} could not be read at destination {name}, and may be intact there",
+            backup=each.id,
+            name=get_destination(tx, each.destination).name,
+        )
+        for each in _unread_places(tx, damaged)
+    ]
+    log_remarks(tx, vm, operation, [taken, *unread, *remarks])
 
 
 def log_remarks(tx: Tx, vm: Vm, operation: str, remarks: list[Message]) -> None:

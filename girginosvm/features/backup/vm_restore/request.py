@@ -30,7 +30,8 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     that the VM's present or last customer does not own. ``for_tenant``: the restore must not change what was sold.
     ``despite_disks`` allows the backup of a lost VM that has left newer disks in shared pools.
     ``assignment`` has the name and the addresses of a VM that returns together with others.
-    ``or_older``: an older backup is taken if this one turns out to be damaged at all of its places.
+    ``or_older``: an older backup is taken if this one turns out to be damaged, and can be read nowhere. With
+    ``is_strict`` it has to be damaged at all of its places: one that does not answer is not enough.
     """
 
     backup: str
@@ -50,6 +51,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
     despite_disks: bool = False
     assignment: Assignment | None = None
     or_older: bool = False
+    is_strict: bool = False
 
 
 class Remark(msgspec.Struct, frozen=True):

@@ -43,7 +43,8 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
 def _fallback(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> Fallback | None:
     if not request.or_older or request.for_tenant:
         return None
-    return Fallback(project=backup.project if tx.actor.is_confined else "", pool=request.pool, disks=request.disks)
+    project = backup.project if tx.actor.is_confined else ""
+    return Fallback(project=project, pool=request.pool, disks=request.disks, is_strict=request.is_strict)
 
 
 @since(level=4, before=lambda tx, request: request)

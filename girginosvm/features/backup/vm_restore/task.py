@@ -24,12 +24,14 @@ class Fallback(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What limits the choice of an older backup. Destinations in ``avoided`` come last.
 
     ``project`` is the only one that the user may read. ``pool`` and ``disks`` are those of a restore in place.
+    With ``is_strict`` none is taken while the newer one may be intact at a place that could not be read.
     """
 
     avoided: tuple[str, ...] = ()
     project: str = ""
     pool: str = ""
     disks: tuple[int, ...] = ()
+    is_strict: bool = False
 
 
 def _not_stored(*_: object) -> Fallback | msgspec.UnsetType:

@@ -19,7 +19,7 @@ from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.service import customer_of_project
-from girginosvm.features.backup.cluster_restore.lines import Lines
+from girginosvm.features.backup.cluster_restore.lines import Lines, own_cluster
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.vm_backup.records import StoredBackup, backups_of, get_backup
 from girginosvm.features.backup.vm_backup.scan_results import unreachable_destinations
@@ -88,6 +88,8 @@ def _older_backups(tx: Tx, vm: Vm, damaged: StoredBackup, fallback: Fallback) ->
     """Yield the intact ones of the same owner that the VM's node can read, the best one first."""
     silent, lines, owner = {*fallback.avoided, *unreachable_destinations(tx)}, Lines(tx), _owner(tx, damaged)
     older = [each for each in backups_of(tx, damaged.vm) if each.taken_at_ms < damaged.taken_at_ms]
+    if damaged.cluster != (own := own_cluster(tx)):  # this cluster's backups of the VM may be those of a drill
+        older = [each for each in older if each.cluster != own]
     for each in sorted(older, key=lambda each: (each.destination in silent, -each.taken_at_ms)):
         if each.damage or each.deleter or has_lost_its_node(tx, each) or needed_node(tx, each) not in ("", vm.node):
             continue

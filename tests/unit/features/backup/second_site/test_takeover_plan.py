@@ -20,6 +20,7 @@ from girginosvm.features.backup.vm_backup.manifest import SavedNic
 from girginosvm.features.backup.vm_backup.reports import Failure
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan, ScanDestination
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
+from girginosvm.features.backup.vm_restore.older_backups import TakeOlderBackup
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.vm.reports import ReportVm
@@ -385,3 +386,16 @@ def test_plan_says_that_a_refused_vm_is_deleted_for_another_one(site):
     site.execute("UPDATE vm_backup SET damage = 'a byte has changed' WHERE id = ?", first.id)
     planned = site.plan(replace=True)[id_of("a")]
     assert (planned.problem, "deleted here to make way" in says(planned)) == ("it has no intact backup", True)
+
+
+def test_damaged_backup_is_not_replaced_by_that_of_a_drill(engine, site):
+    original = site.saved("db", 0, days=1)
+    site.find(original)
+    site.take_over()
+    site.back_up(id_of("db"))
+    site.delete_vm(id_of("db"))
+    site.wait(DAY_MS)
+    site.find(newest := site.saved("db", 0))
+    engine.run(RestoreVms(destination=site.far))
+    task = site.value("SELECT created_index FROM vm_task")
+    assert engine.run(TakeOlderBackup(vm=id_of("db"), node=NODE, task=task, damaged=newest.id))["backup"] == original.id

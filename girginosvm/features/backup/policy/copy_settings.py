@@ -32,7 +32,10 @@ def changed_copy(
         return UNSET
     if not (destination := to or (before.destination if before else "")):
         raise _invalid("/copy_to", phrase("name the destination of the copies with --copy-to"))
-    if to or destination == source:
+    if not to and destination == source:
+        text = phrase("the policy copies to this destination; add --no-copy, or name another one with --copy-to")
+        raise _invalid("/copy_to", text)
+    if to:
         require_second_place(db, source, destination, "/copy_to")
     return CopySettings(destination, _parse_retention(keep) if keep else before.retention if before else None)
 

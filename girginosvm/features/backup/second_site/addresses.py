@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.features.backup.second_site.records import Mapping
+from girginosvm.features.backup.second_site.records import find_site
 from girginosvm.features.network.network.leases import former
 from girginosvm.features.network.network.records import network_named
 from girginosvm.state.tx import Tx
@@ -18,11 +18,13 @@ _ADDRESSES: Final = """SELECT DISTINCT nic.value ->> 'network' AS network, field
 
 
 @since(level=5)
-def hold_back_addresses(tx: Tx, destination: str, mapping: Mapping) -> None:
+def hold_back_addresses(tx: Tx, destination: str) -> None:
     """Let copies and new VMs of this cluster get these addresses only when their network has no other one."""
+    if (site := find_site(tx, destination)) is None:
+        return
     rows = tx.all(_ADDRESSES, (destination,))
     names = dict.fromkeys(row["network"] for row in rows)
-    networks = {name: network_named(tx, mapping.networks.get(name, name)) for name in names}
+    networks = {name: network_named(tx, site.settings.networks.get(name, name)) for name in names}
     for row in rows:
         if (network := networks[row["network"]]) and former.is_address(row["address"]):
             former.hold_back(tx, network, row["address"])

@@ -103,7 +103,7 @@ class SetSecondSite(Command, frozen=True, kw_only=True):
             "INSERT INTO second_site VALUES (?, ?, ?, 0) ON CONFLICT DO UPDATE SET settings = excluded.settings",
             (destination.id, tx.log_time_ms, msgspec.json.encode(settings, order="sorted").decode()),
         )
-        hold_back_addresses(tx, destination.id, settings)
+        hold_back_addresses(tx, destination.id)
         tx.event("backup.site-set", "destination", destination.id, event_text("backup.site-set", name=destination.name))
         return {"destination": destination.id, "name": destination.name}
 

@@ -157,7 +157,9 @@ class _Planner:
             text = phrase("it is deleted here to make way for VM {name}; its disks stay", name=_label(displacer))
             making_way.append(text)
         if reason and not (reason == "present" and displacer):
-            return PlannedVm(vm=vm, action=reason, backup=backup, remarks=(_why_skipped(vm, reason), *making_way))
+            unreadable = self._unreadable_newer(vm, backup) if reason == "present" else ()
+            remarks = (_why_skipped(vm, reason), *unreadable, *making_way)
+            return PlannedVm(vm=vm, action=reason, backup=backup, remarks=remarks)
         planned = PlannedVm(vm=vm, action="replace" if vm.here else "restore", backup=backup)
         if vm.here and not (vm.here.deletion or displacer) and existing_vms.is_at_home(self._db, vm.id):
             remark = phrase("it gets the disks of the newer backup, and keeps its settings; its old disks are retained")
@@ -230,16 +232,19 @@ class _Planner:
             yield phrase("it was deleted at {time}, and is restored all the same", time=rfc3339(vm.deleted_at_ms))
         if vm.here:
             yield phrase("it replaces the older VM {name} of this cluster, whose disks are retained", name=vm.here.name)
-        last = self._lines.last_listed(vm.id, *vm.source)
-        if planned.backup and last and last.taken_at_ms > planned.backup.taken_at_ms:
-            time = rfc3339(last.taken_at_ms)
-            yield phrase("its newer backup of {time} is damaged, or its destination does not answer", time=time)
+        yield from self._unreadable_newer(vm, planned.backup)
         if planned.backup and self._failing:
             state = self._failing.get(get_backup(self._db, planned.backup.id).destination)
             if state and state.is_unreadable():  # such a backup is chosen only if there is no other one
                 yield state.said
         if planned.backup and planned.backup.vm_name != identity.name:
             yield phrase("it was renamed to {name} after this backup", name=identity.name)
+
+    def _unreadable_newer(self, vm: KnownVm, backup: NewestBackup | None) -> Iterator[Message]:
+        last = self._lines.last_listed(vm.id, *vm.source)
+        if backup and last and last.taken_at_ms > backup.taken_at_ms:
+            time = rfc3339(last.taken_at_ms)
+            yield phrase("its newer backup of {time} is damaged, or its destination does not answer", time=time)
 
     def _find_refusal(self, planned: PlannedVm, blockers: dict[str, Claim]) -> Problem | None:
         """No VM is deleted for a restore that is known to fail."""
@@ -267,9 +272,9 @@ def _why_skipped(vm: KnownVm, reason: Action) -> Message:
     if reason == "deleted":
         return phrase("it was deleted at {time}; --with-deleted restores it", time=rfc3339(vm.deleted_at_ms))
     if reason == "present" and vm.here and vm.here.power == "off":
-        return phrase("it exists here and stays off, and its cluster has no newer backup")
+        return phrase("it exists here and stays off, and its cluster has no newer intact backup")
     if reason == "present":
-        return phrase("it exists here, and its cluster has no newer backup")
+        return phrase("it exists here, and its cluster has no newer intact backup")
     return phrase("--leave-out names it")
 
 

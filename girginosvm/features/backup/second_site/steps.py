@@ -14,7 +14,6 @@ from girginosvm.features.backup.cluster_restore.lines import Lines
 from girginosvm.features.backup.restore_test.records import RETRY_MS, is_any_running
 from girginosvm.features.backup.restore_test.service import attempt_test
 from girginosvm.features.backup.second_site.absent_vms import Source, newest_backup
-from girginosvm.features.backup.second_site.addresses import hold_back_addresses
 from girginosvm.features.backup.second_site.known_vms import known_vms
 from girginosvm.features.backup.second_site.records import Site, all_sites, find_site
 from girginosvm.features.backup.vm_backup.records import find_scan
@@ -53,7 +52,6 @@ class ContinueSecondSite(Command, frozen=True, kw_only=True):
         if not self.vm and _is_scan_due(tx, site, tx.log_time_ms):
             ScanDestination(destination=site.destination, node=self.node).apply(tx)
             tx.execute("UPDATE second_site SET asked_ms = ? WHERE destination = ?", (tx.log_time_ms, site.destination))
-            hold_back_addresses(tx, site.destination, site.settings)
             return {"changed": True}
         if self.vm and not is_any_running(tx) and _due_since(tx, site, self.vm, tx.log_time_ms) is not None:
             if backup := newest_backup(Lines(tx), self.vm, Source(site.destination), site.settings):

@@ -16,6 +16,7 @@ from girginosvm.features.backup.deleted import service as deleted
 from girginosvm.features.backup.deleted.records import DeletedRow, deleted_places, find_deleted
 from girginosvm.features.backup.destination.commands import destination_at
 from girginosvm.features.backup.destination.records import get_destination
+from girginosvm.features.backup.second_site.addresses import hold_back_addresses
 from girginosvm.features.backup.vm_backup import places
 from girginosvm.features.backup.vm_backup.losses import mark_missing, record_absence
 from girginosvm.features.backup.vm_backup.records import (
@@ -235,6 +236,7 @@ class ReportScan(Command, frozen=True, kw_only=True):
         operations.finish(
             tx, subject, self.scan, code=failure.code, problem=failure.detail, problem_message=failure.message
         )
+        hold_back_addresses(tx, self.destination)
         name = get_destination(tx, self.destination).name
         text = event_text("backup.scanned", name=name, added=scan.added, removed=scan.removed)
         if marked := _marked_so_far(tx, scan):

@@ -119,6 +119,8 @@ def test_second_destination_is_another_one_and_is_needed_until_the_copying_ends(
     ):
         with pytest.raises(Invalid):
             cluster.set(**options)
+    with pytest.raises(Invalid, match="add --no-copy"):
+        cluster.set(destination=second)
     with pytest.raises(InUse):
         cluster.engine.run(RemoveDestination(destination=second))
     cluster.run_window()

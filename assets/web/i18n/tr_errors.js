@@ -1264,7 +1264,7 @@ export default {
   "VM {name} exists here, but its cluster has a newer backup": "{name} sanal makinesi burada mevcut, ancak kümesinin daha yeni bir yedeği var",
   "the outdated VM {name} of this cluster has {what}": "{what}, bu kümedeki güncel olmayan {name} sanal makinesinde",
   "if a drill has left VM {name}, delete it, or add --replace, which retains its disks; if it is in production here, add --leave-out {vm}": "{name} sanal makinesi bir tatbikattan kaldıysa silin veya disklerini saklayan --replace seçeneğini ekleyin; burada canlı kullanımdaysa --leave-out {vm} ekleyin",
-  "rename that VM, and repeat the command": "o sanal makinenin adını değiştirip komutu yineleyin",
+  "rename that VM, and repeat the command": "o sanal makinenin adını değiştirip komutu tekrarlayın",
   "several VMs have the name {name}: {vms}": "{name} adını taşıyan birden çok sanal makine var: {vms}",
   "name one by its ID; a VM whose deletion is known is left out anyway": "birini kimliğiyle belirtin; silindiği bilinen sanal makineler zaten hariç tutulur",
   "all that are absent were deleted or are left out, such as {name}": "burada olmayanların tümü silinmiş veya hariç tutulmuş; örneğin {name}",

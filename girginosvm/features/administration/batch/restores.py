@@ -237,8 +237,9 @@ def _continue(tx: Tx, command: Command, batch: str) -> int:
     end = row["position"] + VMS_IN_AN_ENTRY
     is_running = tx.one("SELECT 1 FROM operation WHERE id = ? AND state = 'running'", (batch,))
     numbers = (batch, row["position"], end if is_running else 0)
-    sql = "SELECT n, vm FROM batch_result WHERE batch = ? AND n >= ? AND n < ? AND problem_code = '' ORDER BY n"
-    vms = tx.mapping(sql, numbers)
+    vms = tx.mapping(
+        "SELECT n, vm FROM batch_result WHERE batch = ? AND n >= ? AND n < ? AND problem_code = '' ORDER BY n", numbers
+    )
     end = next((number for number in vms if _waits(tx, batch, number)), end)
     refused = sum(not _begin(tx, command, (batch, number), vm, order) for number, vm in vms.items() if number < end)
     tx.execute("UPDATE batch_restore SET position = ? WHERE batch = ?", (end, batch))

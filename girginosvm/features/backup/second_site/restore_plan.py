@@ -163,7 +163,8 @@ class _Planner:
         planned = PlannedVm(vm=vm, action="replace" if vm.here else "restore", backup=backup)
         if vm.here and not (vm.here.deletion or displacer) and existing_vms.is_at_home(self._db, vm.id):
             remark = phrase("it gets the disks of the newer backup, and keeps its settings; its old disks are retained")
-            planned, blockers = replace(planned, step=Step(source=vm.source, in_place=True), remarks=(remark,)), {}
+            planned = replace(planned, step=Step(source=vm.source, in_place=True), remarks=(remark,))
+            blockers = dict[str, Claim]()
         else:
             planned, blockers = self._assign(planned)
         refusal = self._find_refusal(planned, blockers)

@@ -55,7 +55,8 @@ async def take_over(year):
 class _Plan:
     """``vms`` has each line of a dry run by the ID of its VM, and ``wanted`` those that are to be restored."""
 
-    def __init__(self, wanted=(), left_out=()):
+    def __init__(self, wanted=(), left_out=(), refusal=""):
+        self.refusal = refusal
         self.wanted = {each.id: each for each in wanted}
         self.vms = {each.id: each for each in left_out} | self.wanted
 
@@ -64,8 +65,9 @@ def _dry_run(year, request):
     destination = year.second.destinations[request["destination"]]
     try:
         answer = year.second.cluster.query("PreviewRestores", **request | {"destination": destination})
-    except NotFound:
-        return _Plan()
+    except NotFound as problem:
+        year.history.append(f"  dry run: {problem.detail}")
+        return _Plan(refusal=problem.detail)
     plan = _Plan(answer.items, answer.left_out)
     for each in plan.vms.values():
         remarks = [remark.says for remark in each.remarks]
@@ -77,8 +79,9 @@ async def _delete_leftovers_in_the_way(year, request):
     """The operator deletes only what the dry run names: the VM of a drill that the site cannot tell from one in
     production, and a copy with old data that has something of a wanted VM."""
     plan, states = _dry_run(year, request | {"replace": True}), year.second.states()
-    for vm, line in plan.vms.items():
-        if vm in states and (line.action == "present" or "may be in production" in line.problem):
+    for vm, state in states.items():
+        line, is_named = plan.vms.get(vm), f" {state.name}: it exists here" in plan.refusal
+        if is_named or (line and (line.action == "present" or "may be in production" in line.problem)):
             year.happened["drill that looks like a takeover"] += 1
             await year.second.require("DestroyVm", vm=vm, force=True, purge=True)
     plan, states = _dry_run(year, request | {"replace": True}), year.second.states()

@@ -11,7 +11,7 @@ from girginosvm.core.action import Command, Query, action
 from girginosvm.core.errors import Conflict, Invalid, NotFound, Problem, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import Message, event_text
-from girginosvm.core.texts.phrases import phrase
+from girginosvm.core.texts.phrases import clauses, phrase
 from girginosvm.features.administration.batch.commands import BatchStarted
 from girginosvm.features.backup.cluster_restore.lines import Lines, OtherLines
 from girginosvm.features.backup.recovery.plan import for_batch
@@ -40,6 +40,7 @@ from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
 VMS_IN_AN_ENTRY: Final = 10  # each is placed among all nodes, and no other entry is applied meanwhile
+_NAMED_IN_AN_ERROR: Final = 5
 Source = Annotated[
     str,
     field("Take the VMs of the cluster that backs up here; empty: lost VMs.", resource="destination", max_length=63),
@@ -103,6 +104,11 @@ def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRes
         if plan.refusal:
             raise plan.refusal
         return plan
+    if present := [each for each in plan.vms if each.action == "present"][:_NAMED_IN_AN_ERROR]:
+        why = clauses(phrase("{name}: {reason}", name=each.vm.name, reason=each.remarks[0]) for each in present)
+        detail = phrase("there is no VM to restore: {reason}", reason=why)
+        hint = "girginosvm backup site status" if find_site(db, order.destination) else "girginosvm vm list"
+        raise NotFound("vm-backup-missing", detail, hint=hint)
     if deleted := [each.vm.name for each in plan.vms if each.action == "deleted"]:
         why = phrase("all that are absent were deleted or are left out, such as {name}", name=deleted[0])
         detail = phrase("there is no VM to restore: {reason}", reason=why)

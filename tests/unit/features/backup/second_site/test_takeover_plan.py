@@ -280,6 +280,13 @@ def test_dry_run_says_that_the_only_backup_is_at_a_destination_that_does_not_ans
     assert "destination far does not answer" in says(site.plan()[id_of("db")])
 
 
+def test_dry_run_names_the_vms_of_a_drill_when_there_is_no_other_one_to_restore(site):
+    site.find(site.saved("db", 0), site.saved("web", 1))
+    site.take_over()
+    with pytest.raises(Problem, match=r"no VM to restore: db: it exists here.*; web: it exists here"):
+        site.plan(replace=True)
+
+
 def test_backup_of_a_drill_is_not_taken_for_that_of_the_original(site):
     original = site.saved("db", 0)
     site.find(original)

@@ -34,7 +34,8 @@ export async function sign(passkeys, isAlone) {
   return askBrowser("get", {
     ...options,
     allowCredentials: passkeys.filter(isHere).map((passkey) => descriptor(passkey.credential_id)),
-    userVerification: isAlone ? "required" : "discouraged",
+    // A passkey works alone only after its device has verified the user at a sign-in with the password.
+    userVerification: isAlone ? "required" : "preferred",
   });
 }
 
@@ -93,9 +94,10 @@ export const passkeyDetails = (passkey) => [
 ];
 
 /** What is wrong with a passkey, or an empty text. */
-export function passkeyWarning({ usable, needs_password: needsPassword, counter_failed_at: failedAt }) {
+export function passkeyWarning({ usable, verified, needs_password: needsPassword, counter_failed_at: failedAt }) {
   if (failedAt) return t("passkey.copied", { time: dateTime(failedAt) });
   if (!usable) return t("passkey.unusable");
+  if (!verified) return t("passkey.not-verified");
   return needsPassword ? t("passkey.needs-password") : "";
 }
 

@@ -33,7 +33,9 @@ def _signature(passkey: str, challenge: str) -> CheckedSignature:
 def _record_operator(log: LogRecorder) -> None:
     user = log.run(CreateUser(email=_EMAIL, password=_HASH, must_change=False))["user"]
     own = {"user": user, "session": ""}
-    passkey = log.run(commands.StorePasskey(**own, name="laptop", key=checked_key("a"), hashes=_CODES))["id"]
+    passkey = log.run(
+        commands.StorePasskey(**own, name="laptop", key=checked_key("a"), hashes=_CODES, is_verified=True)
+    )["id"]
     use = commands.UsePasskey(user=user, signature=_signature(passkey, "b"))
     assert log.run(use)["accepted"]
     log.expect_refusal("passkey-refused", use)
@@ -52,7 +54,9 @@ def _record_tenant(log: LogRecorder) -> None:
     customer = log.run(CreateCustomer(name="passkeys", email=_EMAIL))["id"]
     user = log.run(RecordTenant(customer=customer, email=_EMAIL, role="owner"))["user"]
     own = {"customer": customer, "user": user}
-    added = tenants.RecordTenantPasskey(**own, session="", name="phone", key=checked_key("d"), hashes=_CODES)
+    added = tenants.RecordTenantPasskey(
+        **own, session="", name="phone", key=checked_key("d"), hashes=_CODES, is_verified=True
+    )
     passkey = log.run(added)["id"]
     assert log.run(tenants.UseTenantPasskey(**own, signature=_signature(passkey, "e")))["accepted"]
     assert not log.run(tenants.UseTenantPasskey(**own, signature=_signature(passkey, "f")))["accepted"]

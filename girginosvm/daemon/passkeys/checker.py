@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from typing import Final, NamedTuple
 
 from girginosvm.core.clock import LogClock, RandomSource
 from girginosvm.daemon.passkeys import webauthn
 from girginosvm.daemon.passkeys.challenges import Challenges, Mac
-from girginosvm.features.access.passkey import errors, origins, records
+from girginosvm.features.access.passkey import errors, origins, records, service
 from girginosvm.features.access.passkey.fields import Challenge, CheckedKey, CheckedSignature
 from girginosvm.features.access.passkey.records import Passkey, Site
 from girginosvm.features.access.passkey.responses import PasskeyOptions
@@ -16,6 +16,14 @@ from girginosvm.features.shared.context import ReadFn
 
 # A wrong counter of one passkey gets into the log only once in this time.
 _COUNTER_EVENT_PAUSE_MS: Final = 15 * 60_000
+
+
+class Proof(NamedTuple):
+    """A correct signature. ``is_verified``: the device has asked for a PIN, a fingerprint or a face."""
+
+    passkey: Passkey
+    signature: CheckedSignature
+    is_verified: bool
 
 
 class PasskeyChecker:
@@ -48,18 +56,25 @@ class PasskeyChecker:
         """Return the host name of a public URL of this site. Raises Conflict ``passkey-address`` for any other."""
         return await self._read(lambda reader: origins.host_at(reader, self._site, origin))
 
-    async def check_creation(self, attestation: str, session: str) -> CheckedKey:
-        """Return the passkey that a browser has created for the options of this session."""
+    async def check_creation(self, attestation: str, session: str) -> tuple[CheckedKey, bool]:
+        """Return the passkey that a browser has created, and whether its device has verified the user."""
         answer = webauthn.parse(attestation)
         challenge, host = await self._open_challenge(answer, self._adding(session)), await self.host_at(answer.origin)
         created = await asyncio.to_thread(webauthn.verify_creation, answer, host)
         if created is None:
             raise webauthn.unreadable()
-        return CheckedKey(challenge=challenge, host=host, **created._asdict())
+        key = CheckedKey(
+            challenge=challenge,
+            host=host,
+            credential_id=created.credential_id,
+            public_key=created.public_key,
+            sign_count=created.sign_count,
+        )
+        return key, created.is_user_verified
 
     async def check_signature(
         self, assertion: str, user: str | None, *, is_alone: bool, is_local: bool = False
-    ) -> tuple[Passkey, CheckedSignature]:
+    ) -> Proof:
         """Return the passkey that has signed, which must be one of ``user`` unless that is None.
 
         ``is_alone``: it replaces the password, too. The log has to accept the result, unless it ``is_local``.
@@ -72,15 +87,16 @@ class PasskeyChecker:
             raise errors.not_accepted()
         if is_alone and not signed.is_user_verified:
             raise errors.needs_password()
-        if is_alone and passkey.needs_password:
-            raise errors.needs_password_once()
+        if is_alone:
+            await self._read(lambda reader: service.require_alone(reader, passkey.user, passkey.id))
         now_ms = await self._now_ms()
         is_reported = now_ms < passkey.counter_failed_at_ms + _COUNTER_EVENT_PAUSE_MS
         if (is_local or is_reported) and not passkey.accepts_count(signed.sign_count):
             raise errors.counter_failed()
         if is_local:
             self._use_locally(challenge, now_ms)
-        return passkey, CheckedSignature(passkey=passkey.id, challenge=challenge, sign_count=signed.sign_count)
+        signature = CheckedSignature(passkey=passkey.id, challenge=challenge, sign_count=signed.sign_count)
+        return Proof(passkey, signature, signed.is_user_verified)
 
     async def _open_challenge(self, answer: webauthn.Answer, purpose: str) -> Challenge:
         challenge = self._challenges.check(answer.challenge, purpose, await self._now_ms())

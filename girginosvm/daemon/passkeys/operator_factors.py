@@ -6,11 +6,10 @@ from girginosvm.core.access import Actor
 from girginosvm.daemon.api.sign_in.codes import CodeChecker
 from girginosvm.daemon.api.sign_in.context import SignInContext
 from girginosvm.daemon.passkeys.challenges import Mac
-from girginosvm.daemon.passkeys.checker import PasskeyChecker
+from girginosvm.daemon.passkeys.checker import PasskeyChecker, Proof
 from girginosvm.features.access.auth.second_factor import recovery_codes, service
 from girginosvm.features.access.passkey import errors
 from girginosvm.features.access.passkey.commands import UsePasskey, UsePasskeyCode
-from girginosvm.features.access.passkey.fields import CheckedSignature
 
 
 class OperatorFactors:
@@ -27,9 +26,9 @@ class OperatorFactors:
         ``checked`` is the SHA-256 of the hash of the password with which the user signs in.
         """
         if assertion:
-            _, signature = await self.passkeys.check_signature(assertion, user, is_alone=False)
-            await self.record(user, signature, actor, checked)
-            return signature.passkey
+            proof = await self.passkeys.check_signature(assertion, user, is_alone=False)
+            await self.record(user, proof, actor, checked)
+            return proof.passkey.id
         if app := await self._context.read(lambda reader: service.find_confirmed(reader, user)):
             return app.id if await self._codes.use(app, code, actor) else ""
         return await self._use_recovery_code(user, recovery_codes.digest(code), actor)
@@ -37,14 +36,14 @@ class OperatorFactors:
     async def use_without_leader(self, user: str, code: str, assertion: str) -> str:
         """Return the ID of the factor that this node accepts by itself, or an empty text for a wrong code."""
         if assertion:
-            passkey, _ = await self.passkeys.check_signature(assertion, user, is_alone=False, is_local=True)
-            return passkey.id
+            proof = await self.passkeys.check_signature(assertion, user, is_alone=False, is_local=True)
+            return proof.passkey.id
         app = await self._context.read(lambda reader: service.find_confirmed(reader, user))
         return app.id if app and await self._codes.use_without_leader(app, code) else ""
 
-    async def record(self, user: str, signature: CheckedSignature, actor: Actor, checked: str = "") -> None:
+    async def record(self, user: str, proof: Proof, actor: Actor, checked: str = "") -> None:
         """Use a signature up. Raises Forbidden ``passkey-refused`` unless the log accepts it."""
-        command = UsePasskey(user=user, signature=signature, checked=checked)
+        command = UsePasskey(user=user, signature=proof.signature, checked=checked, is_verified=proof.is_verified)
         if not (await self._context.propose(command, actor)).value["accepted"]:
             raise errors.counter_failed()
 

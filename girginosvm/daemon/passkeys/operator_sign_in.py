@@ -54,13 +54,14 @@ class PasskeySignIn:
     async def log_in(self, assertion: str, address: str) -> Result:
         """Open a session, which without a leader may only read."""
         context, is_local = self._context, await self._has_no_leader()
-        passkey, signature = await self._checker.check_signature(assertion, None, is_alone=True, is_local=is_local)
+        proof = await self._checker.check_signature(assertion, None, is_alone=True, is_local=is_local)
+        passkey = proof.passkey
         account = await context.read(lambda reader: _account_that_needs_no_password(reader, passkey.user))
         self._count_sign_in(account.id)
         if is_local:
             return self._passwords.begin_read_only_session(account, passkey.id, address)
         actor, token = node_actor(address, account.email), context.new_session_token()
-        await self._factors.record(account.id, signature, actor)
+        await self._factors.record(account.id, proof, actor)
         command = OpenPasskeySession(user=account.id, passkey=passkey.id, token_hash=digest(token), address=address)
         return await context.session_result(await context.propose(command, actor), token)
 
@@ -73,8 +74,8 @@ class PasskeySignIn:
             await self._confirm_second_factor(account.id, proof.code, proof.assertion, actor)
         elif proof.assertion:
             await self._context.read(lambda reader: _account_that_needs_no_password(reader, account.id))
-            _, signature = await self._checker.check_signature(proof.assertion, account.id, is_alone=True)
-            await self._factors.record(account.id, signature, actor.through_node())
+            signed = await self._checker.check_signature(proof.assertion, account.id, is_alone=True)
+            await self._factors.record(account.id, signed, actor.through_node())
         else:
             detail = phrase("your password is needed to change how you sign in")
             raise Invalid("body-invalid", detail, errors=(field_error("/password", detail),))

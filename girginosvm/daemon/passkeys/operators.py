@@ -52,10 +52,12 @@ class PasskeyRequests:
         return Result(value=await self._checker.creation_options(host, account.id, account.email, session))
 
     async def _add(self, request: requests.AddPasskey, actor: Actor, session: str, reason: str) -> Result:
-        key = await self._checker.check_creation(request.attestation, session)
+        key, is_verified = await self._checker.check_creation(request.attestation, session)
         codes = recovery_codes.new_codes(self._context.random_source)
         hashes = tuple(map(recovery_codes.digest, codes))
-        command = commands.StorePasskey(user=actor.id, session=session, name=request.name, key=key, hashes=hashes)
+        command = commands.StorePasskey(
+            user=actor.id, session=session, name=request.name, key=key, hashes=hashes, is_verified=is_verified
+        )
         stored = await self._context.propose(command, actor.through_node(), reason=reason)
         shown = codes if stored.value["gets_codes"] else ()
         return Result(value=responses.AddedPasskey(stored.value["id"], stored.value["name"], shown), index=stored.index)

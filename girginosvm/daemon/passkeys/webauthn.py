@@ -38,6 +38,7 @@ class Registered(NamedTuple):
     credential_id: str
     public_key: str
     sign_count: int
+    is_user_verified: bool
 
 
 class Signed(NamedTuple):
@@ -112,7 +113,7 @@ def verify_creation(answer: Answer, host: str) -> Registered | None:
         return None
     if not 0 < len(credential_id) <= _MAX_ID_BYTES or len(key) > _MAX_KEY_BYTES:
         return None
-    return Registered(encode(credential_id), encode(key), data.counter)
+    return Registered(encode(credential_id), encode(key), data.counter, data.is_user_verified())
 
 
 def verify_signature(answer: Answer, host: str, public_key: str) -> Signed | None:

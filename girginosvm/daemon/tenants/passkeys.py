@@ -49,12 +49,14 @@ class TenantPasskeys:
 
     async def _add(self, call: Call, request: routes.AddOwnPasskey) -> AddedPasskey:
         tenant, codes = call.tenant, recovery_codes.new_codes(self._random_source)
+        key, is_verified = await self._checker.check_creation(request.attestation, tenant.credential_id)
         command = commands.RecordTenantPasskey(
             customer=tenant.customer,
             user=tenant.user,
             session=tenant.credential_id,
             name=request.name,
-            key=await self._checker.check_creation(request.attestation, tenant.credential_id),
+            key=key,
+            is_verified=is_verified,
             hashes=tuple(map(recovery_codes.digest, codes)),
         )
         stored = await call.propose(command)

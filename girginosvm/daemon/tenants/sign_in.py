@@ -14,7 +14,7 @@ from girginosvm.core.parsing.text import lowercase_email
 from girginosvm.core.tenant_actions import TenantAgentRequest
 from girginosvm.core.tenants import Tenant
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.daemon.passkeys.checker import PasskeyChecker
+from girginosvm.daemon.passkeys.checker import PasskeyChecker, Proof
 from girginosvm.daemon.secrets import HashingLimiter
 from girginosvm.daemon.tenants.backend import TenantHandler, no_leader
 from girginosvm.daemon.tenants.call import AgentAccess, Call
@@ -147,16 +147,16 @@ class TenantSignIn:
     async def _sign_in_with_passkey(self, call: Call, request: passkey_routes.SignInWithPasskey) -> TenantResult:
         if await self._is_isolated():
             raise no_leader()
-        user, passkey = await self._use_passkey(call, request.assertion, None, is_alone=True)
-        return await self._open_session(call, user, passkey=passkey)
+        user, proof = await self._use_passkey(call, request.assertion, None, is_alone=True)
+        return await self._open_session(call, user, passkey=proof.passkey.id)
 
     async def _check_factor(
         self, call: Call, user: TenantUser, request: routes.SignIn | routes.UseLink
     ) -> dict[str, Any]:
-        """Return the field of ``OpenTenantSession`` for the second factor that came with a password or a link."""
+        """Return the fields of ``OpenTenantSession`` for the second factor that came with a password or a link."""
         if request.assertion:
-            _, passkey = await self._use_passkey(call, request.assertion, user.id, is_alone=False)
-            return {"passkey": passkey}
+            _, proof = await self._use_passkey(call, request.assertion, user.id, is_alone=False)
+            return {"passkey": proof.passkey.id, "is_verified": proof.is_verified}
         return {"code": await self._check_code(_as_user(call.tenant, user), request.code)}
 
     async def _open_session(self, call: Call, user: TenantUser, vm: str = "", **proof: Any) -> TenantResult:
@@ -260,17 +260,17 @@ class TenantSignIn:
 
     async def _use_passkey(
         self, call: Call, assertion: str, owner: str | None, *, is_alone: bool
-    ) -> tuple[TenantUser, str]:
-        """Use a signature up, and return the user and the ID of the passkey. With ``owner``, it must be that user's."""
-        passkey, signature = await self._passkeys.check_signature(assertion, owner, is_alone=is_alone)
-        user = await call.read(lambda reader: records.find_user_by_id(reader, passkey.user))
+    ) -> tuple[TenantUser, Proof]:
+        """Use a signature up, and return it with its user. With ``owner``, it must be that user's."""
+        proof = await self._passkeys.check_signature(assertion, owner, is_alone=is_alone)
+        user = await call.read(lambda reader: records.find_user_by_id(reader, proof.passkey.user))
         if user is None:
             raise passkey_errors.not_accepted()
         check_unlocked(user)
-        command = UseTenantPasskey(customer=user.customer, user=user.id, signature=signature)
+        command = UseTenantPasskey(customer=user.customer, user=user.id, signature=proof.signature)
         if not (await self._report(_as_user(call.tenant, user), command))["accepted"]:
             raise passkey_errors.counter_failed()
-        return user, passkey.id
+        return user, proof
 
     async def _check_recovery_code(self, tenant: Tenant, typed: str) -> factors.CheckedCode:
         """Check the code of a user who has no app. Attempts are not counted, since it cannot be guessed."""

@@ -14,7 +14,7 @@ from girginosvm.features.access.auth.second_factor import service as second_fact
 from girginosvm.features.access.auth.second_factor.commands import CodeHashes, UserId
 from girginosvm.features.access.auth.tokens import digest, invalid_token
 from girginosvm.features.access.passkey import errors, records, service
-from girginosvm.features.access.passkey.fields import NewKey, PasskeyName, PasskeyRef, Signature
+from girginosvm.features.access.passkey.fields import IsVerified, NewKey, PasskeyName, PasskeyRef, Signature
 from girginosvm.features.access.passkey.responses import PasskeyResult
 from girginosvm.state.tx import Tx
 
@@ -28,7 +28,7 @@ _Session = Annotated[str, field("SHA-256 of the token of the session that asks; 
     summary="Store a new passkey",
     audit="add a passkey",
     response=_Answer,
-    levels=(4,),
+    levels=(4, 5),
 )
 class StorePasskey(Command, frozen=True, kw_only=True):
     """A user's first second factor ends the other sessions. The recovery codes count only if the user has none."""
@@ -38,13 +38,14 @@ class StorePasskey(Command, frozen=True, kw_only=True):
     name: PasskeyName
     key: NewKey
     hashes: CodeHashes
+    is_verified: IsVerified = False
 
     def apply(self, tx: Tx) -> _Answer:
         _require_session(tx, self.session)
         if not second_factors.factor_ids(tx, self.user):
             second_factors.end_other_sessions(tx, self.user, self.session)
             second_factors.delete_app(tx, self.user)  # an unconfirmed one, for which the password was enough
-        passkey = service.add(tx, "panel", self.user, self.name, self.key)
+        passkey = service.add(tx, "panel", self.user, self.name, self.key, is_verified=self.is_verified)
         gets_codes = not second_factors.count_recovery_codes(tx, self.user)
         if gets_codes:
             second_factors.replace_recovery_codes(tx, self.user, self.hashes)
@@ -58,7 +59,7 @@ class StorePasskey(Command, frozen=True, kw_only=True):
     summary="Record a signature of a passkey",
     audit="use a passkey",
     response=_Answer,
-    levels=(4,),
+    levels=(4, 5),
 )
 class UsePasskey(Command, frozen=True, kw_only=True):
     """Answers whether it is accepted. A wrong counter is not a refusal, which would undo its event."""
@@ -66,12 +67,13 @@ class UsePasskey(Command, frozen=True, kw_only=True):
     user: UserId
     signature: Signature
     checked: Annotated[str, field("SHA-256 of the hash of the password that came with it.", max_length=64)] = ""
+    is_verified: IsVerified = False
 
     def apply(self, tx: Tx) -> _Answer:
         passkey = service.require(tx, self.user, self.signature.passkey)
         is_accepted = service.use(tx, passkey, self.signature)
         if is_accepted and self.checked == digest(get_user(tx, self.user).password_hash):
-            service.allow_alone(tx, passkey.id)
+            service.accept_with_password(tx, passkey.id, is_verified=self.is_verified)
         _event(tx, "user.passkey-used" if is_accepted else "user.passkey-refused", self.user, name=passkey.name)
         return {"accepted": is_accepted}
 

@@ -33,6 +33,14 @@ def needs_password_once() -> Forbidden:
     return Forbidden("passkey-refused", detail)
 
 
+def verification_not_trusted() -> Forbidden:
+    """Return the error for a passkey whose PIN may have been set by somebody other than its owner."""
+    detail = phrase(
+        "this passkey does not work alone yet: sign in once with your password or your link, and then with it"
+    )
+    return Forbidden("passkey-refused", detail)
+
+
 def counter_failed() -> Forbidden:
     """Return the error for a signature whose counter has not grown."""
     return Forbidden(

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from girginosvm.core.holdings import Call, Holding
+from girginosvm.core.holdings import Call, Holding, Keep
 from girginosvm.core.registry import Feature, SchemaChange
 from girginosvm.features.access.passkey import commands, requests, service
 
@@ -19,6 +19,12 @@ CREATE TABLE passkey (
 CREATE INDEX passkey_host ON passkey (site, host);
 CREATE TABLE passkey_challenge (id TEXT PRIMARY KEY, expires_at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 """
+# The passkeys whose device has verified its user when they were added, or at a sign-in with the password.
+_VERIFIED: Final = """
+CREATE TABLE passkey_verified (
+  passkey TEXT PRIMARY KEY REFERENCES passkey (id) ON DELETE CASCADE
+) STRICT, WITHOUT ROWID;
+"""
 
 MANIFEST: Final = Feature(
     name="passkey",
@@ -33,8 +39,11 @@ MANIFEST: Final = Feature(
         commands.StorePasskeyCodes,
         commands.UsePasskeyCode,
     ),
-    schema=(SchemaChange(1, _TABLES, level=4),),
-    holdings=(Holding("passkey", restore=Call(service.restrict_after_restore)),),
+    schema=(SchemaChange(1, _TABLES, level=4), SchemaChange(2, _VERIFIED, level=5)),
+    holdings=(
+        Holding("passkey", restore=Call(service.restrict_after_restore)),
+        Holding("passkey_verified", restore=Keep()),
+    ),
     event_messages={
         "user.passkey-added": "{email} added the passkey {name}",
         "user.passkey-used": "{email} used the passkey {name}",

@@ -42,3 +42,4 @@ class CheckedSignature(msgspec.Struct, frozen=True, kw_only=True):
 
 NewKey = Annotated[CheckedKey, field("The passkey, as the agent has checked it.")]
 Signature = Annotated[CheckedSignature, field("The signature, as the agent has checked it.")]
+IsVerified = Annotated[bool, field("The device has asked for a PIN, a fingerprint or a face.", since=2)]

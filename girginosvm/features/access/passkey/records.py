@@ -8,6 +8,7 @@ from girginosvm.core.errors import NotFound
 from girginosvm.core.parsing.text import fold_case
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.records import Database, Record
+from girginosvm.state.versions import since
 
 # Operators sign in to the panel, and tenants to the portal.
 Site = Literal["panel", "portal"]
@@ -56,6 +57,15 @@ def get_own(db: Database, user: str, text: str) -> Passkey:
 def find_by_credential(db: Database, site: Site, credential_id: str) -> Passkey | None:
     """Return the passkey that a device knows by this ID, or None. One of the other site is never found."""
     return db.load_one(Passkey, "SELECT * FROM passkey WHERE site = ? AND credential_id = ?", (site, credential_id))
+
+
+@since(level=5, before=lambda *_: True)
+def is_verification_trusted(db: Database, passkey: str) -> bool:
+    """Return whether the owner has shown the PIN, fingerprint or face for which this passkey asks.
+
+    Whoever finds a security key can give it its first PIN. WebAuthn calls this fact ``uvInitialized``.
+    """
+    return db.one("SELECT 1 FROM passkey_verified WHERE passkey = ?", (passkey,)) is not None
 
 
 def is_challenge_used(db: Database, challenge: str) -> bool:

@@ -41,7 +41,8 @@ class CreatePasskeyChallenge(AgentRequest, frozen=True, kw_only=True):
     public=True,
 )
 class PasskeyLogin(AgentRequest, frozen=True, kw_only=True):
-    """For local users. The device must have verified the user, as by a PIN or a fingerprint."""
+    """For local users. The device must verify the user, as by a PIN or a fingerprint. It must also have done so when
+    the passkey was added, or at a sign-in with the password."""
 
     assertion: Assertion
 

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from girginosvm.features.access.passkey.origins import hosts_by_origin
-from girginosvm.features.access.passkey.records import Site, passkeys_of
+from girginosvm.features.access.passkey.records import Site, is_verification_trusted, passkeys_of
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.records import Database
 
@@ -20,14 +20,16 @@ class PasskeyOptions(msgspec.Struct, frozen=True):
 
 class PasskeyInfo(msgspec.Struct, frozen=True, kw_only=True):
     """A passkey. It is ``usable`` while ``host`` is a public name. ``counter_failed_at``: when a signature was refused
-    that may have come from a copy. ``needs_password``: after a password reset or a restore, it is only a second factor
-    until it has signed in with the password."""
+    that may have come from a copy. ``needs_password``: it is only a second factor until it has signed in with the
+    password. That is so after a password reset or a restore, and while it is not ``verified``: its device has not asked
+    for a PIN, a fingerprint or a face when it was added, or at a sign-in with the password."""
 
     id: str
     name: str
     host: str
     usable: bool
     needs_password: bool
+    verified: bool
     credential_id: str
     created_at: str
     last_used_at: str | None
@@ -64,7 +66,8 @@ def list_passkeys(db: Database, site: Site, user: str, *, has_app: bool) -> Pass
             name=each.name,
             host=each.host,
             usable=each.host in hosts.values(),
-            needs_password=each.needs_password,
+            needs_password=each.needs_password or not is_verification_trusted(db, each.id),
+            verified=is_verification_trusted(db, each.id),
             credential_id=each.credential_id,
             created_at=rfc3339(each.created_at_ms),
             last_used_at=rfc3339(each.used_at_ms) if each.used_at_ms else None,

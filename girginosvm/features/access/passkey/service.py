@@ -33,8 +33,8 @@ def check_addition(db: Database, user: str, name: str) -> None:
         raise ResourceExhausted("passkey-limit", detail)
 
 
-def add(tx: Tx, site: Site, user: str, name: str, key: CheckedKey) -> Passkey:
-    """Store a new passkey, and use its challenge up."""
+def add(tx: Tx, site: Site, user: str, name: str, key: CheckedKey, *, is_verified: bool) -> Passkey:
+    """Store a new passkey, and use its challenge up. ``is_verified``: its device has verified the user."""
     _use_challenge(tx, key.challenge)
     check_addition(tx, user, name)
     if records.find_by_credential(tx, site, key.credential_id):
@@ -53,6 +53,8 @@ def add(tx: Tx, site: Site, user: str, name: str, key: CheckedKey) -> Passkey:
         sign_count=key.sign_count,
         created_at_ms=tx.log_time_ms,
     )
+    if is_verified:
+        _trust_verification(tx, passkey)
     return records.get_own(tx, user, passkey)
 
 
@@ -68,6 +70,8 @@ def require_alone(db: Database, user: str, passkey: str) -> None:
     """Raise Forbidden ``passkey-refused`` unless the passkey that has just signed may still replace the password."""
     if require(db, user, passkey).needs_password:
         raise errors.needs_password_once()
+    if not records.is_verification_trusted(db, passkey):
+        raise errors.verification_not_trusted()
 
 
 def restrict_after_reset(tx: Tx, user: str) -> None:
@@ -80,9 +84,16 @@ def restrict_after_restore(tx: Tx, _: str) -> None:
     tx.execute("UPDATE passkey SET needs_password = 1")
 
 
-def allow_alone(tx: Tx, passkey: str) -> None:
-    """Let a passkey replace the password again, after it has signed in with the present one."""
+def accept_with_password(tx: Tx, passkey: str, *, is_verified: bool) -> None:
+    """Record that a passkey has signed in with the present password. With ``is_verified``, it may now replace that."""
     tx.execute("UPDATE passkey SET needs_password = 0 WHERE id = ? AND needs_password", (passkey,))
+    if is_verified:
+        _trust_verification(tx, passkey)
+
+
+@since(level=5)
+def _trust_verification(tx: Tx, passkey: str) -> None:
+    tx.execute("INSERT OR IGNORE INTO passkey_verified VALUES (?)", (passkey,))
 
 
 def use(tx: Tx, passkey: Passkey, signature: CheckedSignature) -> bool:

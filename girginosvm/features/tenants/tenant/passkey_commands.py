@@ -9,7 +9,7 @@ from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.auth.second_factor.commands import CodeHashes
 from girginosvm.features.access.passkey import service as passkeys
-from girginosvm.features.access.passkey.fields import NewKey, PasskeyName, PasskeyRef, Signature
+from girginosvm.features.access.passkey.fields import IsVerified, NewKey, PasskeyName, PasskeyRef, Signature
 from girginosvm.features.access.passkey.records import get_own
 from girginosvm.features.access.passkey.responses import PasskeyResult
 from girginosvm.features.tenants.tenant import records, service
@@ -36,7 +36,7 @@ class _OfUser(Command, frozen=True, kw_only=True):
     summary="Record a tenant's new passkey",
     audit="add a tenant's passkey",
     response=_Answer,
-    levels=(4,),
+    levels=(4, 5),
 )
 class RecordTenantPasskey(_OfUser, frozen=True, kw_only=True):
     """A user's first second factor ends the other sessions. The recovery codes count only if the user has none."""
@@ -45,13 +45,14 @@ class RecordTenantPasskey(_OfUser, frozen=True, kw_only=True):
     name: PasskeyName
     key: NewKey
     hashes: CodeHashes
+    is_verified: IsVerified = False
 
     def apply(self, tx: Tx) -> _Answer:
         user = self._load_user(tx)
         if not records.has_second_factor(tx, user.id):
             service.end_other_sessions(tx, user.id, self.session)
             service.delete_app(tx, user.id)  # an unconfirmed one, for which the password was enough
-        passkey = passkeys.add(tx, "portal", user.id, self.name, self.key)
+        passkey = passkeys.add(tx, "portal", user.id, self.name, self.key, is_verified=self.is_verified)
         gets_codes = not records.recovery_hashes(tx, user.id)
         if gets_codes:
             service.replace_recovery_codes(tx, user.id, self.hashes)

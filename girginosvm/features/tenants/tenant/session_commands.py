@@ -65,7 +65,7 @@ def _create_session(tx: Tx, user: TenantUser, secret_hash: str) -> None:
     summary="Create a tenant's session",
     audit="sign a tenant in",
     response=_Answer,
-    levels=(3, 4),
+    levels=(3, 4, 5),
 )
 class OpenTenantSession(Command, frozen=True, kw_only=True):
     """The user has given a link, or the password whose hash has the SHA-256 ``checked``. Either must still be valid.
@@ -80,6 +80,7 @@ class OpenTenantSession(Command, frozen=True, kw_only=True):
     password_hash: PasswordHash = ""
     code: EnteredCode = NO_CODE
     passkey: Annotated[str, field("ID of the passkey whose signature was accepted.", max_length=64, since=2)] = ""
+    is_verified: Annotated[bool, field("The device has asked for a PIN, a fingerprint or a face.", since=3)] = False
 
     def apply(self, tx: Tx) -> _Answer:
         user = find_user_by_id(tx, self.user)
@@ -103,13 +104,13 @@ class OpenTenantSession(Command, frozen=True, kw_only=True):
         return {}
 
     def _accept_passkey(self, tx: Tx, user: TenantUser) -> None:
-        """With the password, a passkey may sign in alone from now on. A link does that for a user who has none."""
+        """The password shows that the passkey is with its owner. A link does that for a user who has none."""
         if not (self.checked or self.link_hash):
             passkeys.require_alone(tx, user.id, self.passkey)
             return
         passkeys.require(tx, user.id, self.passkey)
         if self.checked or self.password_hash or not user.password_hash:
-            passkeys.allow_alone(tx, self.passkey)
+            passkeys.accept_with_password(tx, self.passkey, is_verified=self.is_verified)
 
     def _is_password_valid_or_replaced(self, user: TenantUser) -> bool:
         if not self.checked:

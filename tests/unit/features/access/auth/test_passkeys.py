@@ -30,6 +30,7 @@ from girginosvm.features.access.passkey import requests
 from girginosvm.features.access.passkey.commands import OpenPasskeySession, StorePasskey
 from girginosvm.features.access.portal.commands import EnablePortal
 from girginosvm.features.cluster.membership.commands import ReportMember
+from girginosvm.features.cluster.node.commands import ReportRelease
 from girginosvm.features.monitoring.checklist.operation_lines import second_factor_line
 from girginosvm.http.backend import Caller
 from tests.support.feature_engine import ADMIN, Engine
@@ -356,3 +357,41 @@ async def test_none_is_begun_until_all_nodes_are_upgraded() -> None:
 def test_agent_does_not_import_the_library_at_its_start() -> None:
     program = "import sys, girginosvm.daemon.agent.wiring; print('fido2' in sys.modules)"
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"
+
+
+async def test_pin_counts_only_after_a_sign_in_with_the_password_has_shown_it(sign_in: SignIn) -> None:
+    publish(sign_in, ORIGIN)
+    jo = Operator(sign_in)
+    jo.device.flags = PRESENT
+    await jo.enrol()
+    await jo.login(assertion=await jo.sign())
+    jo.device.flags = PRESENT | VERIFIED
+    assert await jo.error(jo.login("wrong", assertion=await jo.sign())) == "sign-in-failed"
+    assert await jo.error(jo.alone()) == REFUSED
+    assert await jo.error(jo.add(Device(ORIGIN), assertion=await jo.sign())) == REFUSED
+    [listed] = (await jo.send(requests.ListPasskeys())).items
+    assert (listed.needs_password, listed.verified) == (True, False)
+    session = OpenPasskeySession(user=jo.id, passkey=listed.id, token_hash="0" * 64, address=ADDRESS)
+    with pytest.raises(Forbidden, match="does not work alone yet"):
+        jo.engine.run(session)
+
+    await jo.login(assertion=await jo.sign())
+    assert (await jo.alone()).email == EMAIL
+    assert not (await jo.send(requests.ListPasskeys())).items[0].needs_password
+    jo.engine.run(ResetSecondFactor(user=jo.id))
+    assert jo.engine.rows("SELECT * FROM passkey_verified") == []
+
+
+async def test_passkey_of_level_4_works_there_as_before_and_then_needs_the_password_once() -> None:
+    with closing(Engine(level=4)) as engine:
+        engine.run(commands.CreateUser(email=EMAIL, password=FAST_HASHER.hash(PASSWORD), must_change=False))
+        jo = Operator(SignIn(engine))
+        publish(jo.node, ORIGIN)
+        await jo.enrol()
+        await jo.login(assertion=await jo.sign())
+        assert (await jo.alone()).email == EMAIL
+        engine.run(ReportRelease(node=NODE, release="0.5.0", level=5), node=NODE)
+        engine.raise_level(5)
+        assert await jo.error(jo.alone()) == REFUSED
+        await jo.login(assertion=await jo.sign())
+        assert (await jo.alone()).email == EMAIL

@@ -9,7 +9,7 @@ from girginosvm.features.access.portal.service import list_warnings
 from girginosvm.features.tenants.suspension.commands import SuspendCustomer
 from girginosvm.features.tenants.tenant.requests import ChangeTenant, CreateSignInLink
 from girginosvm.features.tenants.tenant.user_commands import RemoveTenant
-from tests.support.passkeys import PRESENT, Device
+from tests.support.passkeys import PRESENT, VERIFIED, Device
 from tests.support.tenant_api import ORIGIN
 from tests.support.tenant_users import (
     EMAIL,
@@ -26,9 +26,10 @@ from tests.unit.features.tenants.tenant.test_tenant_sessions import TOKEN, confi
 PATH, REFUSED = "/v1/auth/passkeys", "passkey-refused"
 
 
-async def add(browser, name="phone", **proof):
+async def add(browser, name="phone", flags=PRESENT | VERIFIED, **proof):
     """Give the browser a new ``device``, and return the recovery codes."""
     browser.device = Device(ORIGIN)
+    browser.device.flags = flags
     options = await browser.send("POST", f"{PATH}/options", {"origin": ORIGIN, "name": name, **proof})
     attestation = browser.device.create(options.json["public_key"])
     return (await browser.send("POST", PATH, {"name": name, "attestation": attestation})).json["recovery_codes"]
@@ -201,3 +202,27 @@ async def test_only_wrong_passwords_in_a_confirmation_lock_out(portal, ada, pass
         body = {"origin": ORIGIN, "name": "new", "password": password, "assertion": await sign(ada)}
         answer = await ada.send("POST", f"{PATH}/options", body)
     assert answer.code == last
+
+
+@pytest.mark.parametrize("password", [PASSWORD, ""])
+async def test_later_pin_counts_after_the_password_or_after_the_link_of_a_user_who_has_none(portal, password):
+    ada = await signed_in(portal) if password else portal.tenant(portal.acme)
+    await add(ada, flags=PRESENT, password=password)
+
+    async def by_link():
+        url = (await portal.as_operator(CreateSignInLink(customer="acme", user=ada.user))).url
+        assert (await use_link(portal.visitor(), url, assertion=await sign(ada))).code == ""
+
+    async def by_password():
+        assert (await sign_in(portal.visitor(), assertion=await sign(ada))).code == ""
+
+    as_owner = by_password if password else by_link
+    await as_owner()
+    ada.device.flags = PRESENT | VERIFIED
+    if password:
+        await by_link()
+    assert (await alone(portal, await sign(ada))).code == REFUSED
+    if password:
+        assert (await ada.send("POST", f"{PATH}/recovery-codes", {"assertion": await sign(ada)})).code == REFUSED
+    await as_owner()
+    assert (await alone(portal, await sign(ada))).code == ""

@@ -945,6 +945,9 @@ CREATE TABLE passkey (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX passkey_host ON passkey (site, host);
 CREATE TABLE passkey_challenge (id TEXT PRIMARY KEY, expires_at_ms INTEGER NOT NULL) STRICT, WITHOUT ROWID;
+CREATE TABLE passkey_verified (
+  passkey TEXT PRIMARY KEY REFERENCES passkey (id) ON DELETE CASCADE
+) STRICT, WITHOUT ROWID;
 CREATE TRIGGER pin_deleted AFTER DELETE ON pin BEGIN
   DELETE FROM pin_violation WHERE pin = old.id;
 END;

@@ -7037,7 +7037,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/vms/{vm}/clone',
         'kind': 'command',
         'summary': 'Create a VM as a copy of another one',
-        'doc': 'The clone has full copies of the disks, the same firewall and new addresses. cloud-init runs again in it. The source keeps running. Powering it off, or deleting one of the two, cancels the copy. A clone for another node is made on that of the source, and needs space there until it has moved.',
+        'doc': 'The clone has full copies of the disks, the same firewall and new addresses. cloud-init runs again in it. The source keeps running. Powering it off, or deleting one of the two, cancels the copy. A clone for another node is made on that of the source, and needs space there until it has moved. If the node of the source cannot take the clone, the cluster chooses another one.',
         'positionals': ['vm', 'name'],
         'examples': [
             'girginosvm vm clone web01 web02',
@@ -7049,7 +7049,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             {'name': 'name', 'help': 'Name of the new VM.', 'flag': 'name', 'type': 'str', 'required': True},
             {'name': 'snapshot', 'help': 'Snapshot to copy; empty: the present state.', 'flag': 'snapshot', 'type': 'str', 'default': ''},
             {'name': 'start', 'help': 'Start the clone.', 'flag': 'start', 'type': 'bool', 'default': True},
-            {'name': 'node', 'help': 'Node of the clone; empty: that of the source.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
+            {'name': 'node', 'help': 'Node of the clone; empty: that of the source, if it fits.', 'flag': 'node', 'type': 'str', 'ref': 'node', 'default': ''},
             {'name': 'pool', 'help': 'Storage pool for all disks; empty: each keeps its pool.', 'flag': 'pool', 'type': 'str', 'ref': 'pool', 'default': ''},
             {'name': 'other_customer', 'help': 'Allow a snapshot from before the VM came to its customer.', 'flag': 'other-customer', 'type': 'bool', 'default': False},
         ],

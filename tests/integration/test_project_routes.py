@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from typing import Any, NamedTuple
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 import msgspec
 import pytest
@@ -73,6 +73,9 @@ def teams(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Teams]:
         other["address"], other["mac"] = (
             first.call("GET", "/v1/vms/vault-web")[key][0] for key in ("addresses", "macs")
         )
+        for ids, name in ((own, "shop"), (other, "vault")):
+            (disk,) = first.call("GET", f"/v1/disks?filter=vm={name}-old")["items"]
+            ids |= {"disk": disk["id"], "disk-path": disk["path"]}
         raise_alerts(first, own, other)
         second = start_node("n2").ready()
         join(second, first, "n2")
@@ -105,7 +108,7 @@ def ask(client: Client, kind: type[Request], ids: dict[str, str], **chosen: Any)
             usual = sample(msgspec.inspect.type_info(field.type))
             value = chosen.get(field.name) or ids.get(resources_of(kind)[field.name]) or SAMPLES.get(field.name, usual)
             values[field.encode_name] = [value] if isinstance(usual, list) and isinstance(value, str) else value
-    path = kind.action.path.format(**{name: values.pop(name) for name in kind.action.path_fields})
+    path = kind.action.path.format(**{name: quote(str(values.pop(name)), safe="") for name in kind.action.path_fields})
     if kind.action.method == "GET" or getattr(kind, "is_upload", False):
         return client.send(kind.action.method, f"{path}?{urlencode(values, doseq=True)}")
     return client.send(kind.action.method, path, values)
@@ -141,12 +144,15 @@ def test_token_without_a_grant_can_use_no_open_route(teams: Teams) -> None:
 
 def test_object_of_another_project_is_answered_like_one_that_does_not_exist(teams: Teams) -> None:
     names = {"vm": "vault-web", "project": "vault", "image": "vault-image", "network": "vault-net"}
+    names["disk"] = teams.other["disk-path"]
     wrong = {}
     for kind, name, resource in references(teams.other):
         pairs = [(teams.other[resource], UNKNOWN_ID), (teams.other[resource][:30], UNKNOWN_ID[:30])]
         for text, unknown in [*pairs, *([(names[resource], "nothing-else")] if resource in names else [])]:
             answer, expected = (ask(teams.client, kind, teams.own, **{name: each}) for each in (text, unknown))
-            if answer.status not in (403, 404) or answer.body.replace(text.encode(), unknown.encode()) != expected.body:
+            body = answer.body.replace(text.encode(), unknown.encode())
+            body = body.replace(quote(text, safe="").encode(), unknown.encode())  # a path as a part of the address
+            if answer.status not in (403, 404) or body != expected.body:
                 wrong[kind.action.name, name] = answer.body[-300:]
     assert wrong == {}
 
@@ -191,11 +197,27 @@ def test_answers_have_the_own_project_and_nothing_of_the_other(teams: Teams) -> 
     [
         *("vms?filter=project=vault", "vms?filter=name~vault&foreign=true", "vm-backups?vm=vault-web"),
         *("events?filter=search~vault", "operations?filter=search~vault", "leases?filter=vm~vault"),
+        "disks?filter=vm~vault",
     ],
 )
 def test_search_finds_nothing_of_the_other_project(teams: Teams, path: str) -> None:
     assert teams.node.call("GET", f"/v1/{path}")["items"]
     assert teams.client.send("GET", f"/v1/{path}").json["items"] == []
+
+
+def test_lists_of_pools_and_destinations_do_not_say_where_these_are(teams: Teams) -> None:
+    for path in ("/v1/pools", "/v1/backup-destinations"):
+        stored, answer = teams.node.call("GET", path)["items"][0], teams.client.send("GET", path)
+        assert (answer.json["items"][0]["name"], stored["path"].encode() in answer.body) == (stored["name"], False)
+        assert [teams.client.send("GET", f"{path}?{each}").status for each in ("filter=path~/", "sort=path")] == [
+            422
+        ] * 2
+
+
+def test_quota_of_the_only_project_needs_no_name(teams: Teams) -> None:
+    assert teams.client.send("GET", "/v1/quota").json == teams.node.call("GET", "/v1/quota?project=shop")
+    answer = new_token(teams.node, "both", shop="viewer", vault="viewer").send("GET", "/v1/quota")
+    assert answer.json["detail"] == "name one of your projects: shop, vault"
 
 
 @pytest.mark.parametrize(
@@ -244,7 +266,8 @@ def test_changes_of_the_own_project_are_admitted(teams: Teams) -> None:
         changes, key=lambda kind: (kind.action.permission == "vm.delete", kind.action.method == "DELETE")
     ):
         answer = ask(teams.client, kind, teams.own)
-        is_hidden = answer.status == 404 and answer.json["code"].removesuffix("-missing") in OWNERS
+        owned = OWNERS.keys() - ({"disk"} - set(resources_of(kind).values()))  # a VM lacks a disk with the same code
+        is_hidden = answer.status == 404 and answer.json["code"].removesuffix("-missing") in owned
         if answer.status in (400, 401, 403, 500) or is_hidden or disclosed(teams, answer):
             wrong[kind.action.name] = answer.body
     assert wrong == {}

@@ -17,7 +17,7 @@ CLUSTER_ACTIONS = {
         ShowSite ShowUpdate VerifyEvents
     """,
     "backup": """
-        ListBackupPolicies ListCenterBackups ListDeletedBackups ListDestinations ListOriginals ListSecondSites
+        ListBackupPolicies ListCenterBackups ListDeletedBackups ListOriginals ListSecondSites
         ListSiteVms ProtectVmBackup RunBackupPolicy ShowBackupPolicy ShowBackupReport ShowCenterBackup ShowDestination
         ShowScanResult UndeleteBackup VerifyVmBackup
     """,
@@ -46,8 +46,8 @@ CLUSTER_ACTIONS = {
         ListReplicas ListReserves
     """,
     "storage": """
-        ChangeImage DeleteDisk ForgetDisk ListAllVmDisks ListDisks ListDistributions ListMirrorImages
-        ListPhysicalDisks ListPools PreviewAcceptance PullImage RemoveImage RemovePool ShowNodeDiskUsage ShowPool
+        ChangeImage ForgetDisk ListAllVmDisks ListDistributions ListMirrorImages
+        ListPhysicalDisks PreviewAcceptance PullImage RemoveImage RemovePool ShowNodeDiskUsage ShowPool
         ShowStorageHealth UploadImage
     """,
     "tenants": """
@@ -63,7 +63,7 @@ CLUSTER_ACTIONS = {
     """,
     "vm": """
         ChangeDisk
-        AdoptVm AttachDisk CancelMigration ListMigrationTargets ListOrders MigrateVm MoveDisk RemoveOrder SetOrder
+        AdoptVm CancelMigration ListMigrationTargets ListOrders MigrateVm MoveDisk RemoveOrder SetOrder
         ShowDowntime ShowEvacuation ShowOrder
         ChangePlacementRule CreatePlacementRule DeletePlacementRule ListPlacementRules ShowPlacementRule
         ApplyBalance CancelBalance ShowBalance ShowBalancePlan ShowRecentLoad

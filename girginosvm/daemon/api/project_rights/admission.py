@@ -11,7 +11,7 @@ import msgspec
 from girginosvm.core import access
 from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Query, Request
-from girginosvm.core.errors import Forbidden
+from girginosvm.core.errors import Forbidden, Invalid, field_error
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.daemon.api.project_rights.values import closed_field, require_open_values
 from girginosvm.features.access.customer.records import find_project, resolve_project
@@ -20,6 +20,9 @@ from girginosvm.features.access.grant.decision import require_grants, resources_
 from girginosvm.features.access.grant.open_actions import OPEN_ACTIONS, open_fields
 from girginosvm.features.access.grant.records import project_roles, projects_with
 from girginosvm.features.access.grant.visible_rows import rows_of_projects
+from girginosvm.features.access.quota.queries import ShowQuota
+from girginosvm.features.vm.vm.commands import CreateVm
+from girginosvm.features.vm.vm.placement_preview import PreviewPlacement
 from girginosvm.state.reader import Reader
 
 
@@ -28,11 +31,7 @@ def authorize_action(actor: Actor, kind: type[Request]) -> None:
     action = kind.action
     access.authorize_somewhere(actor, action.permission)
     if access.needs_grant(actor, action.permission) and action.name not in OPEN_ACTIONS:
-        detail = phrase(
-            "{what} needs a role in the whole cluster; a role in a project is not enough",
-            what=action.cli or f"{action.method} {action.path}",
-        )
-        raise Forbidden("permission-missing", detail, hint=phrase("ask an administrator"))
+        raise _closed_action(kind)
 
 
 def admit(reader: Reader, request: Request, actor: Actor, resolve_names: Callable[[Any, Reader], Any]) -> Any:
@@ -41,8 +40,10 @@ def admit(reader: Reader, request: Request, actor: Actor, resolve_names: Callabl
     Names are searched among the visible objects only, so that all others look as if they did not exist.
     """
     action, projects = request.action, tuple(project_roles(reader, actor))
+    if reader.level < OPEN_ACTIONS[action.name].level:
+        raise _closed_action(type(request))
     for name, default in _closed_fields(type(request)):
-        if getattr(request, name) != default:
+        if getattr(request, name) != default and not (name == "node" and _joins_retained_disk(reader, request, actor)):
             raise closed_field(name)
     reader.row_filter = rows_of_projects(actor, projects) if actor.role is Role.NONE else None
     resolved = resolve_names(_with_project(reader, request, projects), reader)
@@ -75,6 +76,26 @@ def _require_visible_images(reader: Reader, request: Request) -> None:
             raise closed_field(name, image)
 
 
+def _closed_action(kind: type[Request]) -> Forbidden:
+    action = kind.action
+    detail = phrase(
+        "{what} needs a role in the whole cluster; a role in a project is not enough",
+        what=action.cli or f"{action.method} {action.path}",
+    )
+    return Forbidden("permission-missing", detail, hint=phrase("ask an administrator"))
+
+
+def _joins_retained_disk(reader: Reader, request: Request, actor: Actor) -> bool:
+    """Return whether a new VM asks for the node of a disk that the actor may attach. No VM elsewhere can get it."""
+    if not isinstance(request, CreateVm | PreviewPlacement):
+        return False
+    sql = (
+        "SELECT project FROM disk_kept d JOIN node ON node.id = d.node WHERE ? IN (node.id, node.name) "
+        "AND NOT deleting AND pool NOT IN (SELECT pool FROM shared_pool) ORDER BY d.id"
+    )
+    return not set(reader.column(sql, (request.node,))).isdisjoint(projects_with(reader, actor, "disk.attach"))
+
+
 @cache
 def _closed_fields(kind: type[Request]) -> tuple[tuple[str, object], ...]:
     return tuple(
@@ -87,8 +108,13 @@ def _closed_fields(kind: type[Request]) -> tuple[tuple[str, object], ...]:
 def _with_project(reader: Reader, request: Request, projects: tuple[str, ...]) -> Request:
     """Spell a project that is given as a text as it is stored: another spelling would create a new project.
 
-    The only project of a user takes the place of the default one for a new VM.
+    The only project of a user takes the place of the default one for a new VM, and is the one whose quota is shown.
     """
+    if isinstance(request, ShowQuota) and not request.project and projects:
+        if len(projects) > 1:
+            detail = phrase("name one of your projects: {names}", names=", ".join(projects))
+            raise Invalid("body-invalid", detail, errors=(field_error("/project", detail),))
+        return msgspec.structs.replace(request, project=projects[0])
     text = getattr(request, "project", None)
     if text is None or resources_of(type(request))["project"]:
         return request

@@ -25,6 +25,7 @@ _OF_VMS: Final = "SELECT project FROM vm WHERE id IN ({})"
 OWNERS: Final = {
     "vm": _OF_VMS.format("?1"),
     "project": "SELECT name FROM project WHERE id = ?1",
+    "disk": "SELECT project FROM disk_kept WHERE id = ?1",
     "schedule": _OF_VMS.format("SELECT vm FROM schedule WHERE id = ?1"),
     "export": _OF_VMS.format("SELECT vm FROM vm_export WHERE id = ?1"),
     "vm-backup": "SELECT project FROM vm_backup WHERE id = ?1 UNION "

@@ -19,6 +19,8 @@ class Open(NamedTuple):
     reads_all: bool = False
     # The handler asks other nodes for data of their hosts, as a viewer, and answers only about its own objects.
     asks_nodes: bool = False
+    # From this feature level on, all nodes check the project of its objects when they apply the command.
+    level: int = 1
 
 
 _HARDWARE: Final = "plan memory_mb firmware secure_boot tpm project anti_affinity anti_affinity_soft"
@@ -31,6 +33,7 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     **dict.fromkeys(("ListProjects", "ShowProject", "ListQuotas", "ListGrants", "ListPlans"), Open()),
     **dict.fromkeys(("ListImages", "ShowImage", "ListNetworks", "ShowNetwork", "ListVpcs", "ListLeases"), Open()),
     **dict.fromkeys(("ListForwards", "ShowForward", "ListSavedKeys", "DeleteSavedKey"), Open()),
+    **dict.fromkeys(("ListPools", "ListDestinations"), Open()),
     "ShowQuota": Open("project"),
     "GrantAccess": Open("who project role"),
     "RevokeAccess": Open("who project"),
@@ -66,6 +69,9 @@ OPEN_ACTIONS: Final[dict[str, Open]] = {
     "AddDisk": Open("size_gb pool"),
     "GrowDisk": Open("size_gb number"),
     "DetachDisk": Open("number purge"),
+    "ListDisks": Open(),
+    "AttachDisk": Open("disk pool replace", level=5),
+    "DeleteDisk": Open(level=5),
     "AddInterface": Open("network"),
     "ChangeInterface": Open("number network connected reset_network"),
     "RemoveInterface": Open("number"),

@@ -53,6 +53,14 @@ def _to_destination(reader: Reader, row: records.StoredDestination) -> Destinati
     return msgspec.convert(values, Destination)
 
 
+def _for_projects(destination: Destination) -> Destination:
+    """Return what a user of single projects learns about a destination. All other fields are empty."""
+    shown = ("id", "name", "kind", "state", "mode", "append_only", "read_only", "own_disk", "created_at")
+    empty = {str: "", bool: False, int: 0, list[str]: []}
+    values = {each.name: empty.get(each.type) for each in msgspec.structs.fields(Destination)}
+    return msgspec.convert(values | {name: getattr(destination, name) for name in shown}, Destination)
+
+
 def _to_key(reader: Reader, row: records.StoredKey) -> ListedRecoveryKey:
     return ListedRecoveryKey(
         id=row.id,
@@ -78,7 +86,9 @@ class ListDestinations(ListQuery, frozen=True, kw_only=True):
     def fetch(self, reader: Reader) -> Destinations:
         request, columns = msgspec.structs.replace(self, sort=self.sort or "name"), {"name": "name", "kind": "kind"}
         rows, cursor = load_page(records.StoredDestination, reader, "SELECT * FROM destination", columns, request)
-        return Destinations([_to_destination(reader, row) for row in rows], cursor, reader.applied_index)
+        items = [_to_destination(reader, row) for row in rows]
+        shown = list(map(_for_projects, items)) if reader.row_filter else items
+        return Destinations(shown, cursor, reader.applied_index)
 
 
 @action(

@@ -34,6 +34,8 @@ SELECT pool.*, {kind} AS kind,
     LEFT JOIN node ON node.id = f.node WHERE f.pool = pool.id AND problem <> ''), '') AS problem
 FROM pool"""
 COLUMNS: Final = {name: name for name in ("id", "name", "kind", "path", "capacity_bytes", "free_bytes", "booked_bytes")}
+# The text of a pool's problem may name its servers.
+_PROBLEM_FOR_PROJECTS: Final = "a node cannot use the storage pool"
 
 
 class _ListedPool(records.Pool, frozen=True, kw_only=True):
@@ -132,6 +134,14 @@ def to_response(reader: Reader, row: _ListedPool, nodes: list[PoolOnNode]) -> Po
     )
 
 
+def _for_projects(pool: Pool) -> Pool:
+    """Return what a user of single projects learns about a pool: its name, kind and space, but not where it is."""
+    shown = ("id", "name", "kind", "reserve_percent", "overcommit_percent", "available_bytes", "largest_disk_bytes")
+    sizes = ("capacity_bytes", "free_bytes", "booked_bytes", "reserved_bytes")
+    values = {name: getattr(pool, name) for name in (*shown, *sizes, "health")}
+    return Pool(**values, path="", nodes=[], problem=pool.problem and _PROBLEM_FOR_PROJECTS)
+
+
 _RETAINED: Final = """
 SELECT d.*, pool.name AS pool_name, ifnull(image.name, '') AS image_name,
   iif(d.pool IN (SELECT pool FROM shared_pool), '', ifnull(node.name, d.node)) AS node_name,
@@ -174,13 +184,11 @@ class ListPools(ListQuery, frozen=True, kw_only=True):
     """A storage pool is a place for disks on every node: a directory, LVM, a pool of Ceph or an NFS export."""
 
     def fetch(self, reader: Reader) -> Pools:
-        rows, cursor = load_page(_ListedPool, reader, _sql(), COLUMNS, self)
+        columns = {name: sql for name, sql in COLUMNS.items() if not (reader.row_filter and name == "path")}
+        rows, cursor = load_page(_ListedPool, reader, _sql(), columns, self)
         nodes = pools_by_node(reader, *(row.id for row in rows))
-        return Pools(
-            [to_response(reader, row, nodes[row.id]) for row in rows],
-            cursor,
-            reader.applied_index,
-        )
+        pools = [to_response(reader, row, nodes[row.id]) for row in rows]
+        return Pools(list(map(_for_projects, pools)) if reader.row_filter else pools, cursor, reader.applied_index)
 
 
 @action(
@@ -234,7 +242,7 @@ class ListDisks(ListQuery, frozen=True, kw_only=True):
                 node=row.node_name,
                 since=rfc3339(row.retained_at_ms),
                 state="deleting" if row.deleting else "snapshot" if holds_snapshots(reader, row.path) else "retained",
-                problem=row.problem,
+                problem=_PROBLEM_FOR_PROJECTS if row.problem and reader.row_filter else row.problem,
                 project=row.project,
                 shared=row.is_shared,
                 purge_at=rfc3339(row.purge_at_ms) if row.purge_at_ms else None,

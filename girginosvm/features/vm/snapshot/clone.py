@@ -11,14 +11,14 @@ from typing import Annotated
 import msgspec
 
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, ResourceExhausted
+from girginosvm.core.errors import Conflict, Problem, ResourceExhausted
 from girginosvm.core.fields import Name, VmRef, field
 from girginosvm.core.host.pool_paths import disk_path
 from girginosvm.core.storage.kinds import kind_of
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node import service as nodes
-from girginosvm.features.cluster.node.placement_types import PlacementRequest
+from girginosvm.features.cluster.node.placement_types import PlacementRequest, PlacementResult
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.cluster.processor import pinning_service as pinnings
 from girginosvm.features.cluster.processor import service as processors
@@ -26,6 +26,7 @@ from girginosvm.features.network.network import service as networks
 from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.space import bytes_on_file_system, with_space
 from girginosvm.features.vm.order.addresses import assign_missing
+from girginosvm.features.vm.order.locations import within_location_of
 from girginosvm.features.vm.passthrough.allocation import with_new_devices
 from girginosvm.features.vm.passthrough.service import devices_of_plan, give_devices_of_plan
 from girginosvm.features.vm.placement_rule.selection import NewVm
@@ -120,14 +121,16 @@ class CopyDisksTask(tasks.Task, frozen=True, kw_only=True):
 class CloneVm(Command, frozen=True, kw_only=True):
     """The clone has full copies of the disks, the same firewall and new addresses. cloud-init runs again in it. The
     source keeps running. Powering it off, or deleting one of the two, cancels the copy. A clone for another node is
-    made on that of the source, and needs space there until it has moved."""
+    made on that of the source, and needs space there until it has moved. If the node of the source cannot take the
+    clone, the cluster chooses another one."""
 
     vm: VmRef
     name: Annotated[Name, field("Name of the new VM.")]
     snapshot: Annotated[str, field("Snapshot to copy; empty: the present state.", max_length=63)] = ""
     start: Annotated[bool, field("Start the clone.")] = True
     node: Annotated[
-        str, field("Node of the clone; empty: that of the source.", resource="node", max_length=253, since=2)
+        str,
+        field("Node of the clone; empty: that of the source, if it fits.", resource="node", max_length=253, since=2),
     ] = ""
     pool: Annotated[
         str, field("Storage pool for all disks; empty: each keeps its pool.", resource="pool", max_length=63, since=2)
@@ -156,34 +159,53 @@ class CloneVm(Command, frozen=True, kw_only=True):
         clone = tx.new_id()
         later = later_disks(tx, self.vm, snapshot)
         disks = [disk for disk in disks_of(tx, self.vm) if disk.n not in later]
-        self._insert_clone(tx, source, clone, disks)
+        placed = self._choose_node(tx, source, disks)
+        node = placed.node
+        save_placement(tx, clone, source.node, 1, placed.candidates)
+        self._insert_clone(tx, source, clone, disks, node)
         systems.copy_platform(tx, self.vm, snapshot, clone, {disk.n: number for number, disk in enumerate(disks)})
         task = CopyDisksTask(clone=clone, snapshot=clone if is_temporary else snapshot, is_temporary=is_temporary)
         tasks.start_task(tx, source, task)
         started = tasks.start_task(tx, get_vm(tx, clone), WaitForDisksTask(source=source.name))
-        if self._moves(source):
+        if node != source.node:
             target = clone_targets.CloneTarget(
-                vm=clone, target=self.node, pool=self.pool, starts=self.start, operation=started.operation
+                vm=clone, target=node, pool=self.pool, starts=self.start, operation=started.operation
             )
             clone_targets.store_target(tx, target)
-        return msgspec.structs.replace(started, node=self.node or source.node)
+        return msgspec.structs.replace(started, node=node)
 
-    def _moves(self, source: Vm) -> bool:
-        return self.node not in ("", source.node)
+    def _choose_node(self, tx: Tx, source: Vm, disks: list[Disk]) -> PlacementResult:
+        """Return the node that was asked for or that of the source, or else another one that can take the clone."""
+        try:
+            return self._place(tx, source, disks, self.node or source.node)
+        except Conflict as refusal:
+            # The node of the source makes the copy, so no other node helps while that one is unreachable.
+            if self.node or refusal.code == "node-unheard" or not _may_choose_node(tx):
+                raise
+            try:
+                return self._place(tx, source, disks, "")
+            except Problem as everywhere:
+                hint = refusal.hint_message or refusal.hint
+                raise type(refusal)(refusal.code, everywhere.cause, hint=hint) from everywhere
 
-    def _place(self, tx: Tx, source: Vm, clone: str, disks: list[Disk]) -> dict[int, str]:
-        """Check that the clone fits its node. Returns the pool in which each disk is made, by its present number."""
+    def _final_pools(self, tx: Tx, disks: list[Disk]) -> tuple[dict[int, str], Counter[str]]:
+        """Return the pool of each copy on the clone's node, by its present number, and the bytes for each pool."""
         pools = {number: self.pool or pool for number, pool in _pools_of_copies(tx, disks).items()}
         needs = Counter[str]()
         for disk in disks:
             needs[pools[disk.n]] += disk.size_bytes
-        moves = self._moves(source)
+        return pools, needs
+
+    def _place(self, tx: Tx, source: Vm, disks: list[Disk], node: str) -> PlacementResult:
+        """Check that the clone fits a node. Without one, choose among those in the location of the source."""
+        _, needs = self._final_pools(tx, disks)
+        moves = node != source.node
         request = PlacementRequest(
             memory_bytes=source.memory_bytes,
             disk_bytes=needs.total(),
             pool=storage.get_pool(tx, disks[0].pool).name,
             firmware=source.firmware,
-            node=self.node or source.node,
+            node=node,
             excluded=networks.nodes_without(tx, (nic.network for nic in nics_of(tx, self.vm))) if moves else {},
         )
         request = with_requirements(tx, request, get_options(tx, self.vm), pinnings.demand_of(tx, source))
@@ -191,15 +213,22 @@ class CloneVm(Command, frozen=True, kw_only=True):
         labels = NewVm(source.project, msgspec.json.decode(source.tags), get_options(tx, self.vm).plan)
         request = with_rules_for_new(tx, request, labels)
         request = with_processor(tx, request, processors.get_settings(tx, self.vm))
-        save_placement(tx, clone, source.node, 1, nodes.place(tx, *with_space(tx, request, needs), {}).candidates)
+        if not node:  # a clone that is still on its way does not count on its target yet
+            awaited = frozenset(tx.column("SELECT target FROM clone_target ORDER BY vm"))
+            request = within_location_of(tx, msgspec.structs.replace(request, avoided=awaited), self.vm)
+        return nodes.place(tx, *with_space(tx, request, needs), {})
+
+    def _first_pools(self, tx: Tx, source: Vm, disks: list[Disk], moves: bool) -> dict[int, str]:
+        """Return the pool in which each disk is made on the node of the source, by its present number."""
+        pools, needs = self._final_pools(tx, disks)
         if moves and self.pool:
             return dict.fromkeys(pools, _pool_before_move(tx, source.node, self.pool, needs.total()))
         for pool in needs if moves else ():
             require_space(tx, source.node, pool, bytes_on_file_system(tx, source.node, pool, needs))
         return pools
 
-    def _insert_clone(self, tx: Tx, source: Vm, clone: str, disks: list[Disk]) -> None:
-        pools = self._place(tx, source, clone, disks)
+    def _insert_clone(self, tx: Tx, source: Vm, clone: str, disks: list[Disk], node: str) -> None:
+        pools = self._first_pools(tx, source, disks, node != source.node)
         options, demand = get_options(tx, self.vm), pinnings.demand_of(tx, source)
         copied = ("project", "node", "vcpu", "memory_bytes", "firmware", "image", "image_name", "user_data")
         rows.insert_vm(
@@ -207,7 +236,7 @@ class CloneVm(Command, frozen=True, kw_only=True):
             clone,
             name=self.name,
             generation=1,
-            power="on" if self.start and not self._moves(source) else "off",
+            power="on" if self.start and node == source.node else "off",
             ssh_keys=tuple(msgspec.json.decode(source.ssh_keys)),
             tags=tuple(msgspec.json.decode(source.tags)),
             created_at_ms=tx.log_time_ms,
@@ -241,6 +270,11 @@ class CloneVm(Command, frozen=True, kw_only=True):
         row_copies.clone_rows(tx, self.vm, clone)
         assign_missing(tx, clone, options.plan)
         give_devices_of_plan(tx, clone, options.plan)
+
+
+@since(level=5, before=legacy.may_choose_node)
+def _may_choose_node(tx: Tx) -> bool:
+    return len(tx.column("SELECT id FROM node ORDER BY id LIMIT 2")) > 1
 
 
 def _pool_before_move(tx: Tx, node: str, final: str, size_bytes: int) -> str:

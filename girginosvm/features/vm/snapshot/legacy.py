@@ -1,4 +1,4 @@
-"""What snapshots and clones do differently below feature level 3. Old log entries must give the same rows."""
+"""What snapshots and clones do differently at earlier feature levels. Old log entries must give the same rows."""
 
 from girginosvm.core.errors import Conflict
 from girginosvm.core.texts.phrases import phrase
@@ -10,6 +10,11 @@ from girginosvm.state.tx import Tx
 def pools_of_copies(tx: Tx, disks: list[Disk]) -> dict[int, str]:
     """Put all disks of a clone into the pool of the first one."""
     return {disk.n: disks[0].pool for disk in disks}
+
+
+def may_choose_node(tx: Tx) -> bool:
+    """Choose no other node for a clone that does not fit that of its source."""
+    return False
 
 
 def require_suitable_disks(tx: Tx, vm: Vm) -> None:

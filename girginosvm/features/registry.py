@@ -126,6 +126,7 @@ FEATURES: Final = (
     "vm.boot_wait.feature",
     "backup.stranded_work.feature",
     "backup.vm_deletion.feature",
+    "tenants.confinement.feature",
     "vm.vm_list.feature",  # after every feature whose `after_command` changes VMs
 )
 

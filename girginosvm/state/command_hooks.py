@@ -33,6 +33,11 @@ class CommandHooks:
         if self._before:
             self._call_before(tx, command)
 
+    @since(level=5)
+    def run_before_part(self, tx: Tx, command: Command) -> None:
+        """Call the same hooks for a part of the running command."""
+        self._call_before(tx, command)
+
     @since(level=_FIRST_LEVEL)
     def _call_before(self, tx: Tx, command: Command) -> None:
         for hook in self._before:

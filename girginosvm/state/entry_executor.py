@@ -228,6 +228,7 @@ class EntryExecutor:
             raise_level=self._raise_level,
             control=self._control_in_command,
             run_hooks=self._hooks.run_after,
+            admit=self._hooks.run_before_part,
         )
 
     def _control_in_command(self, sql: str) -> None:

@@ -55,6 +55,7 @@ class Tx(Database):
         raise_level: Callable[[int, Iterable[Any]], tuple[str, ...]],
         control: Callable[[str], None],
         run_hooks: Callable[[Tx, Command], None],
+        admit: Callable[[Tx, Command], None] = lambda tx, command: None,
     ) -> None:
         self._db = db
         self._later_tables = later_tables
@@ -63,6 +64,7 @@ class Tx(Database):
         self._raise_level = raise_level
         self._control = control
         self._run_hooks = run_hooks
+        self._admit = admit
         self.level = level  # the active feature level
         self.index = index
         self.log_time_ms = at_ms
@@ -108,6 +110,10 @@ class Tx(Database):
             self.events.roll_back(mark)
             raise
         self._control("RELEASE part")
+
+    def check_request(self, command: Command) -> None:
+        """Run the hooks that precede a command, for one that is applied as a part of another, as in a batch."""
+        self._admit(self, command)
 
     def check_changes(self, command: Command) -> None:
         """Run the hooks that follow a command now, as if ``command`` had made the changes so far.

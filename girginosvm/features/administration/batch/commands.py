@@ -79,6 +79,7 @@ class BatchCommand(Command, frozen=True, kw_only=True):
         row |= dict.fromkeys(("operation", "node", "problem_code", "problem", "refusal"), "")
         try:
             with tx.savepoint(), tx.as_version(tx.version + _versions_before_batches(self.single)):
+                tx.check_request(self.for_vm(vm))
                 started = self.for_vm(vm).apply(tx)
                 tx.check_changes(self)
         except Problem as problem:

@@ -15,6 +15,7 @@ from girginosvm.features.backup.recovery.records import forget_recovery_from_own
 from girginosvm.features.backup.vm_backup.manifest import SavedNic, VmSpec
 from girginosvm.features.backup.vm_backup.records import StoredBackup, find_backup
 from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
+from girginosvm.features.backup.vm_restore.decisions import inherit_decisions
 from girginosvm.features.backup.vm_restore.new_vm_plan import NewVmPlan, placement_inputs, plan_new_vm
 from girginosvm.features.backup.vm_restore.origin import record_origin
 from girginosvm.features.backup.vm_restore.ownership import (
@@ -116,6 +117,7 @@ class LiveTask(NewVmTask, frozen=True, kw_only=True):
 
 def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm, NewVmTask, list[Message]]:
     """Insert the rows of the VM. Returns it with the task to start, and the remarks for the user."""
+    as_saved = backup
     if tx.actor.is_confined:
         backup = without_security_groups(tx, backup)
     plan = plan_new_vm(tx, backup, request)
@@ -138,6 +140,7 @@ def create_vm(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> tuple[Vm
     else:
         assign_missing(tx, vm, spec.options.plan)  # a VM that returns is not refused for want of free addresses
         remarks = [*plan.remarks, *_lost_trunks(tx, plan), *restore_devices_of_plan(tx, vm, spec.options.plan)]
+    remarks += inherit_decisions(tx, as_saved, get_vm(tx, vm))
     if has_changed_hands(tx, backup):
         removals.leave_customer(tx, vm)
     return get_vm(tx, vm), task, remarks

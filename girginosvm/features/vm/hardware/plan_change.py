@@ -51,12 +51,14 @@ def without_deleted_plan(tx: Tx, row: Vm, options: VmOptions) -> VmOptions:
 def limits_of_provider(tx: Tx, options: VmOptions, new_plan: Plan) -> dict[str, int]:
     """Return the limits that a VM keeps when a tenant chooses a plan.
 
-    With the same plan these are all. Otherwise they are those that differ from the present plan's: an operator has
-    set them.
+    With the same plan these are all. Otherwise they are those that an operator has set.
     """
+    return asdict(options.limits) if new_plan.name == options.plan else limits_of_operator(tx, options)
+
+
+def limits_of_operator(tx: Tx, options: VmOptions) -> dict[str, int]:
+    """Return the limits of a VM that differ from those of its plan: an operator has set them."""
     present = asdict(options.limits)
-    if new_plan.name == options.plan:
-        return present
     row = tx.one("SELECT * FROM plan WHERE name = ?", (options.plan,))
     planned = asdict(to_plan(row).limits if row else Limits())
     return {name: value for name, value in present.items() if value not in (0, planned[name])}

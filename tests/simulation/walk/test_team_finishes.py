@@ -72,7 +72,7 @@ def test_team_gets_the_disk_of_its_deleted_vm_back_on_the_node_that_has_it():
         assert await as_team(run, "DestroyVm", vm="cart", force=True) == ""
         (disk,) = run.cluster.list("ListDisks")
         assert await as_team(run, "CreateVm", **new, project="shop") == ""
-        assert await as_team(run, "AttachDisk", vm="again", disk=disk.path, replace=0) == ""
+        assert await as_team(run, "AttachDisk", vm="again", disk=disk.id, replace=0) == ""
         (replaced,) = run.cluster.list("ListDisks")
         assert await as_team(run, "DeleteDisk", disk=replaced.id) == ""
         assert (run.find_vm("again").disks[0].path, run.cluster.list("ListDisks")) == (disk.path, [])

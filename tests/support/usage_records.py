@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
+from msgspec.structs import replace
+
 from girginosvm.features.access.customer.commands import CreateCustomer
 from girginosvm.features.access.quota.commands import SetQuota
 from girginosvm.features.access.quota.service import customer_quota
@@ -37,9 +39,14 @@ def used(engine: Engine, customer: str) -> dict[str, int]:
 def check_usage(reader: Reader) -> None:
     """Assert that the open intervals say what the tables say, and that they add up to the use of all quotas."""
     assert not reader.all("SELECT * FROM usage_change")
-    intervals = reader.load(Use, "SELECT * FROM usage_interval WHERE until_ms = ?", (OPEN_MS,))
+    intervals = reader.load(
+        Use, f"SELECT *, {present.DEVICE_MAPPINGS} FROM usage_interval u WHERE until_ms = ?", (OPEN_MS,)
+    )
     derived = [use for sql in present.QUERIES.values() for use in reader.load(Use, f"{_ALL_OBJECTS} {sql}")]
     derived = [as_billed(reader, use) for use in derived] if reader.level > 3 else derived
+    if not reader.one("SELECT 1 FROM backfill WHERE step = 'usage.4' AND is_done"):  # it adds the devices of older VMs
+        unfilled = {use.object for use in intervals if not use.device_mappings}
+        derived = [replace(use, device_mappings="") if use.object in unfilled else use for use in derived]
     assert set(intervals) == set(derived), f"a change was not noticed: {set(intervals) ^ set(derived)}"
     sums: Counter[tuple[str, str, str]] = Counter()
     for use in intervals:

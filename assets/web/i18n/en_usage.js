@@ -84,6 +84,7 @@ export default {
   "usage.col.memory_gb_hours": "Memory, GiB hours",
   "usage.col.disk_gb_hours": "Storage, GiB hours",
   "usage.col.address_hours": "IPv4 hours",
+  "usage.col.device_hours": "Device hours",
   "usage.col.received": "Received",
   "usage.col.sent": "Sent",
   "availability.node": "node {node}",

@@ -84,6 +84,7 @@ export default {
   "usage.col.memory_gb_hours": "Bellek, GiB saat",
   "usage.col.disk_gb_hours": "Depolama, GiB saat",
   "usage.col.address_hours": "IPv4 saati",
+  "usage.col.device_hours": "Aygıt saati",
   "usage.col.received": "Gelen",
   "usage.col.sent": "Giden",
   "availability.node": "{node} düğümü",

@@ -19,12 +19,12 @@ function month(offset) {
   return new Date(Date.UTC(now.getUTCFullYear(), now.getUTCMonth() + offset)).toISOString().slice(0, 7);
 }
 
-function cells(row) {
+function cells(row, columns) {
   const note = row.kind === "vm" ? row.plan : t(`usage.kind.${row.kind}`);
   const hours = { ...row, disk_gb_hours: row.disk_gb_hours + row.snapshot_gb_hours + row.backup_gb_hours };
   return [
     [row.name, note && h("span", { class: "muted" }, ` · ${note}`)],
-    ...HOURS.map((name) => number(hours[name], 1)),
+    ...columns.map((name) => number(hours[name], 1)),
     bytes(row.received_bytes),
     bytes(row.sent_bytes),
   ];
@@ -51,11 +51,12 @@ export function usageSection(owner, name) {
     body.replaceChildren();
     if (answer instanceof Error) return error.show(answer);
     if (!answer.items.length) return body.append(h("p", { class: "muted pad" }, t("usage.none")));
-    const titles = [t("usage.object"), ...[...HOURS, "received", "sent"].map((column) => t(`usage.col.${column}`))];
+    const columns = answer.items.some((row) => row.device_hours) ? [...HOURS, "device_hours"] : HOURS;
+    const titles = [t("usage.object"), ...[...columns, "received", "sent"].map((column) => t(`usage.col.${column}`))];
     const line = `girginosvm usage list --${Object.keys(owner)[0]} ${name} --from ${period.from} --to ${period.to}`;
     const note = t(answer.next ? "usage.more" : "usage.export", { n: MAX_ROWS });
     body.append(
-      figures(t("usage"), titles, answer.items.map(cells)),
+      figures(t("usage"), titles, answer.items.map((row) => cells(row, columns))),
       h("p", { class: "muted small pad" }, note, " ", h("span", { class: "mono" }, `${line} --format csv`)),
       exportButtons(name, { ...owner, ...period }),
     );

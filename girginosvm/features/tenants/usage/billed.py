@@ -72,7 +72,13 @@ def _corrected(db: Database, use: Use) -> Use:
         return replace(use, external_id=db.value(_BACKUP_ID, (use.object, use.project)) or "")
     if use.kind == "disk":
         return replace(use, external_id=db.value(_DISK_ID, (use.object,)) or "")
-    return _corrected_vm(db, _without_hidden_snapshots(db, use)) if use.kind == "vm" else use
+    return _corrected_vm(db, _with_devices(db, _without_hidden_snapshots(db, use))) if use.kind == "vm" else use
+
+
+@since(level=5, before=lambda db, use: use)
+def _with_devices(db: Database, use: Use) -> Use:
+    mappings = db.column("SELECT mapping FROM vm_device WHERE vm = ? ORDER BY mapping, n", (use.object,))
+    return replace(use, device_mappings=" ".join(mappings))
 
 
 def _without_hidden_snapshots(db: Database, use: Use) -> Use:

@@ -25,8 +25,8 @@ def record_changes(tx: Tx, command: Command) -> None:
     """Bring the intervals and the quotas up to date with what a command has changed. Raises ``quota-exceeded``."""
     open_intervals = tx.load(
         Use,
-        "SELECT i.* FROM usage_change c CROSS JOIN usage_interval i ON i.object = c.object AND i.until_ms = ? "
-        "ORDER BY c.kind, c.object",
+        f"SELECT u.*, {present.DEVICE_MAPPINGS} FROM usage_change c "
+        "CROSS JOIN usage_interval u ON u.object = c.object AND u.until_ms = ? ORDER BY c.kind, c.object",
         (OPEN_MS,),
     )
     before, after = {use.object: use for use in open_intervals}, use_of_changed(tx)
@@ -38,7 +38,7 @@ def record_changes(tx: Tx, command: Command) -> None:
     for use in ended:
         _end_interval(tx, use.object)
     for use in begun:
-        tx.insert("usage_interval", from_ms=tx.log_time_ms, until_ms=OPEN_MS, **msgspec.structs.asdict(use))
+        _begin_interval(tx, use)
     if ended:
         _delete_expired(tx, 2 * len(ended))
 
@@ -58,6 +58,16 @@ def _differences(ended: list[Use], begun: list[Use]) -> dict[tuple[Owner, Resour
                 for resource, amount in use.amounts().items():
                     differences[owner, resource] += sign * amount
     return differences
+
+
+def _begin_interval(tx: Tx, use: Use) -> None:
+    columns = msgspec.structs.asdict(use)
+    mappings = columns.pop("device_mappings")
+    tx.insert("usage_interval", from_ms=tx.log_time_ms, until_ms=OPEN_MS, **columns)
+    if mappings:
+        tx.insert(
+            "usage_device", object=use.object, from_ms=tx.log_time_ms, devices=len(mappings.split()), mappings=mappings
+        )
 
 
 def _end_interval(tx: Tx, object_id: str) -> None:

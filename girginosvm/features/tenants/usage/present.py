@@ -17,6 +17,10 @@ Kind = Literal["vm", "disk", "backup", "vpc"]
 UNBILLED: Final = "unbilled "
 IS_BILLED: Final = f"kind NOT GLOB '{UNBILLED}*'"
 OPEN_MS: Final = 253_402_300_800_000  # the end of an interval that has not ended
+# Two columns for a query of the intervals ``u``.
+_OF_INTERVAL: Final = "FROM usage_device d WHERE d.object = u.object AND d.from_ms = u.from_ms"
+DEVICES: Final = f"ifnull((SELECT devices {_OF_INTERVAL}), 0) AS devices"
+DEVICE_MAPPINGS: Final = f"ifnull((SELECT mappings {_OF_INTERVAL}), '') AS device_mappings"
 
 
 class Use(Record, frozen=True, kw_only=True):
@@ -37,6 +41,9 @@ class Use(Record, frozen=True, kw_only=True):
     snapshots: int = 0
     snapshot_bytes: int = 0
     backup_bytes: int = 0
+    device_mappings: str = (
+        ""  # one name for each host device, with blanks between them; it is stored in ``usage_device``
+    )
 
     @property
     def is_billed(self) -> bool:
@@ -44,7 +51,7 @@ class Use(Record, frozen=True, kw_only=True):
         return not self.kind.startswith(UNBILLED)
 
     def amounts(self) -> dict[Resource, int]:
-        """Return what counts towards the quotas."""
+        """Return what counts towards the quotas. The feature ``passthrough`` counts host devices for them."""
         kind = self.kind.removeprefix(UNBILLED)
         return {
             "vms": int(kind == "vm"),

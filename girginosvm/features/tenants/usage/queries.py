@@ -1,6 +1,6 @@
 """Lists what customers have used in a period, and shows the traffic of a VM."""
 
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import msgspec
 
@@ -17,7 +17,7 @@ from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.usage import traffic
 from girginosvm.features.tenants.usage.intervals import DAY_MS
 from girginosvm.features.tenants.usage.periods import Period, parse_period, present_time_ms
-from girginosvm.features.tenants.usage.present import IS_BILLED
+from girginosvm.features.tenants.usage.present import DEVICE_MAPPINGS, DEVICES, IS_BILLED
 from girginosvm.features.tenants.usage.responses import (
     TrafficVolumes,
     UsageInterval,
@@ -40,11 +40,12 @@ _HOURS: Final = {
     "address_hours": "addresses",
     "snapshot_gb_hours": f"snapshot_bytes / {GIB}.0",
     "backup_gb_hours": f"backup_bytes / {GIB}.0",
+    "device_hours": "devices",
 }
 _OBJECT_FIELDS: Final = ("kind", "object", "name", "external_id", "customer", "customer_id", "project", "plan")
 _SIZE_FIELDS: Final = ("running", "vcpu", "memory_bytes", "disk_bytes", "addresses", "snapshots", "snapshot_bytes")
 _TOTAL_COLUMNS: Final = {name: name for name in (*_OBJECT_FIELDS, *_HOURS, "received_bytes", "sent_bytes")}
-_INTERVAL_COLUMNS: Final = {name: name for name in (*_OBJECT_FIELDS, *_SIZE_FIELDS, "backup_bytes")} | {
+_INTERVAL_COLUMNS: Final = {name: name for name in (*_OBJECT_FIELDS, *_SIZE_FIELDS, "backup_bytes", "devices")} | {
     "since": "since_ms",
     "until": "end_ms",
 }
@@ -54,8 +55,8 @@ _CUSTOMER: Final = """u.customer AS customer_id,
 # The parameters are the beginning and the end of the period, and the owner.
 _INTERVALS: Final = f"""SELECT object || '/' || from_ms AS id, from_ms AS created_index, kind, object, name,
   external_id, project, plan, {_CUSTOMER}, {", ".join(_SIZE_FIELDS)}, backup_bytes, max(from_ms, ?1) AS since_ms,
-  min(until_ms, ?2) AS end_ms FROM usage_interval u WHERE until_ms > ?1 AND from_ms < ?2 AND ?1 < ?2
-  AND {IS_BILLED} AND {{owner}}"""
+  min(until_ms, ?2) AS end_ms, {DEVICES}, {DEVICE_MAPPINGS}
+  FROM usage_interval u WHERE until_ms > ?1 AND from_ms < ?2 AND ?1 < ?2 AND {IS_BILLED} AND {{owner}}"""
 _SUMS: Final = ", ".join(f"round(total({amount} * ms) / {_HOUR_MS}, 4) AS {name}" for name, amount in _HOURS.items())
 _AMOUNTS: Final = "running, vcpu, memory_bytes, disk_bytes, addresses, snapshot_bytes, backup_bytes"
 # Kind, name and external ID are the last ones that the object had with that customer.
@@ -65,9 +66,9 @@ _TOTALS: Final = f"""SELECT u.object || '/' || u.customer || '/' || u.project ||
   SELECT object, customer, project, plan, min(first_ms) AS first_ms, {_SUMS},
     sum(received_bytes) AS received_bytes, sum(sent_bytes) AS sent_bytes FROM (
     SELECT object, customer, project, plan, from_ms AS first_ms, min(until_ms, ?2) - max(from_ms, ?1) AS ms, {_AMOUNTS},
-      0 AS received_bytes, 0 AS sent_bytes
+      {DEVICES}, 0 AS received_bytes, 0 AS sent_bytes
     FROM usage_interval u WHERE until_ms > ?1 AND from_ms < ?2 AND ?1 < ?2 AND {IS_BILLED} AND {{owner}}
-    UNION ALL SELECT vm, customer, project, plan, from_ms + {DAY_MS}, 0, 0, 0, 0, 0, 0, 0, 0, received_bytes,
+    UNION ALL SELECT vm, customer, project, plan, from_ms + {DAY_MS}, 0, 0, 0, 0, 0, 0, 0, 0, 0, received_bytes,
       sent_bytes FROM traffic u WHERE is_month IN (0, 1) AND from_ms >= ?1 AND from_ms < ?2 AND {{owner}}
   ) GROUP BY object, customer, project, plan) u
   JOIN usage_interval last ON last.object = u.object AND last.until_ms =
@@ -143,16 +144,17 @@ class ListUsage(_UsageQuery, frozen=True, kw_only=True):
     examples=("girginosvm usage intervals --customer acme --filter name=web01",),
 )
 class ListUsageIntervals(_UsageQuery, frozen=True, kw_only=True):
-    """A new interval begins when a VM starts or stops, or gets another size, plan, name or owner."""
+    """A new interval begins when a VM starts or stops, or gets another size, plan, name, owner or host device."""
 
     def fetch(self, reader: Reader) -> UsageIntervals:
         sql, params, _ = self._select(reader, _INTERVALS)
         rows, cursor = fetch_page(reader, sql, _INTERVAL_COLUMNS, self, sql_params=params)
-        times = [{"since": rfc3339(row["since_ms"]), "until": rfc3339(row["end_ms"])} for row in rows]
-        items = [
-            msgspec.convert(row | time, UsageInterval, strict=False) for row, time in zip(rows, times, strict=True)
-        ]
-        return UsageIntervals(items, cursor, reader.applied_index)
+        return UsageIntervals([_to_interval(row) for row in rows], cursor, reader.applied_index)
+
+
+def _to_interval(row: dict[str, Any]) -> UsageInterval:
+    times = {"since": rfc3339(row["since_ms"]), "until": rfc3339(row["end_ms"])}
+    return msgspec.convert(row | times, UsageInterval, strict=False)
 
 
 @action(

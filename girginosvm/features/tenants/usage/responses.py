@@ -34,6 +34,7 @@ class UsageTotal(_UsedObject, frozen=True, kw_only=True):
     backup_gb_hours: float
     received_bytes: int
     sent_bytes: int
+    device_hours: float
 
 
 class UsageTotals(msgspec.Struct, frozen=True, rename={"start": "from", "end": "to"}):
@@ -47,7 +48,10 @@ class UsageTotals(msgspec.Struct, frozen=True, rename={"start": "from", "end": "
 
 
 class UsageInterval(_UsedObject, frozen=True, kw_only=True):
-    """A time in which an object did not change, as far as it lies in the period."""
+    """A time in which an object did not change, as far as it lies in the period.
+
+    ``device_mappings`` has the name of the mapping of each host device, with blanks between them.
+    """
 
     since: str
     until: str
@@ -59,6 +63,8 @@ class UsageInterval(_UsedObject, frozen=True, kw_only=True):
     snapshots: int
     snapshot_bytes: int
     backup_bytes: int
+    devices: int
+    device_mappings: str
 
 
 class UsageIntervals(msgspec.Struct, frozen=True):

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from girginosvm.core.registry import SchemaChange
+from girginosvm.core.registry import Backfill, SchemaChange
 
 
 def _trigger(name: str, event: str, kind: str, key: str, condition: str = "true") -> str:
@@ -114,9 +114,25 @@ END;
     "  WHERE object = new.vm AND until_ms = 253402300800000 AND kind <> 'vm')",
 )
 
+# ``usage_device`` has the host devices of those intervals that have any. A further column would take too long to add.
+# The triggers on ``vm_device`` are in the feature ``passthrough``, whose schema changes run later.
+_LEVEL_5: Final = """
+CREATE TABLE usage_device (
+  object TEXT NOT NULL, from_ms INTEGER NOT NULL, devices INTEGER NOT NULL, mappings TEXT NOT NULL,
+  PRIMARY KEY (object, from_ms)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER usage_device_interval_deleted AFTER DELETE ON usage_interval BEGIN
+  DELETE FROM usage_device WHERE object = old.object AND from_ms = old.from_ms;
+END;
+"""
+_VMS_WITH_DEVICES: Final = (
+    "INSERT OR IGNORE INTO usage_change SELECT 'vm', id FROM device_use WHERE id BETWEEN ?1 AND ?2"
+)
+
 CHANGES: Final = (
     SchemaChange(1, _TABLES + "".join(_TRIGGERS) + _EXISTING, level=3),
     # A change of the network feature creates the table of leases anew, which drops its triggers.
     SchemaChange(2, _watch("lease", "vm", "vm", columns="vm").replace("TRIGGER", "TRIGGER IF NOT EXISTS"), level=3),
     SchemaChange(3, _LEVEL_4, level=4),
+    SchemaChange(4, _LEVEL_5, level=5, backfill=Backfill("device_use", "id", _VMS_WITH_DEVICES)),
 )

@@ -51,6 +51,15 @@ _TRIGGERS: Final = {
     "standby_removed": ("DELETE ON replica", _IF_IT_HAS_DEVICES.format("old.vm")),
     "project_changed": ("UPDATE OF customer ON project", _OF_PROJECT.format("new")),
 }
+# The usage of a VM has its devices.
+_USAGE_TRIGGERS: Final = """
+CREATE TRIGGER usage_vm_device_added AFTER INSERT ON vm_device BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_device_deleted AFTER DELETE ON vm_device BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
+END;
+"""
 
 CHANGES: Final = (
     SchemaChange(
@@ -63,4 +72,5 @@ CHANGES: Final = (
         ),
         level=4,
     ),
+    SchemaChange(2, _USAGE_TRIGGERS, level=5),
 )

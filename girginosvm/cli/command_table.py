@@ -6375,7 +6375,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
         'path': '/v1/usage/intervals',
         'kind': 'query',
         'summary': 'List the intervals that usage is summed from',
-        'doc': 'A new interval begins when a VM starts or stops, or gets another size, plan, name or owner.',
+        'doc': 'A new interval begins when a VM starts or stops, or gets another size, plan, name, owner or host device.',
         'positionals': [],
         'examples': [
             'girginosvm usage intervals --customer acme --filter name=web01',

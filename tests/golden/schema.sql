@@ -300,6 +300,9 @@ CREATE TABLE default_quota (
 CREATE TRIGGER deleted_place_forgotten AFTER DELETE ON deleted_backup BEGIN
   DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE id = old.id);
 END;
+CREATE TRIGGER deleted_vm_lost_deleted_backup AFTER DELETE ON deleted_backup BEGIN DELETE FROM deleted_vm WHERE vm = old.vm AND NOT was_suspended
+  AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE vm = old.vm)
+  AND NOT EXISTS (SELECT 1 FROM deleted_backup WHERE vm = old.vm); END;
 CREATE TABLE deleted_backup (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL, vm TEXT NOT NULL,
   project_id TEXT NOT NULL, destination TEXT NOT NULL, repository TEXT NOT NULL, key TEXT NOT NULL,
@@ -311,6 +314,10 @@ CREATE INDEX deleted_backup_purge ON deleted_backup (purge_at_ms, id) WHERE purg
 CREATE INDEX deleted_backup_repository ON deleted_backup (destination, repository);
 CREATE INDEX deleted_backup_time ON deleted_backup (deleted_at_ms, id);
 CREATE INDEX deleted_backup_vm ON deleted_backup (vm, taken_at_ms);
+CREATE TABLE deleted_vm (
+  vm TEXT PRIMARY KEY, last_index INTEGER NOT NULL, name TEXT NOT NULL, project TEXT NOT NULL,
+  was_suspended INTEGER NOT NULL, options TEXT NOT NULL, firewall TEXT NOT NULL
+) STRICT, WITHOUT ROWID;
 CREATE TABLE deletion_rules (
   one INTEGER PRIMARY KEY CHECK (one = 1), keep_ms INTEGER NOT NULL, former_keep_ms INTEGER NOT NULL,
   former_until_ms INTEGER NOT NULL, admin_only INTEGER NOT NULL, has_begun INTEGER NOT NULL
@@ -933,6 +940,7 @@ CREATE TABLE operation (
 CREATE INDEX operation_ended ON operation (finished_at_ms, id) WHERE finished_at_ms IS NOT NULL;
 CREATE INDEX operation_order ON operation (created_index, id);
 CREATE INDEX operation_subject ON operation (subject_id, state);
+CREATE TABLE own_protection (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE package_check (
   id INTEGER PRIMARY KEY CHECK (id = 1), daily INTEGER NOT NULL, asked_at_ms INTEGER NOT NULL
 ) STRICT, WITHOUT ROWID;
@@ -1602,6 +1610,13 @@ CREATE TABLE update_run (
   code TEXT NOT NULL, why TEXT NOT NULL, started_at_ms INTEGER NOT NULL, changed_at_ms INTEGER NOT NULL
 , is_held INTEGER NOT NULL DEFAULT 0) STRICT;
 CREATE TABLE usage_change (kind TEXT NOT NULL, object TEXT NOT NULL, PRIMARY KEY (kind, object)) STRICT, WITHOUT ROWID;
+CREATE TABLE usage_device (
+  object TEXT NOT NULL, from_ms INTEGER NOT NULL, devices INTEGER NOT NULL, mappings TEXT NOT NULL,
+  PRIMARY KEY (object, from_ms)
+) STRICT, WITHOUT ROWID;
+CREATE TRIGGER usage_device_interval_deleted AFTER DELETE ON usage_interval BEGIN
+  DELETE FROM usage_device WHERE object = old.object AND from_ms = old.from_ms;
+END;
 CREATE TABLE usage_interval (
   object TEXT NOT NULL, until_ms INTEGER NOT NULL, from_ms INTEGER NOT NULL, kind TEXT NOT NULL, name TEXT NOT NULL,
   external_id TEXT NOT NULL, project TEXT NOT NULL, customer TEXT NOT NULL, plan TEXT NOT NULL,
@@ -1866,6 +1881,9 @@ CREATE TRIGGER deleted_vm_got_node AFTER UPDATE OF node ON vm_backup WHEN EXISTS
     WHERE r.vm = new.vm AND (r.destination, r.node, r.key) = (place.destination, place.node, place.key))
   ON CONFLICT DO NOTHING;
 END;
+CREATE TRIGGER deleted_vm_lost_backup AFTER DELETE ON vm_backup BEGIN DELETE FROM deleted_vm WHERE vm = old.vm AND NOT was_suspended
+  AND NOT EXISTS (SELECT 1 FROM vm_backup WHERE vm = old.vm)
+  AND NOT EXISTS (SELECT 1 FROM deleted_backup WHERE vm = old.vm); END;
 CREATE TRIGGER place_unlisted AFTER DELETE ON vm_backup BEGIN
   DELETE FROM backup_place WHERE id = old.id AND NOT EXISTS (SELECT 1 FROM deleted_backup WHERE id = old.id);
 END;
@@ -1930,6 +1948,12 @@ CREATE TRIGGER passthrough_added AFTER INSERT ON vm_device BEGIN
 END;
 CREATE TRIGGER passthrough_removed AFTER DELETE ON vm_device BEGIN
   INSERT INTO device_check VALUES (old.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_device_added AFTER INSERT ON vm_device BEGIN
+  INSERT INTO usage_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER usage_vm_device_deleted AFTER DELETE ON vm_device BEGIN
+  INSERT INTO usage_change VALUES ('vm', old.vm) ON CONFLICT DO NOTHING;
 END;
 CREATE TABLE vm_device (
   vm TEXT NOT NULL, n INTEGER NOT NULL, mapping TEXT NOT NULL, hardware_id TEXT NOT NULL, network TEXT NOT NULL,

@@ -55,7 +55,7 @@ def _last_settings(tx: Tx, backup: StoredBackup, vm: Vm) -> tuple[VmOptions, Fir
 
 
 def _without_trust(tx: Tx, policy: FirewallPolicy) -> FirewallPolicy:
-    """Keep only the groups, and the rules about groups, that block: nobody could take a deleted VM out of the others."""
+    """Keep only those groups and rules about groups that block: nobody can take a deleted VM out of the others."""
 
     def blocks(name: str) -> bool:
         group = group_named(tx, name)

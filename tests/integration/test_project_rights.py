@@ -54,6 +54,23 @@ def open_stream(client: Client, path: str) -> Iterator[http.client.HTTPResponse]
 def test_team_runs_a_vm_from_its_creation_to_its_restore_on_the_command_line(node: BackupNode) -> None:
     token = succeed(node, "POST", "/v1/tokens", {"name": "deploy", "role": "none"})["token"]
     cli(node, "access", "grant", " Token:Deploy", "--role", "operator", "--project", "Shop")
+    cli(
+        node,
+        *[
+            "offer",
+            "add",
+            "--image",
+            "tiny",
+            "--network",
+            "default",
+            "--pool",
+            "default",
+            "--destination",
+            "nas",
+            "--project",
+            "shop",
+        ],
+    )
 
     def run(line: str) -> str:
         command = [sys.executable, "-m", "girginosvm", *line.split(), "--root", str(node.root)]
@@ -104,8 +121,8 @@ def test_grant_that_needs_a_second_factor_waits_and_leaves_the_role_in_the_clust
 
 
 def test_plan_that_a_team_chooses_keeps_the_limit_of_an_operator(node: BackupNode) -> None:
-    client, vm = new_token(node, "planner", spare="operator"), node.create_vm("slow", project="spare", start=False)
     succeed(node, "POST", "/v1/plans", {"name": "little", "vcpu": 1, "memory_mb": 64})
+    client, vm = new_token(node, "planner", spare="operator"), node.create_vm("slow", project="spare", start=False)
     node.finish("POST", f"/v1/vms/{vm}/settings", disk_iops=123)
     assert client.send("POST", f"/v1/vms/{vm}/settings", {"plan": "little"}).status in (200, 202)
     assert node.wait_for(f"/v1/vms/{vm}", lambda answer: answer["plan"])["limits"]["disk_iops"] == 123

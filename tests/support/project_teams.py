@@ -15,8 +15,30 @@ def succeed(node: Node, method: str, path: str, body: Any = None) -> Any:
     return node.call_ok(method, path, body)
 
 
+def offer_all(node: Node, project: str) -> None:
+    """Offer to a project all that exists by now and that it can be offered, except the images of VMs."""
+
+    def items(path: str) -> list[Any]:
+        return list(node.call("GET", path)["items"])
+
+    customers = ("", None, node.call("GET", f"/v1/projects/{project}").get("customer"))
+    images = [each for each in items("/v1/images") if each.get("customer") in customers]
+    objects = {
+        "images": [each for each in images if not each["origin"].startswith("vm:")],
+        "networks": [each for each in items("/v1/networks") if not each["project"]],
+        "pools": items("/v1/pools"),
+        "plans": items("/v1/plans"),
+        "devices": items("/v1/device-mappings"),
+        "destinations": items("/v1/backup-destinations"),
+    }
+    names = {kind: [each["name"] for each in found] for kind, found in objects.items()}
+    succeed(node, "POST", "/v1/offers", {"projects": [project], **names})
+
+
 def grant(node: Node, who: str, **roles: str) -> None:
+    """Give roles by project, and offer to these projects what exists."""
     for project, role in roles.items():
+        offer_all(node, project)
         succeed(node, "POST", "/v1/access", {"who": who, "project": project, "role": role})
 
 

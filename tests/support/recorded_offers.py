@@ -34,6 +34,11 @@ def record_offers(log: LogRecorder) -> None:
     log.run(AddOffers(images=(image,), customer=customer))
     log.run(RemoveOffers(images=(image,), networks=(network,)))
 
+    if log.engine.reader.level >= 5:
+        to_several = {"networks": (network,), "customers": (customer,), "projects": (log.id("project", "default"),)}
+        log.run(AddOffers(**to_several))
+        log.run(RemoveOffers(**to_several))
+
     group = log.run(SetGroup(name="no-mail", rules=()))["group"]
     log.run(EnforceGroup(group=group, exempt=(customer,)))
     log.expect_refusal("group-in-use", RemoveGroup(group=group))

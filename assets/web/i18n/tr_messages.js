@@ -734,6 +734,8 @@ export default {
   "says.event.module.key-removed": "lisans anahtarı kaldırıldı: tüm modüller ücretsiz",
   "says.event.offer.added": "{name} ({kind}) tüm müşterilere sunuluyor",
   "says.event.offer.added.customer": "{name} ({kind}), {customer} müşterisine sunuluyor",
+  "says.event.offer.added.project": "{name} ({kind}), {project} projesine sunuluyor",
+  "says.event.offer.removed.project": "{name} ({kind}) artık {project} projesine sunulmuyor",
   "says.event.offer.removed": "{name} ({kind}) artık tüm müşterilere sunulmuyor",
   "says.event.offer.removed.customer": "{name} ({kind}) artık {customer} müşterisine sunulmuyor",
   "says.event.vm.forward-added": "{forward} yönlendirmesi eklendi; {name} sanal makinesindeki hedefi {vm_port}",

@@ -171,6 +171,7 @@ export default {
   "title.module-unlicensed": "Modülün geçerli lisansı yok",
   "title.module-in-use": "Modül kullanımda",
   "title.module-missing": "Böyle bir modül yok",
+  "title.not-offered": "Bu öğe projeye sunulmuyor",
   "title.offer-missing": "Bu öğe sunulmuyor",
   "title.offer-private": "Ağ bir projeye ait",
   "title.forward-missing": "Port yönlendirmesi bulunamadı",

@@ -83,7 +83,7 @@ COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "module list": ("name", "state", "expires", "nodes", "problem", "description"),
     "module audit": ("at", "text", "actor", "why"),
     "safeguard list": ("name", "state", "rule"),
-    "offer list": ("kind", "name", "customer"),
+    "offer list": ("kind", "name", "customer", "project"),
     "offer ports list": ("first_port", "last_port", "per_vm", "address", "customer"),
     "net forward list": ("name", "vm", "project", "network", "address", "vm_port", "state", "made_by"),
     "rdns list": ("address", "name", "vm", "project"),

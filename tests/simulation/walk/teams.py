@@ -87,6 +87,20 @@ class TeamRun(Run):
                 self._violations.append(f"rights: {name} shows {sorted(seen)} with {self.roles}")
 
 
+async def offer_all(run):
+    """Offer to everybody all that exists by now and that belongs to nobody."""
+    reader = run.cluster.engine.reader
+    offers = {
+        "images": reader.column("SELECT name FROM image WHERE customer = '' ORDER BY name"),
+        "networks": reader.column("SELECT name FROM network WHERE project = '' ORDER BY name"),
+        "pools": reader.column("SELECT name FROM pool ORDER BY name"),
+        "plans": reader.column("SELECT name FROM plan ORDER BY name"),
+        "devices": reader.column("SELECT name FROM device_mapping ORDER BY name"),
+        "destinations": reader.column("SELECT name FROM destination ORDER BY name"),
+    }
+    assert await run.do("AddOffers", **offers) == ""
+
+
 def walk_with_team(seed, steps, extra=None):
     async def scenario(world):
         run = await TeamRun.start(world)
@@ -95,6 +109,7 @@ def walk_with_team(seed, steps, extra=None):
         )
         await run.do("CreateProject", name="shop")
         await run.do("GrantAccess", who="team", project="shop", role="operator")
+        await offer_all(run)
         await Walk(run, GRANT_COMMANDS | _MOVES | (extra or {})).take(steps)
         return run
 

@@ -8,6 +8,7 @@ from girginosvm.core.errors import Problem
 from girginosvm.features.access.auth.token_commands import RecordToken
 from girginosvm.features.registry import REGISTRY
 from tests.simulation.walk.sequences import step
+from tests.simulation.walk.teams import offer_all
 from tests.simulation.walk.test_backups import with_destination
 from tests.simulation.walk.test_devices import add_functions
 
@@ -19,6 +20,7 @@ async def add_team(run):
     token = (await run.cluster.execute(command, request.user.through_node(), reason=request.reason)).value["token"]
     await run.do("CreateProject", name="shop")
     await run.do("GrantAccess", who="team", project="shop", role="operator")
+    await offer_all(run)
     await step(run, "CreateVm", name="cart", image="linux", project="shop", memory_mb=256, disk_gb=1)
     actor = Actor("token", token, "team", Role.NONE, project_role=Role.OPERATOR)
 
@@ -36,6 +38,7 @@ async def test_plan_gives_a_team_no_virtual_function_without_a_vlan(run):
     await add_functions(run, vlan=0)
     await run.do("AddPlan", name="direct", vcpu=1, memory_mb=256)
     await run.do("SetPlanContents", plan="direct", devices=["fast"])
+    await offer_all(run)
     assert "no VLAN" in (await refusal("CreateVm", name="fast", image="linux", plan="direct", project="shop")).detail
 
 

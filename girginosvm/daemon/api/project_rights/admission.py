@@ -13,7 +13,7 @@ from girginosvm.core.access import Actor, Role
 from girginosvm.core.action import Query, Request
 from girginosvm.core.errors import Forbidden, Invalid, field_error
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.daemon.api.project_rights.values import closed_field, require_open_values
+from girginosvm.daemon.api.project_rights.values import closed_field, require_offered_defaults, require_open_values
 from girginosvm.features.access.customer.records import find_project, resolve_project
 from girginosvm.features.access.customer.service import DEFAULT_PROJECT
 from girginosvm.features.access.grant.decision import require_grants, resources_of
@@ -46,7 +46,9 @@ def admit(reader: Reader, request: Request, actor: Actor, resolve_names: Callabl
         if getattr(request, name) != default and not (name == "node" and _joins_retained_disk(reader, request, actor)):
             raise closed_field(name)
     reader.row_filter = rows_of_projects(actor, projects) if actor.role is Role.NONE else None
-    resolved = resolve_names(_with_project(reader, request, projects), reader)
+    request = _with_project(reader, request, projects)
+    require_offered_defaults(reader, request, projects)
+    resolved = resolve_names(request, reader)
     if actor.role is not Role.NONE:  # it sees all images, but may not boot each
         reader.row_filter = rows_of_projects(actor, projects)
         _require_visible_images(reader, resolved)

@@ -6,6 +6,7 @@ from girginosvm.core.access import Actor
 from girginosvm.core.action import Request
 from girginosvm.core.errors import Forbidden, NotFound, field_error
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.grant.offered import needs_offers, usable
 from girginosvm.features.administration.batch.cancellation import CancelOperation
 from girginosvm.features.backup.vm_backup.commands import CancelVmBackup, RemoveVmBackup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
@@ -13,7 +14,9 @@ from girginosvm.features.backup.vm_restore.queries import PreviewRestore
 from girginosvm.features.network.firewall.commands import SetFirewall
 from girginosvm.features.network.firewall.rules import named_groups
 from girginosvm.features.network.firewall.service import get_firewall
+from girginosvm.features.tenants.self_service.offer_checks import not_offered
 from girginosvm.features.vm.schedule.commands import AddSchedule
+from girginosvm.features.vm.vm.commands import CreateVm
 from girginosvm.state.reader import Reader
 
 
@@ -46,6 +49,14 @@ def require_open_values(reader: Reader, request: Request, actor: Actor) -> None:
             raise Forbidden("permission-missing", detail)
 
 
+def require_offered_defaults(reader: Reader, request: Request, projects: tuple[str, ...]) -> None:
+    """Say what to name instead of the network "default". Without an offer it is hidden, and would seem not to exist."""
+    if not (isinstance(request, CreateVm) and request.network == "default" and request.project in projects):
+        return
+    if needs_offers(reader) and "default" not in usable(reader, "network", request.project).values():
+        raise not_offered(reader, "network", "default", request.project, "network")
+
+
 def _require_own_operation(reader: Reader, operation: str, actor: Actor) -> None:
     if reader.value("SELECT actor_id FROM operation WHERE id = ?", (operation,)) != actor.id:
         detail = phrase("with a role in a project, you can cancel only your own operations")
@@ -62,12 +73,10 @@ def _require_no_new_group(reader: Reader, command: SetFirewall) -> None:
 
 
 def _require_usable_networks(reader: Reader, backup: str, pairs: list[str]) -> None:
-    """Answer for the network of another project as for one that does not exist."""
-    sql = (
-        "SELECT 1 FROM network WHERE ? IN (id, name) AND project IN ('', (SELECT project FROM vm_backup WHERE id = ?))"
-    )
+    """Answer for a network that the project may not use as for one that does not exist."""
+    networks = usable(reader, "network", reader.value("SELECT project FROM vm_backup WHERE id = ?", (backup,)) or "")
     for pair in pairs:
         name = pair.partition("=")[2].strip().lower()
-        if name and not reader.one(sql, (name, backup)):
+        if name and name not in (*networks, *networks.values()):
             detail = phrase("there is no network {name}", name=name)
             raise NotFound("network-missing", detail, errors=(field_error("/networks", detail),))

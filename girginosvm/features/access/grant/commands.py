@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Final, Literal
 
+from msgspec.structs import replace
+
 from girginosvm.core.access import RANKED_ROLES, Role
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Forbidden, NotFound, field_error
@@ -13,9 +15,11 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.fields import ProjectRef
 from girginosvm.features.access.customer.service import get_project
 from girginosvm.features.access.grant.holders import Holder, Who, get_holder
+from girginosvm.features.access.grant.offered import SHARED_KINDS, needs_offers, usable
 from girginosvm.features.access.grant.records import grants_of
 from girginosvm.features.access.grant.responses import AccessChanged
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 MAX_GRANTS: Final = 200  # of one holder, and in one project
 
@@ -48,6 +52,7 @@ class GrantAccess(Command, frozen=True, kw_only=True):
     def apply(self, tx: Tx) -> AccessChanged:
         holder, project = get_holder(tx, self.who, tx.log_time_ms), get_project(tx, self.project).name
         _require_admitted_group(tx, holder)
+        is_first = not tx.one("SELECT 1 FROM access_grant WHERE project = ? LIMIT 1", (project,))
         _delete(tx, holder, project)
         _require_grantable(tx, holder, project)
         tx.insert(
@@ -63,7 +68,9 @@ class GrantAccess(Command, frozen=True, kw_only=True):
         )
         text = event_text("access.granted", who=holder.name, role=self.role, project=project)
         tx.event("access.granted", *holder.subject, text)
-        return AccessChanged(holder.name, project, self.role, "" if holder.role is Role.NONE else holder.role.value)
+        cluster_role = "" if holder.role is Role.NONE else holder.role.value
+        answer = AccessChanged(holder.name, project, self.role, cluster_role)
+        return _with_reach(tx, answer) if is_first else answer
 
 
 @action(
@@ -92,6 +99,13 @@ class RevokeAccess(Command, frozen=True, kw_only=True):
         roles = [holder.role, *(grant.role for grant in grants_of(tx, holder.id) if grant.project == project)]
         left = max(roles, key=RANKED_ROLES.index)
         return AccessChanged(holder.name, project, "" if left is Role.NONE else left.value)
+
+
+@since(level=5, before=lambda tx, answer: answer)
+def _with_reach(tx: Tx, answer: AccessChanged) -> AccessChanged:
+    """Add what the team of the project can use."""
+    reaches = {str(kind): list(usable(tx, kind, answer.project).values()) for kind in SHARED_KINDS}
+    return replace(answer, reach="offered" if needs_offers(tx) else "all", reaches=reaches)
 
 
 def _delete(tx: Tx, holder: Holder, project: str) -> bool:

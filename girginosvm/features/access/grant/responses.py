@@ -7,12 +7,16 @@ import msgspec
 
 class AccessChanged(msgspec.Struct, frozen=True, omit_defaults=True):
     """``role``: the one that was granted, or after a revocation the one that a group or the cluster still gives.
-    ``cluster_role``: what the holder of a new grant has in all projects anyway."""
+    ``cluster_role``: what the holder of a new grant has in all projects anyway. The first grant of a project also has
+    ``reaches``: by their kind, the names of the shared objects that its team can use. ``reach`` says why: `offered`,
+    or `all` while the safeguard `team-offers` is off."""
 
     who: str
     project: str
     role: str = ""
     cluster_role: str = ""
+    reach: str = ""
+    reaches: dict[str, list[str]] = {}
 
 
 class Grant(msgspec.Struct, frozen=True, kw_only=True):

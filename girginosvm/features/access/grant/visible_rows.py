@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from girginosvm.core.access import Actor
+from girginosvm.features.access.grant.offered import SharedKind, usable_condition
 from girginosvm.state.visibility.row_filter import RowFilter, quote
 
 _IN_PROJECTS: Final = "project IN ({projects})"
@@ -14,15 +15,22 @@ _VMS: Final = """SELECT id FROM main.vm WHERE project IN ({projects}) UNION ALL 
   WHERE project IN ({projects}) AND NOT EXISTS (SELECT 1 FROM main.vm WHERE id = gone.vm)"""
 _CUSTOMERS: Final = "SELECT customer FROM main.project WHERE name IN ({projects})"
 _SUBJECT: Final = "substr(stored.subject_id, 1, 36)"  # the ID, without the part that an operation may add
+_HAS_VM: Final = "EXISTS (SELECT 1 FROM main.vm own {} AND own.project IN ({{projects}}))".format
+# Of the objects that projects share, a team sees those that it may use, and those that its VMs have.
+_IN_USE: Final[dict[SharedKind, str]] = {
+    "network": _HAS_VM("JOIN main.vm_nic nic ON nic.vm = own.id WHERE nic.network = stored.id"),
+    "plan": _HAS_VM("JOIN main.vm_option o ON o.vm = own.id WHERE o.options ->> 'plan' = stored.name"),
+    "image": _HAS_VM(
+        "LEFT JOIN main.vm_option o ON o.vm = own.id"
+        " WHERE stored.id IN (own.image, o.options ->> 'iso', o.options ->> 'second_iso')"
+    ),
+}
 _CONDITIONS: Final = {
     **dict.fromkeys(("vm", "vm_backup", "disk_kept", "quota", "access_grant"), _IN_PROJECTS),
     **dict.fromkeys(("vm_disk", "schedule", "backup_run", "vm_export", "port_forward", "port_forward_range"), _OF_VM),
     "project": "name IN ({projects})",
     "customer": f"id IN ({_CUSTOMERS})",
-    "network": f"project = '' OR {_IN_PROJECTS}",
-    # The image of a VM has that VM's data, so an administrator has to offer it first.
-    "image": f"""(customer = '' OR customer IN ({_CUSTOMERS})) AND (stored.origin NOT GLOB 'vm:*' OR id IN (
-      SELECT object FROM main.offer WHERE kind = 'image' AND (customer = '' OR customer IN ({_CUSTOMERS}))))""",
+    **{kind: usable_condition(kind, "{projects}", or_else=used) for kind, used in _IN_USE.items()},
     "deleted_backup": "project_id IN (SELECT id FROM main.project WHERE name IN ({projects}))",
     "batch_result": f"vm IN ({_VMS})",
     "alert": f"resource = 'vm' AND object IN ({_VMS})",

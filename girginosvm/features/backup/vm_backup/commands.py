@@ -2,12 +2,14 @@
 
 from typing import Annotated
 
+from girginosvm.core.access import needs_grant
 from girginosvm.core.action import Command, action
-from girginosvm.core.errors import Conflict, Invalid, field_error
+from girginosvm.core.errors import Conflict, Forbidden, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.grant.offered import needs_offers, usable
 from girginosvm.features.backup.check.wishes import add_wish
 from girginosvm.features.backup.deleted.service import require_administrator
 from girginosvm.features.backup.destination.records import all_destinations, get_destination
@@ -48,14 +50,21 @@ class RunVmBackup(Command, frozen=True, kw_only=True):
     full: Annotated[bool, field("Send all data again, and share none with earlier backups.", since=2)] = False
 
     def apply(self, tx: Tx) -> BackupStarted:
-        destination = self.destination or _only_destination(tx)
+        destination = self.destination or _only_destination(tx, self.vm)
         started = service.request_backup(tx, self.vm, destination, bandwidth_bytes_s=self.bandwidth_mib_s * MIB)
         add_wish(tx, started.backup, verify=self.verify, is_full=self.full)
         return started
 
 
-def _only_destination(tx: Tx) -> str:
+def _only_destination(tx: Tx, vm: str) -> str:
+    """For a team, only the destinations count that are offered to the project of the VM."""
     rows = all_destinations(tx)
+    if rows and needs_grant(tx.actor, "vmbackup.create") and needs_offers(tx):
+        project = get_vm(tx, vm).project
+        offered = usable(tx, "destination", project)
+        if not (rows := [row for row in rows if row.id in offered]):
+            detail = phrase("no destination for backups is offered to project {project}", project=project)
+            raise Forbidden("not-offered", detail, hint=phrase("ask an administrator"))
     destinations = [row.id for row in [each for each in rows if each.settings.may_write] or rows]
     if len(destinations) == 1:
         return str(destinations[0])

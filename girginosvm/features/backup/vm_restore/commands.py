@@ -139,12 +139,13 @@ class RestoreBackup(Command, frozen=True, kw_only=True):
     ] = False
 
     def validate(self) -> None:
-        self._request()
+        self.as_request()
 
     def apply(self, tx: Tx) -> RestoreStarted:
-        return start_restore(tx, self._request())
+        return start_restore(tx, self.as_request())
 
-    def _request(self) -> RestoreRequest:
+    def as_request(self) -> RestoreRequest:
+        """Return what the command asks for. Raises Invalid if its options contradict each other."""
         request = to_request(
             self.backup,
             name=self.name,

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from girginosvm.core.access import TENANT_KIND
+from girginosvm.core.tenants import customer_of
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.confirmation import ConfirmRestore
@@ -26,7 +27,7 @@ from girginosvm.state.versions import since
 def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     """Let a node restore a backup, which cannot be deleted meanwhile. A new VM is deleted again if that fails."""
     backup = get_readable_backup(tx, request.backup)
-    request = _for_actor(tx, request)
+    request = _in_offered_pools(tx, backup, _for_actor(tx, request))
     vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
     started = tasks.start_task(tx, vm, replace(task, fallback=as_stored(tx, _fallback(tx, backup, request))))
     if lost_settings.is_lost(tx, vm.id) and not request.replace and not tx.actor.is_confined:
@@ -50,6 +51,17 @@ def _fallback(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> Fallback
 @since(level=4, before=lambda tx, request: request)
 def _for_actor(tx: Tx, request: RestoreRequest) -> RestoreRequest:
     return replace(request, for_tenant=tx.actor.kind == TENANT_KIND)
+
+
+@since(level=5, before=lambda tx, backup, request: request)
+def _in_offered_pools(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> RestoreRequest:
+    """Put a disk of a tenant's new VM into the pool that a creation would get, unless its own one is offered."""
+    if request.replace or not request.for_tenant:
+        return request
+    sql = """SELECT pool.name FROM offer JOIN pool ON pool.id = offer.object WHERE offer.kind = 'pool'
+      AND offer.customer IN ('', ?) ORDER BY offer.customer DESC, offer.created_index, offer.id"""
+    offered = tx.column(sql, (customer_of(tx.actor),)) or ["default"]
+    return replace(request, pools={disk.pool: offered[0] for disk in backup.spec.disks if disk.pool not in offered})
 
 
 def damage_remarks(backup: StoredBackup) -> list[Message]:

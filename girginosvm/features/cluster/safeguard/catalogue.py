@@ -14,6 +14,7 @@ SafeguardName = Literal[
     "last-write",
     "nested-vms",
     "nfs-qemu",
+    "team-offers",
     "vlan-trunk",
 ]
 
@@ -65,6 +66,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="a VM on NFS fails over only from a node with QEMU 10 or later",
         risk="a failover on NFS from a node with a QEMU before version 10 can damage a disk",
+    ),
+    "team-offers": Safeguard(
+        level=5,
+        rule="a team uses only the networks, pools, plans, devices, images and destinations that are offered to it",
+        risk="each team can use all networks, pools, plans and destinations that no project owns, also your own",
     ),
     "vlan-trunk": Safeguard(
         level=5,

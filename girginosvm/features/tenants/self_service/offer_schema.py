@@ -1,4 +1,4 @@
-"""The table of offers. An empty ``customer`` stands for all customers."""
+"""The tables of offers. An empty ``customer`` stands for all customers and all projects."""
 
 from typing import Final
 
@@ -28,5 +28,26 @@ CREATE TRIGGER offer_image_replaced AFTER UPDATE OF successor ON image_detail BE
 END;
 """,
         level=4,
+    ),
+    SchemaChange(
+        3,
+        """
+CREATE TABLE project_offer (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, object TEXT NOT NULL, project TEXT NOT NULL,
+  UNIQUE (kind, object, project)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX project_offer_project ON project_offer (project, kind);
+CREATE TRIGGER project_offer_plan_deleted AFTER DELETE ON plan BEGIN
+  DELETE FROM project_offer WHERE kind = 'plan' AND object = old.name;
+END;
+CREATE TRIGGER offer_device_deleted AFTER DELETE ON device_mapping BEGIN
+  DELETE FROM offer WHERE kind = 'device' AND object = old.name;
+  DELETE FROM project_offer WHERE kind = 'device' AND object = old.name;
+END;
+CREATE TRIGGER project_offer_image_replaced AFTER UPDATE OF successor ON image_detail BEGIN
+  UPDATE OR IGNORE project_offer SET object = new.successor WHERE kind = 'image' AND object = new.image;
+END;
+""",
+        level=5,
     ),
 )

@@ -1,16 +1,17 @@
-"""Says what the tenants of a customer may choose from."""
+"""Says what the tenants of a customer may choose from. ``access/grant/offered.py`` says that for teams."""
 
 from __future__ import annotations
 
 from typing import Final, Literal, get_args
 
+from girginosvm.features.access.grant.offered import name_of_shared
 from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-# Each kind is also the name of the table of its objects. The ID of a plan is its name. Services have no table.
-OfferKind = Literal["plan", "image", "network", "destination", "pool", "service"]
+# The ID of a plan, a device mapping and a service is its name.
+OfferKind = Literal["plan", "image", "network", "destination", "pool", "service", "device"]
 Service = Literal["vpc-gateway"]
 KINDS: Final[tuple[OfferKind, ...]] = get_args(OfferKind)
 
@@ -29,10 +30,7 @@ def is_offered(db: Database, kind: OfferKind, object_id: str, customer: str) -> 
 
 def name_of(db: Database, kind: OfferKind, object_id: str) -> str | None:
     """Return the name of an object that can be offered, or None if it does not exist."""
-    if kind == "service":
-        return object_id
-    name: str | None = db.value(f"SELECT name FROM {kind} WHERE {'name' if kind == 'plan' else 'id'} = ?", (object_id,))
-    return name
+    return object_id if kind == "service" else name_of_shared(db, kind, object_id)
 
 
 def offers_gateways(db: Reader | Tx, customer: str) -> bool:

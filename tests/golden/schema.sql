@@ -363,6 +363,10 @@ CREATE TABLE device_booking (
 ) STRICT, WITHOUT ROWID;
 CREATE UNIQUE INDEX device_booking_address ON device_booking (node, address);
 CREATE TABLE device_check (id TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
+CREATE TRIGGER offer_device_deleted AFTER DELETE ON device_mapping BEGIN
+  DELETE FROM offer WHERE kind = 'device' AND object = old.name;
+  DELETE FROM project_offer WHERE kind = 'device' AND object = old.name;
+END;
 CREATE TABLE device_mapping (
   name TEXT PRIMARY KEY, created_index INTEGER NOT NULL, hardware_id TEXT NOT NULL, network TEXT NOT NULL,
   places TEXT NOT NULL
@@ -612,6 +616,9 @@ CREATE TABLE image_copy (
 CREATE INDEX image_copy_node ON image_copy (node, state);
 CREATE TRIGGER offer_image_replaced AFTER UPDATE OF successor ON image_detail BEGIN
   UPDATE OR IGNORE offer SET object = new.successor WHERE kind = 'image' AND object = new.image;
+END;
+CREATE TRIGGER project_offer_image_replaced AFTER UPDATE OF successor ON image_detail BEGIN
+  UPDATE OR IGNORE project_offer SET object = new.successor WHERE kind = 'image' AND object = new.image;
 END;
 CREATE TABLE image_detail (
   image TEXT PRIMARY KEY, login TEXT NOT NULL DEFAULT '', distribution TEXT NOT NULL DEFAULT '',
@@ -981,6 +988,9 @@ CREATE TABLE placement_rule (
 CREATE TRIGGER offer_plan_deleted AFTER DELETE ON plan BEGIN
   DELETE FROM offer WHERE kind = 'plan' AND object = old.name;
 END;
+CREATE TRIGGER project_offer_plan_deleted AFTER DELETE ON plan BEGIN
+  DELETE FROM project_offer WHERE kind = 'plan' AND object = old.name;
+END;
 CREATE TRIGGER traffic_volume_plan_deleted AFTER DELETE ON plan BEGIN
   DELETE FROM traffic_volume WHERE plan = old.name;
 END;
@@ -1129,6 +1139,11 @@ CREATE TABLE project (
 ) STRICT, WITHOUT ROWID;
 CREATE INDEX project_customer ON project (customer, name);
 CREATE INDEX project_order ON project (created_index, id);
+CREATE TABLE project_offer (
+  id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, object TEXT NOT NULL, project TEXT NOT NULL,
+  UNIQUE (kind, object, project)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX project_offer_project ON project_offer (project, kind);
 CREATE TABLE quota (
   customer TEXT NOT NULL, project TEXT NOT NULL, resource TEXT NOT NULL, used INTEGER NOT NULL, maximum INTEGER,
   PRIMARY KEY (customer, project, resource)

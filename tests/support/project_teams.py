@@ -24,7 +24,7 @@ def offer_all(node: Node, project: str) -> None:
     customers = ("", None, node.call("GET", f"/v1/projects/{project}").get("customer"))
     images = [each for each in items("/v1/images") if each.get("customer") in customers]
     objects = {
-        "images": [each for each in images if not each["origin"].startswith("vm:")],
+        "images": [each for each in images if not each["source"].startswith("vm:")],
         "networks": [each for each in items("/v1/networks") if not each["project"]],
         "pools": items("/v1/pools"),
         "plans": items("/v1/plans"),

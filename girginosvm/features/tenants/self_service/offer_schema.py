@@ -40,10 +40,6 @@ CREATE INDEX project_offer_project ON project_offer (project, kind);
 CREATE TRIGGER project_offer_plan_deleted AFTER DELETE ON plan BEGIN
   DELETE FROM project_offer WHERE kind = 'plan' AND object = old.name;
 END;
-CREATE TRIGGER offer_device_deleted AFTER DELETE ON device_mapping BEGIN
-  DELETE FROM offer WHERE kind = 'device' AND object = old.name;
-  DELETE FROM project_offer WHERE kind = 'device' AND object = old.name;
-END;
 CREATE TRIGGER project_offer_image_replaced AFTER UPDATE OF successor ON image_detail BEGIN
   UPDATE OR IGNORE project_offer SET object = new.successor WHERE kind = 'image' AND object = new.image;
 END;

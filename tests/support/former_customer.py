@@ -10,6 +10,8 @@ USAGE = {"usage_interval", "traffic"}
 # These go with the events, by the same retention. A result is kept for a day, so that its request can be repeated.
 HISTORY = {"event", "operation", "batch_result", "lease_history", "request"}
 DELETED_BACKUPS = {"deleted_backup", "backup_place"}  # until their delay has passed
+# These keep the random ID of a deleted VM for good, like the records at the destinations, and nothing else of it.
+_DELETION_RECORDS = ("vm_fate", "vm_record")
 _OWN = "project IN (SELECT name FROM project WHERE customer = ?1)"
 _VMS = f"(SELECT id FROM vm WHERE {_OWN})"
 _WORDS = (
@@ -33,11 +35,13 @@ def words_of(engine: Engine, customer: str) -> set[str]:
 
 
 def tables_with(engine: Engine, words: Iterable[str]) -> set[str]:
-    """Return the tables in which a value contains one of these words."""
+    """Return the tables in which a value contains one of these words, apart from the VM's ID in a record of a deletion."""
     wanted = [word.encode() for word in words]
 
     def has_word(table: str) -> bool:
-        values = (value for row in engine.rows(f"SELECT * FROM {table}") for value in row.values())
+        kept = "vm" if table in _DELETION_RECORDS else ""
+        rows = engine.rows(f"SELECT * FROM {table}")
+        values = (value for row in rows for column, value in row.items() if column != kept)
         texts = (value if isinstance(value, bytes) else str(value).encode() for value in values)
         return any(word in text for text in texts for word in wanted)
 

@@ -8,8 +8,10 @@ from typing import NamedTuple
 from girginosvm.core.log_entries import Entry
 from girginosvm.daemon.raft_process.restore import rows_in_entries
 from girginosvm.features.backup.cluster_restore.commands import RestoreCluster
+from girginosvm.features.backup.cluster_restore.origin import RecordOrigin
 from girginosvm.features.backup.recovery.lost_vms import describe_all
 from girginosvm.features.cluster.membership.removal import RemoveMember
+from girginosvm.features.shared.restore_pause import present_line
 from tests.simulation.walk import join
 from tests.simulation.walk.cluster import Cluster
 from tests.simulation.walk.pool_requests import ask
@@ -63,7 +65,7 @@ async def restore(run, backup, node, exported):
     """Restore a backup on a host, which brings its own VMs. ``run`` continues with the restored cluster."""
     world, cluster = run.world, _continue_from(run, backup)
     engine, member = cluster.engine, world.new_id()
-    rows = describe_all(engine.reader)
+    rows, origin = describe_all(engine.reader), RecordOrigin(line_s=present_line(engine.reader))
     first = RestoreCluster(
         member=member,
         name=node.name,
@@ -75,7 +77,7 @@ async def restore(run, backup, node, exported):
     )
     request = run.audit.new_request("RecordRecovery")  # like that, it ends the work of others
     engine.run(first, node=member, actor=request.user, reason=request.reason)
-    for command in rows_in_entries(rows):
+    for command in (origin, *rows_in_entries(rows)):
         engine.run(command, node=member)
     addresses = {"address": "192.0.2.250:1995", "api": "192.0.2.250:1996"}
     await cluster.report("DescribeMember", member=cluster.witness, name="new-witness", witness=True, **addresses)

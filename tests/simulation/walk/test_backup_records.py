@@ -148,7 +148,6 @@ async def test_restored_center_learns_of_a_deletion_after_its_archive_and_delete
     hosts = center.lose_cluster(run)
     hosts["h1"][0].lose_power()
     await bring_back(run, archive, hosts, "h2")
-    await run.cluster.report("RecordOrigin", line_s=0)
     assert deleted(run) == []
     await scan(run, "nas")
     assert deleted(run) == ([] if returns else [backup.vm])

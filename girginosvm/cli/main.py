@@ -302,6 +302,8 @@ class CommandLine:
             table_additions.add_memory_in_use(value["items"], client)
         if command["name"] == "vm show" and self._console.has_reader(invocation) and not client.is_outdated:
             value |= table_additions.safety_of(value, client)
+        elif command["name"] == "vm show" and invocation.is_table and not client.is_outdated:
+            value |= table_additions.failing_destinations_of(value, client)
         if command["name"] == "ha explain" and invocation.is_table and value.get("outdated"):
             del value["facts"], value["outdated"]  # they would read as present ones
         self._console.print_result(value, invocation)

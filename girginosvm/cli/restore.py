@@ -166,7 +166,8 @@ def _preview_all(invocation: Invocation, client: Client) -> dict[str, Any]:
 def _describe(item: dict[str, Any], outcome: str) -> list[str]:
     """Return the lines for one VM of the plan."""
     remarks = [f"  {remark['says']}" for remark in item.get("remarks", ())]
-    return [f"{item['project']}/{item['name']} ({item['id']}): {outcome}", *remarks]
+    hint = [f"  hint: {item['hint']}"] if item.get("hint") else []
+    return [f"{item['project']}/{item['name']} ({item['id']}): {outcome}", *remarks, *hint]
 
 
 def _print_left_out(console: Console, preview: dict[str, Any]) -> None:
@@ -183,9 +184,10 @@ def _print_plan(invocation: Invocation, console: Console, preview: dict[str, Any
         _print_left_out(console, preview)
         return
     items = [item | {"disks": " ".join(item.get("disks", ()))} for item in (*preview["items"], *left_out)]
+    items = [item | {"action": "refuse"} if item["problem"] else item for item in items]
     columns = [name for name in _PREVIEW_COLUMNS if name != "disks" or any(item["disks"] for item in items)]
     console.print_result({"items": [{name: item.get(name) for name in columns} for item in items]}, invocation)
-    for item in (item for item in items if item.get("remarks")):
+    for item in (item for item in items if item.get("remarks") or item.get("hint")):
         for line in _describe(item, item["action"]):
             console.print_line(line)
 

@@ -42,7 +42,7 @@ def safety_of(vm: dict[str, Any], client: Client) -> dict[str, str]:
         explanation = client.get(f"/v1/vms/{vm['id']}/ha/explanation").value
         lines["failover"] = "; ".join([explanation["state"], *explanation["obstacles"]])
     with contextlib.suppress(CliError):
-        for row in client.get("/v1/backup-status", {"with_ok": True, "filter": f"id={vm['id']}"}).value["items"]:
+        for row in _backup_status(vm, client):
             lines["backups"] = _BACKUP_STATES.get(row["state"], row["state"])
             if problem := row.get("destination_problem"):
                 lines["backups"] += f"; {problem}"
@@ -52,6 +52,19 @@ def safety_of(vm: dict[str, Any], client: Client) -> dict[str, str]:
             firewall = client.get(f"/v1/vms/{vm['id']}/firewall").value
             lines["firewall"] = f"{firewall['preset'] or 'own rules'} ({firewall['state']})"
     return lines
+
+
+def failing_destinations_of(vm: dict[str, Any], client: Client) -> dict[str, str]:
+    """Return the line that a piped `vm show` gets only while a destination of the VM fails."""
+    with contextlib.suppress(CliError):
+        for row in _backup_status(vm, client) if "id" in vm and vm.get("ours") is not False else ():
+            if problem := row.get("destination_problem"):
+                return {"destination_problem": problem}
+    return {}
+
+
+def _backup_status(vm: dict[str, Any], client: Client) -> list[dict[str, Any]]:
+    return list(client.get("/v1/backup-status", {"with_ok": True, "filter": f"id={vm['id']}"}).value["items"])
 
 
 def restart_note(vms: list[dict[str, Any]]) -> str:

@@ -1268,6 +1268,7 @@ export default {
   "several VMs have the name {name}: {vms}": "{name} adını taşıyan birden çok sanal makine var: {vms}",
   "name one by its ID; a VM whose deletion is known is left out anyway": "birini kimliğiyle belirtin; silindiği bilinen sanal makineler zaten hariç tutulur",
   "all that are absent were deleted or are left out, such as {name}": "burada olmayanların tümü silinmiş veya hariç tutulmuş; örneğin {name}",
+  "if a VM was deleted by mistake, add --with-deleted --only NAME": "bir sanal makine yanlışlıkla silindiyse --with-deleted --only NAME ekleyin",
   "to restore deleted VMs, add --with-deleted": "silinmiş sanal makineleri geri yüklemek için --with-deleted ekleyin",
   "there is no VM to restore: {reason}": "geri yüklenecek sanal makine yok: {reason}",
   "its newest backup is in doubt: {reason}; --other-lines skip takes an older one, and --other-lines use this one": "en yeni yedeği şüpheli: {reason}; --other-lines skip daha eski bir yedeği, --other-lines use ise bu yedeği kullanır",

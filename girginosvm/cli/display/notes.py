@@ -149,7 +149,7 @@ def result_notes(command: str, result: Any) -> list[str]:
     if command == "cluster restored":
         return _restore_notes(result)
     if command.startswith("backup destination ") and "nodes" in result:
-        return _destination_notes(result)
+        return _destination_notes(command, result)
     if command == "vm backup verify" and result.get("restore_test") == "unconfirmed":
         return [
             "The backup was restored and started, but no guest agent confirms that it has booted. Look at its screen: "
@@ -201,7 +201,7 @@ def _channel_notes(result: dict[str, Any]) -> list[str]:
     return [*secret, f"To see whether it works: girginosvm alert channel test {result['name']}"]
 
 
-def _destination_notes(result: dict[str, Any]) -> list[str]:
+def _destination_notes(command: str, result: dict[str, Any]) -> list[str]:
     notes = []
     if failed := ", ".join(node["node"] for node in result["nodes"] if not node["ok"]):
         notes.append(
@@ -215,7 +215,9 @@ def _destination_notes(result: dict[str, Any]) -> list[str]:
         )
     if deletion := result.get("deletion"):
         notes.append(f"{_DELETIONS[deletion]} {result['deletion_problem']}".strip())
-    if not result.get("key_confirmed"):
+    if result.get("read_only") and command == "backup destination add":
+        notes.append("To read the backups of another cluster, add its key: girginosvm backup key add --key-file FILE")
+    elif not result.get("key_confirmed") and not (result.get("read_only") and command == "backup destination test"):
         notes.append("No backup can be restored without the recovery key. Save it now: girginosvm backup key show")
     return notes
 

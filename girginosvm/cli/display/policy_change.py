@@ -31,6 +31,7 @@ def prepare(invocation: Invocation, client: Client, console: Console) -> bool:
             console.print_line(describe_deletions(preview))
         else:
             console.print_result(preview, invocation)
+            console.print_message(describe_deletions(preview))
     for place in preview["destinations"]:
         if place["inherited"]:
             console.print_message(

@@ -65,3 +65,6 @@ def test_vm_show_says_on_a_terminal_what_protects_the_vm(agent: Any, run_cli: An
         "Firewall: web (pending)",
     ]
     assert run_cli("vm show web").stdout == before
+    status["items"][0]["destination_problem"] = "destination nas is full"
+    agent.on("GET", "/v1/backup-status?with_ok=true&filter=id%3D1", (200, status))
+    assert "destination nas is full" in run_cli("vm show web").stdout

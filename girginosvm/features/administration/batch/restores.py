@@ -107,12 +107,13 @@ def _plan(db: Reader | Tx, order: RestoreOrder, request: RestoreVms | PreviewRes
     if present := [each for each in plan.vms if each.action == "present"][:_NAMED_IN_AN_ERROR]:
         why = clauses(phrase("{name}: {reason}", name=each.vm.name, reason=each.remarks[0]) for each in present)
         detail = phrase("there is no VM to restore: {reason}", reason=why)
-        hint = "girginosvm backup site status" if find_site(db, order.destination) else "girginosvm vm list"
-        raise NotFound("vm-backup-missing", detail, hint=hint)
+        listing = "girginosvm backup site status" if find_site(db, order.destination) else "girginosvm vm list"
+        raise NotFound("vm-backup-missing", detail, hint=listing)
     if deleted := [each.vm.name for each in plan.vms if each.action == "deleted"]:
         why = phrase("all that are absent were deleted or are left out, such as {name}", name=deleted[0])
         detail = phrase("there is no VM to restore: {reason}", reason=why)
-        raise NotFound("vm-backup-missing", detail, hint=phrase("to restore deleted VMs, add --with-deleted"))
+        hint = phrase("if a VM was deleted by mistake, add --with-deleted --only NAME")
+        raise NotFound("vm-backup-missing", detail, hint=hint)
     raise absent_vms.nothing_to_restore(db, order.destination)
 
 
@@ -298,6 +299,7 @@ class PlannedRestore(msgspec.Struct, frozen=True, kw_only=True):
     ``disks``: the paths of its intact disks in shared pools, if it would get those in place of a backup.
     ``action``: `restore`; `replace` for a VM that exists here; and for one that is left out `left-out`, `deleted` or
     `present`. ``remarks`` say why it is left out or replaced, and what it does not get back.
+    A VM with a ``problem`` does not get its ``action``, and ``hint`` says what to do.
     """
 
     name: str
@@ -310,6 +312,7 @@ class PlannedRestore(msgspec.Struct, frozen=True, kw_only=True):
     id: str
     action: Action = "restore"
     remarks: list[Remark] = []
+    hint: str = ""
 
 
 class PlannedRestores(msgspec.Struct, frozen=True):
@@ -360,6 +363,7 @@ class PreviewRestores(Query, frozen=True, kw_only=True):
                     disks=disks,
                     problem=refusal.detail if refusal else "",
                     problem_said=phrase("{reason}", reason=refusal.cause) if refusal else None,
+                    hint=refusal.hint if refusal else "",
                     id=vm.id,
                     action=planned.action,
                     remarks=as_remarks([*planned.remarks, *(each for each in remarks if each not in planned.remarks)]),

@@ -232,6 +232,7 @@ async def _describe(
         nodes=sorted(nodes, key=lambda result: result.node),
         deletion=deletion.result if deletion else None,
         deletion_problem=deletion.problem if deletion else "",
+        read_only=not row.settings.may_write,
     )
 
 

@@ -95,6 +95,7 @@ class CheckedDestination(msgspec.Struct, frozen=True, kw_only=True):
     nodes: list[DestinationAccess]
     deletion: Deletion | None = None
     deletion_problem: str = ""
+    read_only: bool = False
 
 
 class ListedRecoveryKey(msgspec.Struct, frozen=True, kw_only=True):

@@ -170,4 +170,10 @@ def _is_outdated(db: Database, lines: Lines, vm: Vm, source: Source, mapping: Ma
     """A VM that is being deleted has no data to keep. Without an origin, its data is at most as new as the VM."""
     newest, origin = newest_backup(lines, vm.id, source, mapping), find_origin(db, vm.id)
     data_ms = origin.taken_at_ms if origin else vm.created_at_ms
-    return bool(vm.deletion) or (newest is not None and newest.taken_at_ms > data_ms)
+    if vm.deletion or newest is None:
+        return bool(vm.deletion)
+    if newest.taken_at_ms == data_ms and origin and origin.is_created and origin.has_run:
+        # Even a damaged backup shows that the original has run after the restore here, which thus was a drill.
+        last = lines.last_listed(vm.id, *source)
+        return last is not None and last.taken_at_ms > max(origin.restored_at_ms, data_ms)
+    return newest.taken_at_ms > data_ms

@@ -174,6 +174,8 @@ class _Planner:
                 self._to_plan_again.append(other)
         if refusal and displacer:
             planned = replace(planned, remarks=tuple(making_way))
+        elif refusal and vm.here:
+            planned = replace(planned, remarks=tuple(self._unreadable_newer(vm, backup)))
         return replace(planned, refusal=refusal)
 
     def _assign(self, planned: PlannedVm) -> tuple[PlannedVm, dict[str, Claim]]:

@@ -52,6 +52,7 @@ def test_terminal_asks_if_the_change_deletes_more(
 
 def test_dry_run_changes_nothing(agent: Any, run_cli: Callable[..., Any]) -> None:
     assert (json.loads(run_cli(f"{SET} --dry-run --format json").stdout), is_changed(agent)) == (PREVIEW, False)
+    assert "will delete 20 backups at nas" in run_cli(f"{SET} --dry-run").stderr
 
 
 @pytest.mark.parametrize(("status", "terminal", "changes"), [(404, True, True), (503, False, True), (503, True, False)])

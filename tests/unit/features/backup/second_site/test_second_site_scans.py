@@ -18,10 +18,10 @@ def test_addresses_are_kept_free_as_soon_as_a_scan_has_found_them(engine, scan_b
     assert (site.has("db"), site.has("web")) == (("db", "on", 0), ("web", "on", 1))
 
 
-def test_plan_names_the_damaged_newer_backup_of_a_vm_that_exists_here(engine):
+def test_plan_names_the_damaged_newer_backup_of_a_vm_that_has_not_run_here(engine):
     site = Takeover(engine)
     site.find(site.saved("db", 0))
-    site.take_over()
+    site.take_over(start=False)
     site.wait(DAY_MS)
     newer = site.saved("db", 0)
     site.find(newer, site.saved("web", 1))
@@ -29,6 +29,23 @@ def test_plan_names_the_damaged_newer_backup_of_a_vm_that_exists_here(engine):
     item = site.plan(replace=True)[id_of("db")]
     assert item.action == "present"
     assert [remark.says for remark in item.remarks] == [
-        "it exists here, and its cluster has no newer intact backup",
+        "it exists here and stays off, and its cluster has no newer intact backup",
         f"its newer backup of {rfc3339(newer.taken_at_ms)} is damaged, or its destination does not answer",
     ]
+
+
+@pytest.mark.parametrize("is_drill", [True, False], ids=["drill", "takeover from an older backup"])
+def test_damaged_backup_from_after_a_restore_shows_that_it_was_a_drill(engine, is_drill):
+    site = Takeover(engine)
+    site.find(site.saved("db", 0, days=2))
+    site.take_over()
+    site.wait(DAY_MS)
+    site.find(newer := site.saved("db", 0, days=0 if is_drill else 2))
+    site.execute("UPDATE vm_backup SET damage = 'changed' WHERE id = ?", newer.id)
+    assert site.state("db") == ("outdated" if is_drill else "present")
+    if is_drill:
+        item = site.plan()[id_of("db")]
+        assert ("--replace" in item.hint, ["is damaged" in remark.says for remark in item.remarks]) == (True, [True])
+        assert site.take_over() == {id_of("db"): "vm-outdated"}
+        site.wait(1000)
+        assert (site.take_over(replace=True), site.state("db")) == ({id_of("db"): ""}, "present")

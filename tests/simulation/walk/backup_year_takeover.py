@@ -21,7 +21,11 @@ async def take_over(year):
     await year.settle()
     for name in site.destinations:
         code = await site.attempt("ScanDestination", destination=name, node=site.node.name)
-        assert code in (("", "backup-damaged") if name in surviving else ("destination-failed",)), code
+        if code == "vm-backup-missing" and name in surviving:
+            assert not year.ledger.snapshots([name]), f"the scan calls {name} empty"
+            year.happened["destination without backups"] += 1
+        else:
+            assert code in (("", "backup-damaged") if name in surviving else ("destination-failed",)), code
     fates = year.ledger.fates(surviving, watched)
     sources = sorted({each.destination for each in year.ledger.snapshots(surviving) if year.ledger.is_readable(each)})
     for fate in fates.values():

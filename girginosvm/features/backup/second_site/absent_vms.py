@@ -154,7 +154,9 @@ def newest_backup(lines: Lines, vm: str, source: Source, mapping: Mapping) -> Ne
     return other if other and mapping.other_lines == "use" else own
 
 
-def to_request(db: Database, lines: Lines, vm: str, source: Source, mapping: Mapping) -> RestoreRequest:
+def to_request(
+    db: Database, lines: Lines, vm: str, source: Source, mapping: Mapping, assignment: Assignment | None = None
+) -> RestoreRequest:
     """Return the request that restores a VM and starts it if it was on. Raises why no backup can be taken."""
     own, other = lines.newest(vm, *source)
     if other and mapping.other_lines == "refuse":
@@ -170,7 +172,8 @@ def to_request(db: Database, lines: Lines, vm: str, source: Source, mapping: Map
             "vm-backup-missing", phrase("it has no intact backup"), hint="girginosvm backup scan DESTINATION"
         )
     spec = get_backup(db, chosen.id).spec
-    networks = {nic.network: mapping.networks[nic.network] for nic in spec.nics if nic.network in mapping.networks}
+    nics = assignment.interfaces(spec.nics) if assignment else spec.nics
+    networks = {nic.network: mapping.networks[nic.network] for nic in nics if nic.network in mapping.networks}
     start = spec.was_on is not False
     return RestoreRequest(backup=chosen.id, networks=networks, pools=mapping.pools, start=start, or_older=True)
 
@@ -188,7 +191,7 @@ def choose_way(
     """Return how a VM comes back: with the disks that it has left in shared pools, or else from a backup."""
     if not despite_disks and (plan := _plan_from_disks(db, lines, vm, source, mapping, assignment)):
         return plan
-    request = to_request(db, lines, vm, source, mapping)
+    request = to_request(db, lines, vm, source, mapping, assignment)
     return msgspec.structs.replace(request, despite_disks=despite_disks, assignment=assignment)
 
 

@@ -24,6 +24,7 @@ from girginosvm.features.vm.vm.records import Vm, find_vm
 from girginosvm.state.records import Database
 from girginosvm.state.saved_settings import Settings
 
+FORWARD_TABLES: Final = ("port_forward", "port_forward_range")
 _RESERVED: Final = """SELECT nic, mac, text, position, name FROM (SELECT nic, mac, text, position, network FROM lease
   WHERE vm = ?1 UNION ALL SELECT nic, mac, text, position, network FROM lease6 WHERE vm = ?1)
   JOIN network ON network.id = network ORDER BY nic, position, text"""
@@ -55,7 +56,10 @@ class Claim(NamedTuple):
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
-    """What a VM had at the time ``at_ms``, which is the last one of which this cluster knows; 0 if there is none."""
+    """What a VM had at the time ``at_ms``, which is the last one of which this cluster knows; 0 if there is none.
+
+    ``spec`` has the last complete settings, which may be older than the other fields.
+    """
 
     name: str
     project: str
@@ -63,6 +67,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     nics: tuple[SavedNic, ...] = ()
     settings: Settings | None = None
     external_id: str = ""
+    spec: VmSpec | None = None
 
     def claims(self, mapping: Mapping) -> Iterator[Claim]:
         """Yield everything that the VM wants back, its name first."""
@@ -71,7 +76,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
             yield Claim("mac", "", nic.mac)
             for text in filter(former.is_address, (nic.address, nic.address6, *nic.secondary)):
                 yield Claim("address", mapping.networks.get(nic.network, nic.network), text)
-        for row in (row for t in ("port_forward", "port_forward_range") for row in (self.settings or {}).get(t, ())):
+        for row in (row for t in FORWARD_TABLES for row in (self.settings or {}).get(t, ())):
             try:
                 saved = msgspec.convert({"count": 1, "by_tenant": 0} | row, SavedRange, strict=False)
             except msgspec.ValidationError:
@@ -109,6 +114,7 @@ def _from_spec(spec: VmSpec, project: str, at_ms: int) -> Identity:
         nics=spec.nics,
         settings=spec.settings,
         external_id=spec.external_id,
+        spec=spec,
     )
 
 
@@ -121,9 +127,7 @@ def _with_reserved_addresses(db: Database, vm: str, nics: tuple[SavedNic, ...]) 
             reserved[nic.number] = replace(nic, secondary=(*nic.secondary, row["text"]))
         else:
             reserved[nic.number] = replace(nic, **{"address6" if ":" in row["text"] else "address": row["text"]})
-    of_backup = {nic.number: nic for nic in nics}
-    same = {n: nic for n, nic in reserved.items() if n not in of_backup or of_backup[n].network == nic.network}
-    return tuple((of_backup | same).values())
+    return tuple(({nic.number: nic for nic in nics} | reserved).values())
 
 
 class Claims:

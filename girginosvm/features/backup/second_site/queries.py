@@ -16,6 +16,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.backup.cluster_restore.lines import Lines, OtherLines
 from girginosvm.features.backup.destination.records import get_destination
 from girginosvm.features.backup.second_site.absent_vms import unknown_names
+from girginosvm.features.backup.second_site.claims import last_identity
 from girginosvm.features.backup.second_site.known_vms import known_vms
 from girginosvm.features.backup.second_site.left_out import by_name
 from girginosvm.features.backup.second_site.order import RestoreOrder
@@ -249,4 +250,6 @@ class ListOriginals(Query, frozen=True, kw_only=True):
         for spec in (get_backup(reader, backup.id).spec for backup in newest if backup):
             networks.update(nic.network for nic in spec.nics if nic.network)
             pools.update(disk.pool for disk in spec.disks if disk.pool)
+        identities = (last_identity(reader, lines, vm, Mapping()) for vm in vms if vm.is_asked)
+        networks.update(nic.network for identity in identities for nic in identity.nics if nic.network)
         return Originals(sorted(networks), sorted(pools))

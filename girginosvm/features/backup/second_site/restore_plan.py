@@ -20,6 +20,7 @@ from girginosvm.features.backup.second_site import existing_vms
 from girginosvm.features.backup.second_site.absent_vms import newest_backup
 from girginosvm.features.backup.second_site.claims import Claim, Claims, last_identity
 from girginosvm.features.backup.second_site.known_vms import KnownVm, known_vms
+from girginosvm.features.backup.second_site.later_settings import later_settings
 from girginosvm.features.backup.second_site.order import RestoreOrder, Step
 from girginosvm.features.backup.second_site.records import is_named
 from girginosvm.features.backup.vm_backup.records import get_backup
@@ -195,12 +196,15 @@ class _Planner:
             else:
                 withheld.append(claim.text)
                 remarks.append(loss)
+        backup = get_backup(self._db, planned.backup.id) if planned.backup else None
+        later, changes = later_settings(backup, identity, self._claims, self._order) if backup else (None, [])
         assignment = Assignment(
             name=name,
             nics=identity.nics,
             withheld=tuple(withheld),
             displaces=(*([vm.id] if vm.here else []), *blockers),
-            remarks=tuple(remarks),
+            remarks=(*remarks, *changes),
+            later=later,
         )
         step = Step(source=vm.source, assignment=assignment, stays_off=name != identity.name)
         needs_address = any(

@@ -67,7 +67,8 @@ def plan_from_disks(
     )
     remarks = list(_remarks(spec, disks))
     spec = replace(spec, disks=tuple(saved), excluded_disks=(), is_replicated=False)
-    networks = {nic.network: request.networks[nic.network] for nic in spec.nics if nic.network in request.networks}
+    nics = request.assignment.interfaces(spec.nics) if request.assignment else spec.nics
+    networks = {nic.network: request.networks[nic.network] for nic in nics if nic.network in request.networks}
     plan = plan_return(db, spec, RestoreRequest(backup="", networks=networks, assignment=request.assignment), remarks)
     return ReturnPlan(vm=plan, disks=disks, at_ms=at_ms, has_changed_hands=has_changed_hands)
 

@@ -268,7 +268,7 @@ def _store_settings(tx: Tx, vm: str, plan: NewVmPlan) -> None:
     options = spec.options.without_isos()
     if not plan.returns:  # cloud-init runs for the new ID, as in a clone
         options = replace(options.without(options_of("setup", "identity")), is_clone=True)
-    elif not has_same_interfaces(spec.nics, saved_nics(tx, vm)):
+    elif not has_same_interfaces(plan.known_nics, saved_nics(tx, vm)):
         options = with_network_reset(options, options.instance + 1)
     if options.nested and tx.actor.is_confined:  # an operator may have taken it from the VM since the backup
         options = options.with_nesting(None, nesting_of_plan(tx, options.plan))

@@ -62,10 +62,14 @@ _NODE_WITH_REMAINS: Final = """SELECT name FROM node WHERE id IN (SELECT node FR
 
 
 class NewVmPlan(msgspec.Struct, frozen=True, kw_only=True):
-    """``spec`` has the settings as the VM gets them. ``returns``: it is the VM of the backup, with its ID."""
+    """``spec`` has the settings as the VM gets them. ``returns``: it is the VM of the backup, with its ID.
+
+    ``known_nics`` are the interfaces for which the guest has settings on its disks.
+    """
 
     spec: VmSpec
     returns: bool
+    known_nics: tuple[SavedNic, ...]
     pools: dict[SavedDisk, Pool]
     networks: dict[SavedNic, Network]
     remarks: tuple[Message, ...]
@@ -94,7 +98,7 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     remarks = [] if is_copy else require_same_customer(db, backup, is_allowed=request.other_customer)
     returns = not is_of_other_customer(db, backup) and _returns(db, spec, request)
     spec = replace(spec, name=request.name or spec.name, project=backup.project)
-    spec = _with_free_name(db, spec, request.assignment, returns=returns)
+    spec = _as_assigned(db, spec, request.assignment, returns=returns)
     if not returns:
         spec = replace(spec, external_id="", anti_affinity="", anti_affinity_soft=False, schedules=(), guest_probe="")
     if request.is_isolated:
@@ -107,20 +111,22 @@ def plan_new_vm(db: Reader | Tx, backup: StoredBackup, request: RestoreRequest) 
     if returns:
         spec, about_settings = with_last_settings(db, spec, backup.taken_at_ms)
         remarks += about_settings + require_no_newer_disks(db, spec, request, is_deleted=bool(backup.vm_deleted_at_ms))
-    return _fit_into_cluster(db, spec, request, remarks, returns=returns, live=backup if request.live else None)
+    live = backup if request.live else None
+    return _fit_into_cluster(db, spec, backup.spec.nics, request, remarks, returns=returns, live=live)
 
 
 def plan_return(db: Reader | Tx, spec: VmSpec, request: RestoreRequest, remarks: list[Message]) -> NewVmPlan:
     """The same for a lost VM with these settings, whose disks exist."""
     require_uefi(spec.firmware, spec.options)
     _returns(db, spec, request)
-    spec = _with_free_name(db, spec, request.assignment, returns=True)
-    return _fit_into_cluster(db, spec, request, remarks, returns=True)
+    assigned = _as_assigned(db, spec, request.assignment, returns=True)
+    return _fit_into_cluster(db, assigned, spec.nics, request, remarks, returns=True)
 
 
 def _fit_into_cluster(
     db: Reader | Tx,
     spec: VmSpec,
+    known_nics: tuple[SavedNic, ...],
     request: RestoreRequest,
     remarks: list[Message],
     *,
@@ -151,6 +157,7 @@ def _fit_into_cluster(
         locations=() if request.is_isolated else locations,
         spec=spec,
         returns=returns,
+        known_nics=known_nics,
         is_trial=request.is_isolated,
         assignment=request.assignment,
         pools=pools,
@@ -265,11 +272,12 @@ def _recovery_hint(db: Reader | Tx, name: str, node: str) -> Message | None:
     )
 
 
-def _with_free_name(db: Reader | Tx, spec: VmSpec, assignment: Assignment | None, *, returns: bool) -> VmSpec:
-    """An assignment has considered the names of missing VMs, and of the VMs that it displaces."""
+def _as_assigned(db: Reader | Tx, spec: VmSpec, assignment: Assignment | None, *, returns: bool) -> VmSpec:
+    """Raises Conflict if the name is taken. An assignment has considered missing VMs, and those that it displaces."""
     if assignment is None:
         _require_free_name(db, spec, returns=returns)
         return spec
+    spec = assignment.with_later_settings(spec)
     external_id = "" if spec.external_id in assignment.withheld else spec.external_id
     spec = replace(spec, name=assignment.name, external_id=external_id)
     holder = db.value("SELECT id FROM vm WHERE project = ? AND name = ?", (spec.project, spec.name))

@@ -169,6 +169,8 @@ def _with_faults(reader: Reader, rows: list[Row]) -> list[Row]:
 
 def _to_responses(reader: Reader, rows: list[Row]) -> list[VmBackup]:
     """Below feature level 5, and until its backfill has ended, only the row of a backup knows of a deletion."""
+    if not rows:
+        return []
     deletions, cluster = recorded_deletions(reader, vms={row["vm"] for row in rows}), own_cluster(reader)
     for row in rows:
         if row["vm_deleted_at_ms"] and row["cluster"] == cluster and not has_records(reader, row["vm"]):

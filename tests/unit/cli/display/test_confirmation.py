@@ -169,7 +169,10 @@ def test_commands_with_preview_need_confirmation_in_script(
     for flag in ("--yes", "--confirm"):
         agent.requests.clear()
         assert run_cli([*words, flag]).code == 0
-        (request,) = agent.requests
+        *reads, request = agent.requests
+        names_left_out_vms = command["name"] == "vm backup restore-all"
+        expected = [("GET", command["preview_path"])] if names_left_out_vms else []
+        assert [(each.method, each.path.partition("?")[0]) for each in reads] == expected
         assert (request.method, request.path) == (command["method"], path)
         has_confirm_field = any(field["name"] == "confirm" for field in command["fields"])
         assert (request.json or {}).get("confirm", False) == has_confirm_field

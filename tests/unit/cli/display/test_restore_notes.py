@@ -11,6 +11,12 @@ def test_scan_is_advised_while_vms_are_missing(vms_missing: int) -> None:
     assert ("girginosvm backup scan" in " ".join(notes)) == bool(vms_missing)
 
 
+def test_new_read_only_destination_needs_the_key_of_the_other_cluster():
+    result = {"name": "far", "nodes": [], "key_confirmed": False, "read_only": True}
+    (note,) = result_notes("backup destination add", result)
+    assert "backup key add" in note
+
+
 def test_claim_of_a_pool_is_advised_before_the_restore_of_vms() -> None:
     result = {"state": "unconfirmed", "absent_nodes": [], "vms_missing": 1, "unclaimed_pools": ["nas"]}
     text = " ".join(result_notes("cluster restored", result))

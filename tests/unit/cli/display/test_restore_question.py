@@ -35,3 +35,10 @@ def test_script_learns_that_the_vms_that_are_left_out_are_unknown(agent: Any, ru
     agent.on("GET", PREVIEW, (500, {"code": "some-code", "detail": "no plan"}))
     result = run_cli("vm backup restore-all --yes")
     assert (result.code, "no plan" in result.stderr) == (0, True)
+
+
+def test_dry_run_shows_a_refusal_with_its_hint(agent: Any, run_cli: Callable[..., Any]) -> None:
+    refused = WEB | {"action": "replace", "problem": "VM web exists here", "hint": "add --replace"}
+    agent.on("GET", PREVIEW, (200, {"items": [refused]}))
+    output = run_cli("vm backup restore-all --dry-run").stdout
+    assert (output.splitlines()[1].split()[2], "hint: add --replace" in output) == ("refuse", True)

@@ -43,6 +43,10 @@ def example(kind: inspect.Type, spec: DestinationSpec, text: str) -> Any:
             return example(next(each for each in kind.types if not isinstance(each, inspect.NoneType)), spec, text)
         case inspect.VarTupleType() | inspect.ListType():
             return (example(kind.item_type, spec, text),)
+        case inspect.TupleType():
+            return tuple(example(each, spec, text) for each in kind.item_types)
+        case inspect.NamedTupleType():
+            return kind.cls(*(example(field.type, spec, text) for field in kind.fields))
         case inspect.DictType():
             return {text: example(kind.value_type, spec, text)}
         case inspect.LiteralType():

@@ -49,6 +49,7 @@ from girginosvm.features.backup.vm_backup.reports import BeginVmBackup, ReportVm
 from girginosvm.features.backup.vm_backup.scan_commands import ReportScan
 from girginosvm.features.backup.vm_deletion.reports import ReportVmRecords
 from girginosvm.features.backup.vm_restore.commands import ReportRestoredDisks
+from girginosvm.features.backup.vm_restore.older_backups import TakeOlderBackup
 from girginosvm.features.backup.vm_restore.replication import ReplicateRestoredVm
 from girginosvm.features.cluster.membership.ca_rotation import ReportCaTrust
 from girginosvm.features.cluster.membership.commands import ReportMember
@@ -138,6 +139,7 @@ REPORTS: dict[str, Callable[[], Command]] = {
     "ExpireRequest": lambda: ExpireRequest(vm="v", node=NODE, generation=1),
     "ReportTask": lambda: ReportTask(vm="v", node=NODE, task=1),
     "ReportRestoredDisks": lambda: ReportRestoredDisks(vm="v", node=NODE, task=1),
+    "TakeOlderBackup": lambda: TakeOlderBackup(vm="v", node=NODE, task=1, damaged="b"),
     "ReplicateRestoredVm": lambda: ReplicateRestoredVm(vm="v", node=NODE, secret="sealed:1:x"),
     "AdvanceClone": lambda: AdvanceClone(vm="v", node=NODE),
     "ReportIsoFile": lambda: ReportIsoFile(node=NODE, file="a.iso"),

@@ -131,6 +131,7 @@ OTHER_WRITERS = {
     "administration/join/commands": "the VM exists on its host already; it only loses an external ID that is taken",
     "backup/recovery/former_node": "it gives a VM the disks back that it had before a recovery",
     "backup/recovery/service": "an administrator recovers a VM that exists already, and no limit may keep it off",
+    "backup/vm_restore/older_backups": "a node completes a restore whose backup is damaged with an older one",
     "vm/snapshot/former_disks": "it completes a restore of some disks, or the replacement of a disk by a retained one",
     "transfer/adopted_conversion/reports": "it replaces disks by others of the same size",
     "vm/disk_change/service": "it completes a request for a replicated disk",

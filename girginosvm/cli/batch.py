@@ -124,13 +124,15 @@ def _send_batch(tasks: list[_Task], client: Client) -> str:
         return ""
     body = {**first.parameters, "vms": [task.invocation.values["vm"] for task in tasks]}
     try:
-        batch = str(client.send("POST", path, body, *remote.idempotency(first)).value["operation"])
+        answer = client.send("POST", path, body, *remote.idempotency(first)).value
     except CliError as error:
         if error.family in _REFUSED_FAMILIES and error.code not in _FATAL_CODES:
             return ""
         if error.family == "Unknown":
             error.hint = "before you repeat it, see whether it was accepted: girginosvm operation list"
         raise
+    batch = str(answer["operation"])
+    warnings = dict(zip(answer.get("warned_vms", ()), answer.get("warnings", ()), strict=True))
     results = client.get(f"/v1/operations/{batch}/results").value["items"]
     if len(results) < len(tasks):  # two names of one VM
         by_id = {result["vm"]: result for result in results}
@@ -140,6 +142,8 @@ def _send_batch(tasks: list[_Task], client: Client) -> str:
             task.fail(error_from_response(0, result["refusal"]))
         else:
             task.answer, task.state = {name: result[name] for name in ("vm", "operation", "node")}, "running"
+        if result["vm"] in warnings:
+            task.answer["warnings"] = [warnings[result["vm"]]]
         task.answer["batch"] = batch
     return batch
 

@@ -1,11 +1,19 @@
 // A note about an operation that the user has started. The same note shows its result.
-import { errorText, findText, t } from "../i18n.js";
+import { errorText, findText, loadErrorTexts, t, translateMessage } from "../i18n.js";
 import { reloadSoon, rowsOf, watch } from "../store.js";
 import { isBatch, operationTitle, resultsLink } from "./frame/operations_drawer.js";
 import { toast } from "./toast.js";
 
 // After this time the note disappears, and comes back with the result.
 const RUNNING_MS = 60_000;
+const WARNING_MS = 30_000;
+const MAX_WARNINGS = 3; // of a batch; the events have all
+
+/** Show the warnings in the answer to a request that starts guests. */
+export async function showWarnings({ warnings = [], warnings_said: said = [] }) {
+  if (said.length) await loadErrorTexts();
+  said.slice(0, MAX_WARNINGS).forEach((warning, n) => toast(translateMessage(warning) ?? warnings[n], "attn", WARNING_MS));
+}
 
 /** `id`: the operation; `text`: what is shown until it ends; `doneText`: instead of the usual result. */
 export function operationToast(id, text, doneText = "") {

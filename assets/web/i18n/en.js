@@ -2742,6 +2742,7 @@ export default {
   "restored.change.modified": "modified",
   "restored.change.twice": "also was on {node}",
   "restored.then.starts": "starts at the confirmation",
+  "restored.then.rule-forbids": "stays off: a hard placement rule does not allow it on its node",
   "restored.then.copy-absent": "stays off: the host with its other copy has not joined",
   "restored.then.older-than-backup": "stays off: the backup had it on another node, in a later state",
   "restored.then.runs-elsewhere": "stays off: another node runs it unmanaged",

@@ -2742,6 +2742,7 @@ export default {
   "restored.change.modified": "değiştirildi",
   "restored.change.twice": "{node} üzerinde de vardı",
   "restored.then.starts": "onayla birlikte başlatılır",
+  "restored.then.rule-forbids": "kapalı kalır: kesin bir yerleşim kuralı bu düğümde çalışmasına izin vermiyor",
   "restored.then.copy-absent": "kapalı kalır: diğer kopyasının bulunduğu sunucu katılmadı",
   "restored.then.older-than-backup": "kapalı kalır: yedekte başka bir düğümde ve daha yeni bir haldeydi",
   "restored.then.runs-elsewhere": "kapalı kalır: başka bir düğümde yönetilmeden çalışıyor",

@@ -1104,6 +1104,7 @@ export default {
   "says.event.alert.rule-changed": "{rule} alarm kuralı değiştirildi: {changes}",
   "says.event.placement-rule.created": "{name} yerleşim kuralı oluşturuldu",
   "says.event.placement-rule.changed": "{name} yerleşim kuralı değiştirildi",
+  "says.event.vm.against-rule": "{name} sanal makinesi, kesin bir yerleşim kuralı bu düğümde çalışmasına izin vermediği halde başlatılıyor",
   "says.event.placement-rule.deleted": "{name} yerleşim kuralı silindi",
   "says.event.device-mapping.created": "{id} aygıtları için {name} eşlemesi oluşturuldu",
   "says.event.device-mapping.changed": "{name} eşlemesinin aygıtları değiştirildi",

@@ -157,6 +157,7 @@ export default {
   "title.generation-stale": "İsteğin yerini daha yenisi aldı",
   "title.given-up": "İşlem iptal edildi",
   "title.placement-rule-missing": "Böyle bir yerleşim kuralı yok",
+  "title.rule-forbids-start": "Bir yerleşim kuralı başlatmaya izin vermiyor",
   "title.rule-forbids": "Bir yerleşim kuralı buna izin vermiyor",
   "title.rule-impossible": "Yerleşim kuralı sağlanamaz",
   "title.rule-ends-failover": "Yerleşim kuralı yük devretmeyi engellerdi",

@@ -1,7 +1,7 @@
 // What the dialogs and buttons that change a VM have in common.
 import { actionDialog } from "../../components/forms/action_dialog.js";
 import { smallButton } from "../../components/forms/fields.js";
-import { operationToast } from "../../components/operation_toast.js";
+import { operationToast, showWarnings } from "../../components/operation_toast.js";
 import { toast } from "../../components/toast.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { findText, t } from "../../i18n.js";
@@ -26,6 +26,7 @@ export function vmDialog(vm, action, key, { words = {}, fixed = {}, afterSending
     done(answer, values) {
       afterSending?.(values);
       reloadSoon("vms");
+      showWarnings(answer);
       operationToast(answer.operation, findText(`${key}.said`) ? text("said") : t("said.change", { name: vm.name }));
     },
     ...options,

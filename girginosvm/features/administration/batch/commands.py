@@ -7,8 +7,10 @@ import msgspec
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Invalid, Problem, field_error
 from girginosvm.core.fields import field, field_metadata
+from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation import service as operations
+from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.migration.commands import MigrateVm
 from girginosvm.features.vm.snapshot.commands import CreateSnapshot
 from girginosvm.features.vm.vm.commands import DestroyVm
@@ -20,13 +22,17 @@ MAX_MIGRATIONS: Final = 100  # each is placed among all nodes, and no other entr
 _LEVEL: Final = 2
 
 
-class BatchStarted(msgspec.Struct, frozen=True):
+class BatchStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     """``operation`` ends when all VMs are done, and fails if one has failed. ``refused``: the number of VMs for which
-    the request was refused at once. `operation results` has the result for each VM."""
+    the request was refused at once. `operation results` has the result for each VM. ``warned_vms`` start against a
+    hard placement rule; ``warnings`` and ``warnings_said`` have an item for each of them."""
 
     operation: str
     accepted: int
     refused: int
+    warned_vms: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    warnings_said: tuple[Message, ...] = ()
 
 
 class BatchCommand(Command, frozen=True, kw_only=True):
@@ -63,14 +69,16 @@ class BatchCommand(Command, frozen=True, kw_only=True):
         batch = operations.start(
             tx, kind=self.kind, resource="batch", subject_id=subject, name=name, node="", generation=1
         )
-        accepted = sum(self._start(tx, batch, number, vm) for number, vm in enumerate(vms))
+        accepted = [started for number, vm in enumerate(vms) if (started := self._start(tx, batch, number, vm))]
         if not accepted:
             problem = f"{len(vms)} of {len(vms)} VMs failed"
             operations.finish(tx, subject, 1, code="batch-failed", problem=problem)
-        return BatchStarted(batch, accepted, len(vms) - accepted)
+        said = {each.vm: warning for each in accepted for warning in getattr(each, "warnings_said", ())}
+        texts = tuple(warning.text for warning in said.values())
+        return BatchStarted(batch, len(accepted), len(vms) - len(accepted), tuple(said), texts, tuple(said.values()))
 
-    def _start(self, tx: Tx, batch: str, number: int, vm: str) -> bool:
-        """Apply the command to one VM, record the result, and return whether it was accepted.
+    def _start(self, tx: Tx, batch: str, number: int, vm: str) -> OperationStarted | None:
+        """Apply the command to one VM, record the result, and return the answer if it was accepted.
 
         A refused command changes nothing of its VM.
         """
@@ -91,7 +99,7 @@ class BatchCommand(Command, frozen=True, kw_only=True):
         else:
             row |= {"state": "running", "operation": started.operation, "node": started.node}
         tx.insert("batch_result", **row)
-        return row["state"] == "running"
+        return started if row["state"] == "running" else None
 
 
 def _versions_before_batches(single: type[Command]) -> int:

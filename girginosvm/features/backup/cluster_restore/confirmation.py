@@ -9,12 +9,14 @@ from girginosvm.core.errors import Conflict, SafetyCheckFailed
 from girginosvm.core.fields import field
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.backup.cluster_restore.doubts import find_doubts
+from girginosvm.features.backup.cluster_restore.doubts import find_doubts, vms_to_resume
 from girginosvm.features.backup.cluster_restore.queries import count_missing
 from girginosvm.features.backup.cluster_restore.responses import Confirmation
 from girginosvm.features.shared.restore_pause import is_paused
 from girginosvm.features.vm.expected_vm import service as expected
+from girginosvm.features.vm.placement_rule.starts import check_start
 from girginosvm.features.vm.vm.rows import next_generation
+from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 
@@ -44,12 +46,15 @@ class ConfirmRestore(Command, frozen=True, kw_only=True):
             detail = phrase("this frees the names and addresses of all missing VMs, and starts stopped ones")
             raise SafetyCheckFailed("confirm-missing", detail, hint="--confirm")
         doubts = find_doubts(tx)
-        started = [vm for vm in tx.column("SELECT vm FROM expected_vm WHERE resumes ORDER BY vm") if vm not in doubts]
+        started, forbidden = vms_to_resume(tx)
         for vm in started:
+            check_start(tx, get_vm(tx, vm))
             next_generation(tx, vm, power="on", stop_mode="", stop_by_ms=0)
         expected.accept(tx, except_for=list(doubts))
         tx.execute("UPDATE cluster_restore SET confirmed_at_ms = ?", (tx.log_time_ms,))
-        result = Confirmation(vms_started=len(started), vms_left_off=len(doubts), vms_missing=count_missing(tx))
+        result = Confirmation(
+            vms_started=len(started), vms_left_off=len(doubts) + len(forbidden), vms_missing=count_missing(tx)
+        )
         text = event_text("cluster.restore-confirmed", started=result.vms_started, missing=result.vms_missing)
         tx.event("cluster.restore-confirmed", "cluster", "", text)
         return result

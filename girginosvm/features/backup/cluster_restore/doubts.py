@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final, Literal
 
 from girginosvm.features.shared import activity
+from girginosvm.features.vm.placement_rule.starts import refused_starts
 from girginosvm.state.records import Database
 
 Doubt = Literal["runs-elsewhere", "older-than-backup", "copy-absent", "moving"]
@@ -22,3 +23,11 @@ _DOUBTS: Final = f"""SELECT * FROM (SELECT e.vm, CASE
 def find_doubts(db: Database) -> dict[str, Doubt]:
     """Return the reason for each such VM, by its ID. Only a user starts them."""
     return db.mapping(_DOUBTS)
+
+
+def vms_to_resume(db: Database) -> tuple[list[str], set[str]]:
+    """Return the IDs of the VMs that the confirmation starts, and of those that only a placement rule keeps off."""
+    doubts = find_doubts(db)
+    vms = [vm for vm in db.column("SELECT vm FROM expected_vm WHERE resumes ORDER BY vm") if vm not in doubts]
+    forbidden = refused_starts(db, vms)
+    return [vm for vm in vms if vm not in forbidden], forbidden

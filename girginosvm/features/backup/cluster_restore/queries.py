@@ -8,7 +8,7 @@ import msgspec
 
 from girginosvm.core.action import Query, action
 from girginosvm.core.fields import field
-from girginosvm.features.backup.cluster_restore.doubts import find_doubts
+from girginosvm.features.backup.cluster_restore.doubts import find_doubts, vms_to_resume
 from girginosvm.features.backup.cluster_restore.lines import Lines, line_name
 from girginosvm.features.backup.cluster_restore.responses import (
     ChangedVm,
@@ -151,8 +151,9 @@ def _missing_vm(db: Database, row: _MissingRow, lines: Lines) -> MissingVm:
 def _stopped_vms(reader: Reader) -> list[StoppedVm]:
     """VMs that were off on purpose are left out, unless it is unsafe to start them."""
     doubts = find_doubts(reader)
+    reasons = {**doubts, **dict.fromkeys(vms_to_resume(reader)[1], "rule-forbids")}
     return [
-        msgspec.convert(row | {"at_confirmation": doubts.get(row["id"], "starts")}, StoppedVm)
+        msgspec.convert(row | {"at_confirmation": reasons.get(row["id"], "starts")}, StoppedVm)
         for row in reader.all(_STOPPED)
         if row["resumes"] or row["id"] in doubts
     ]

@@ -44,7 +44,7 @@ class ChangedVm(msgspec.Struct, frozen=True, kw_only=True):
 
 class StoppedVm(msgspec.Struct, frozen=True, kw_only=True):
     """A VM that has returned without a guest. ``at_confirmation``: `starts`, or why it stays off: `runs-elsewhere`,
-    `older-than-backup`, `copy-absent` or `moving`."""
+    `older-than-backup`, `copy-absent`, `moving` or `rule-forbids`."""
 
     name: str
     project: str

@@ -63,12 +63,15 @@ class Remark(msgspec.Struct, frozen=True):
 
 
 class RestoreStarted(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The request was accepted. ``operation`` ends when the VM has the disks of the backup."""
+    """The request was accepted. ``operation`` ends when the VM has the disks of the backup. ``warnings``: a hard
+    placement rule that its start breaks. ``warnings_said``: their codes and values."""
 
     vm: str
     operation: str
     node: str
     remarks: list[Remark] = []
+    warnings: tuple[str, ...] = ()
+    warnings_said: tuple[Message, ...] = ()
 
 
 def as_remarks(messages: Iterable[Message]) -> list[Remark]:

@@ -18,6 +18,7 @@ from girginosvm.features.backup.vm_restore.older_backups import log_remarks, new
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
 from girginosvm.features.backup.vm_restore.task import Fallback, as_stored
 from girginosvm.features.vm.expected_vm import lost_settings
+from girginosvm.features.vm.placement_rule.starts import check_start, with_warning
 from girginosvm.features.vm.vm import tasks
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
@@ -29,6 +30,8 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     backup = get_readable_backup(tx, request.backup)
     request = _in_offered_pools(tx, backup, _for_actor(tx, request))
     vm, task, remarks = (book_new_disks if request.replace else create_vm)(tx, backup, request)
+    starts_in_place = request.replace and (request.start or tasks.kept_power(tx, vm) == "on")
+    warning = check_start(tx, vm) if starts_in_place else None
     started = tasks.start_task(tx, vm, replace(task, fallback=as_stored(tx, _fallback(tx, backup, request))))
     if lost_settings.is_lost(tx, vm.id) and not request.replace and not tx.actor.is_confined:
         tx.check_changes(ConfirmRestore())  # the return of a lost VM is part of a recovery, which no quota refuses
@@ -36,9 +39,10 @@ def start_restore(tx: Tx, request: RestoreRequest) -> RestoreStarted:
     if request.or_older:
         log_remarks(tx, vm, started.operation, passed_over := newer_damage(tx, backup))
         remarks = [*passed_over, *remarks]
-    return RestoreStarted(
+    answer = RestoreStarted(
         vm.id, started.operation, vm.node, as_remarks([*damage_remarks(backup), *line_remarks(tx, backup), *remarks])
     )
+    return with_warning(answer, warning)
 
 
 def _fallback(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> Fallback | None:

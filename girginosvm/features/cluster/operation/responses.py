@@ -53,11 +53,13 @@ class Operations(msgspec.Struct, frozen=True):
 
 class OperationStarted(msgspec.Struct, frozen=True, omit_defaults=True):
     """The request was accepted. ``operation`` ends when the VM's node has carried it out. ``waits_for``: name of the
-    node if it is unreachable; the request is then carried out when the node is back. ``warnings``: for a start, the
-    VMs before this one in its start order that do not run."""
+    node if it is unreachable; the request is then carried out when the node is back. ``warnings``: for a start, a
+    hard placement rule that it breaks, and then the VMs before this one in its start order that do not run.
+    ``warnings_said``: code and values of the warning about a rule."""
 
     vm: str
     operation: str
     node: str
     waits_for: str = ""
     warnings: tuple[str, ...] = ()
+    warnings_said: tuple[Message, ...] = ()

@@ -14,6 +14,7 @@ SafeguardName = Literal[
     "last-write",
     "nested-vms",
     "nfs-qemu",
+    "start-rules",
     "team-offers",
     "vlan-trunk",
 ]
@@ -66,6 +67,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="a VM on NFS fails over only from a node with QEMU 10 or later",
         risk="a failover on NFS from a node with a QEMU before version 10 can damage a disk",
+    ),
+    "start-rules": Safeguard(
+        level=5,
+        rule="a hard placement rule refuses the start of a VM on a node that it forbids",
+        risk="a VM can be started on a node that a hard placement rule forbids, with only a warning",
     ),
     "team-offers": Safeguard(
         level=5,

@@ -40,6 +40,7 @@ _SENTENCES: Final[dict[str, Message | str]] = {
     "network-in-use": phrase("VMs are still connected to this VPC; disconnect them first"),
     "disk-unsupported": phrase("this is not possible with the disk or image of this VM; ask your provider"),
     "overtaken": phrase("a newer request has replaced this one"),
+    "rule-forbids-start": phrase("the VM cannot start where it is; ask your provider to move it"),
     "snapshot-elsewhere": phrase("this snapshot is not available at the moment; ask your provider"),
     "snapshot-exists": phrase("the VM already has a snapshot with this name"),
     "snapshot-unsupported": phrase("this VM cannot have snapshots; use a backup"),

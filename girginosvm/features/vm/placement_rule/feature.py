@@ -30,5 +30,6 @@ MANIFEST: Final = Feature(
         "placement-rule.created": "placement rule {name} was created",
         "placement-rule.changed": "placement rule {name} was changed",
         "placement-rule.deleted": "placement rule {name} was deleted",
+        "vm.against-rule": "VM {name} is started although a hard placement rule does not allow it on its node",
     },
 )

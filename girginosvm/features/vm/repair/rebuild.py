@@ -24,6 +24,7 @@ from girginosvm.features.vm.disk_change.tasks import TwoNodeTask
 from girginosvm.features.vm.hardware.commands import require_firmware_on_standby
 from girginosvm.features.vm.hardware.disks import get_changeable_vm
 from girginosvm.features.vm.migration.disks import target_path
+from girginosvm.features.vm.placement_rule.starts import check_start, with_warning
 from girginosvm.features.vm.repair.cloud_init import find_draft
 from girginosvm.features.vm.repair.root_password_service import forget_password, store_password
 from girginosvm.features.vm.snapshot.former_disks import has_snapshots_inside, leave_in_former_disk
@@ -183,6 +184,7 @@ class RebuildVm(Command, frozen=True, kw_only=True):
         require_space(tx, row.node, old.pool, size_bytes)
         require_capacity(tx, row, memory_bytes=0, firmware=firmware)
         require_uefi(firmware or row.firmware, get_options(tx, self.vm))
+        warning = check_start(tx, row) if tasks.kept_power(tx, row) == "on" else None
         images.request_copy(tx, image.id, row.node)
         task = RebuildTask(
             path=target_path(storage.get_pool(tx, old.pool).path, self.vm, 0, row.generation + 1, old.format),
@@ -200,4 +202,4 @@ class RebuildVm(Command, frozen=True, kw_only=True):
             require_firmware_on_standby(tx, row, task.firmware)
             path = changes.begin_new_disk(tx, row, 0, pool=old.pool, size_bytes=size_bytes, image=image.id)
             task = RebuildReplicatedTask(**msgspec.structs.asdict(task) | {"path": path})
-        return tasks.start_task(tx, row, task)
+        return with_warning(tasks.start_task(tx, row, task), warning)

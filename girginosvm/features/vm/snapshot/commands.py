@@ -25,6 +25,7 @@ from girginosvm.features.storage.pool import service as storage
 from girginosvm.features.storage.pool.records import Pool
 from girginosvm.features.vm.passthrough.records import mappings_of
 from girginosvm.features.vm.passthrough.service import refuse_saved_memory
+from girginosvm.features.vm.placement_rule.starts import check_start, with_warning
 from girginosvm.features.vm.snapshot import instances, legacy, parts, service, standby, systems, volumes
 from girginosvm.features.vm.snapshot.changed_disks import later_disks
 from girginosvm.features.vm.snapshot.former_disks import keep_memory
@@ -357,6 +358,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
             raise Conflict(
                 "snapshot-unsupported", detail, hint=phrase("--no-memory reverts the disks, and boots from them")
             )
+        warning = check_start(tx, row) if memory_path or tasks.kept_power(tx, row) == "on" else None
         if memory_path:
             _require_processor(tx, row, snapshot)
             rows.next_generation(tx, self.vm, power="on", stop_mode="", stop_by_ms=0)
@@ -365,7 +367,7 @@ class RevertSnapshot(Command, frozen=True, kw_only=True):
         if fences.can_fail_over(tx, row.id):
             protections.end_protection(tx, row.id)  # no failover may start a disk that is half reverted
         task = RevertSnapshotTask(id=snapshot.id, name=snapshot.name, memory_path=memory_path)
-        return tasks.start_task(tx, row, task)
+        return with_warning(tasks.start_task(tx, row, task), warning)
 
 
 class DeleteSnapshotsTask(tasks.Task, frozen=True, kw_only=True):

@@ -11,10 +11,11 @@ from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.operation.responses import OperationStarted
 from girginosvm.features.vm.expected_vm.service import require_no_other_guest
+from girginosvm.features.vm.placement_rule.starts import check_start, with_warning
 from girginosvm.features.vm.start_order.records import start_remarks
 from girginosvm.features.vm.vm.service import get_kept_vm, get_vm, request_change, skip_reboots
 from girginosvm.features.vm.vm.suspensions import require_not_suspended
-from girginosvm.features.vm.vm.tasks import require_usable
+from girginosvm.features.vm.vm.tasks import has_guest, require_usable
 from girginosvm.state import removals
 from girginosvm.state.tx import Tx
 
@@ -41,11 +42,12 @@ class StartVm(Command, frozen=True, kw_only=True):
         require_not_suspended(tx, row)
         require_usable(tx, row)
         require_no_other_guest(tx, row.id, row.node)
+        warning = None if has_guest(tx, row.id) else check_start(tx, row)
         result = request_change(tx, row, "vm.start", power="on", stop_mode="", stop_by_ms=0, doomed="")
         if result.waits_for:
             skip_reboots(tx, self.vm)
         tx.event("vm.start-asked", "vm", self.vm, event_text("vm.start-asked", name=row.name))
-        return msgspec.structs.replace(result, warnings=start_remarks(tx, self.vm))
+        return with_warning(msgspec.structs.replace(result, warnings=start_remarks(tx, self.vm)), warning)
 
 
 @action(

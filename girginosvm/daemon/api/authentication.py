@@ -43,7 +43,7 @@ from girginosvm.features.access.auth.records import Account, find_account_by_id
 from girginosvm.features.access.auth.second_factor import requests as factor_requests
 from girginosvm.features.access.auth.second_factor import service as second_factors
 from girginosvm.features.access.auth.tokens import digest
-from girginosvm.features.access.grant.records import highest_role, project_roles
+from girginosvm.features.access.grant.records import highest_role, project_roles, waiting_grants
 from girginosvm.features.access.identity_provider import requests as provider_requests
 from girginosvm.features.access.passkey import requests as passkey_requests
 from girginosvm.http.backend import Caller, Result
@@ -92,9 +92,6 @@ def _found(reader: Reader, owner: tokens.TokenOwner | None) -> _FoundOwner:
         raise tokens.invalid_token()
     must_set_up = owner.kind == "session" and second_factors.must_set_up(reader, owner.id)
     project_role = highest_role(reader, owner.id)
-    # A grant must not block a role in the cluster. So the grants wait for the second factor, and not the user.
-    if project_role and owner.kind == "session" and second_factors.must_set_up(reader, owner.id, for_grants=True):
-        project_role = msgspec.UNSET
     return _FoundOwner(owner, must_set_up, reader.log_time_ms, project_role)
 
 
@@ -371,11 +368,13 @@ class AuthService:
 def _identity(reader: Reader, actor: Actor, caller: Caller) -> responses.Identity:
     external = external_users.find_external_user(reader, actor.id)
     projects = [responses.ProjectRole(name, role.value) for name, role in project_roles(reader, actor).items()]
+    waiting = [responses.ProjectRole(grant.project, grant.role.value) for grant in waiting_grants(reader, actor.id)]
     return responses.Identity(
         kind=actor.kind,
         name=actor.name,
         role=actor.role.value,
         projects=projects or msgspec.UNSET,
+        waiting_for_second_factor=waiting or msgspec.UNSET,
         must_change_password=caller.must_change_password,
         must_enable_second_factor=caller.must_enable_second_factor,
         second_factor=bool(second_factors.factor_ids(reader, actor.id)),

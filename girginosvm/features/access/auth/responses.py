@@ -94,12 +94,14 @@ class ProjectRole(msgspec.Struct, frozen=True):
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
     """The user or API token that sent the request. ``uses_password`` is false for users of OpenID Connect.
-    ``role`` holds in the whole cluster; ``projects`` has the roles in single projects, if there are any."""
+    ``role`` holds in the whole cluster; ``projects`` has the roles in single projects, if there are any.
+    ``waiting_for_second_factor`` has those that hold only when the user has set up a second factor."""
 
     kind: str
     name: str
     role: str
     projects: list[ProjectRole] | msgspec.UnsetType = msgspec.UNSET
+    waiting_for_second_factor: list[ProjectRole] | msgspec.UnsetType = msgspec.UNSET
     must_change_password: bool
     must_enable_second_factor: bool = False
     second_factor: bool = False

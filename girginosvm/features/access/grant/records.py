@@ -10,10 +10,16 @@ import msgspec
 from girginosvm.core.access import RANKED_ROLES, Actor, Role, is_allowed
 from girginosvm.state.records import Database, Record
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 # The grants of the holder ?1, with those of its groups.
 GRANTS_OF: Final = "access_grant WHERE holder IN (SELECT ?1 UNION ALL SELECT holder FROM user_group WHERE user = ?1)"
 _OF_PROVIDER: Final = "holder > ?1 || '/' AND holder < ?1 || '0'"  # "0" follows "/"
+# Whether ?1 is a user without a second factor. Users of OpenID Connect need none: their provider decides that.
+LACKS_SECOND_FACTOR: Final = """EXISTS (SELECT 1 FROM user WHERE id = ?1)
+  AND NOT EXISTS (SELECT 1 FROM second_factor WHERE user = ?1 AND confirmed)
+  AND NOT EXISTS (SELECT 1 FROM passkey WHERE user = ?1)
+  AND NOT EXISTS (SELECT 1 FROM external_user WHERE user = ?1 AND login = '')"""
 
 
 class StoredGrant(Record, frozen=True, kw_only=True):
@@ -30,9 +36,32 @@ def grants_of(db: Database, holder: str) -> list[StoredGrant]:
     return db.load(StoredGrant, f"SELECT * FROM {GRANTS_OF} ORDER BY project, holder", (holder,))
 
 
+def waiting_grants(db: Database, holder: str) -> list[StoredGrant]:
+    """Return the grants whose role requires a second factor that their user has not set up."""
+    waits = f"role IN (SELECT role FROM second_factor_role) AND {LACKS_SECOND_FACTOR}"
+    return db.load(StoredGrant, f"SELECT * FROM {GRANTS_OF} AND {waits} ORDER BY project, holder", (holder,))
+
+
+@since(level=5, before=grants_of)
+def _grants_that_hold(db: Database, holder: str) -> list[StoredGrant]:
+    waiting = waiting_grants(db, holder)
+    return [grant for grant in grants_of(db, holder) if grant not in waiting]
+
+
+def _all_grants_or_none(db: Database, user: str) -> list[StoredGrant]:
+    """The log of level 4 cannot leave out a single grant, so all wait with it."""
+    return [] if waiting_grants(db, user) else grants_of(db, user)
+
+
+@since(level=5, before=_all_grants_or_none)
+def usable_grants(db: Database, holder: str) -> list[StoredGrant]:
+    """Return the grants of a holder that do not wait for a second factor."""
+    return _grants_that_hold(db, holder)
+
+
 def highest_role(db: Database, holder: str) -> Role | msgspec.UnsetType:
-    """Return the highest role that a user or an API token has in a single project, if any."""
-    roles = [grant.role for grant in grants_of(db, holder)]
+    """Return the highest role that a user or an API token can use in a single project, if any."""
+    roles = [grant.role for grant in usable_grants(db, holder)]
     return max(roles, key=RANKED_ROLES.index) if roles else msgspec.UNSET
 
 
@@ -40,7 +69,7 @@ def project_roles(db: Database, actor: Actor) -> dict[str, Role]:
     """Return the actor's role in each project in which it has a grant. None is above ``actor.project_role``."""
     if not actor.project_role:
         return {}
-    grants = sorted(grants_of(db, actor.id), key=lambda grant: (grant.project, RANKED_ROLES.index(grant.role)))
+    grants = sorted(_grants_that_hold(db, actor.id), key=lambda grant: (grant.project, RANKED_ROLES.index(grant.role)))
     return {grant.project: min(grant.role, actor.project_role, key=RANKED_ROLES.index) for grant in grants}
 
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from girginosvm.core.errors import Conflict, Unauthenticated
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.grant.records import GRANTS_OF
+from girginosvm.features.access.grant.records import LACKS_SECOND_FACTOR, usable_grants, waiting_grants
 from girginosvm.features.access.passkey import service as passkeys
 from girginosvm.features.access.passkey.records import passkeys_of
 from girginosvm.state.records import Database, Record
@@ -65,21 +65,15 @@ def missing_app_error(db: Database, user: str) -> Conflict:
     return Conflict("second-factor-missing", detail, hint="girginosvm user passkey --help")
 
 
-def must_set_up(db: Database, user: str, *, for_grants: bool = False) -> bool:
-    """Return whether the role of a user requires a second factor that the user does not have.
+def must_set_up(db: Database, user: str) -> bool:
+    """Return whether a user can do nothing before setting up a second factor.
 
-    Users of OpenID Connect providers need none: the provider decides how they prove who they are. Roles in projects
-    count with ``for_grants``, and for a user who has no other role.
+    That is so if the role in the cluster requires one, or if the user has no such role and all grants wait for it.
     """
-    sql = (
-        "SELECT 1 FROM second_factor_role "
-        f"WHERE role IN (SELECT role FROM user WHERE id = ?1 UNION SELECT role FROM {GRANTS_OF} "
-        "AND (?2 OR (SELECT role FROM user WHERE id = ?1) = 'none')) "
-        "AND NOT EXISTS (SELECT 1 FROM second_factor WHERE user = ?1 AND confirmed) "
-        "AND NOT EXISTS (SELECT 1 FROM passkey WHERE user = ?1) "
-        "AND NOT EXISTS (SELECT 1 FROM external_user WHERE user = ?1 AND login = '')"
-    )
-    return db.one(sql, (user, for_grants)) is not None
+    role = db.value("SELECT role FROM user WHERE id = ?", (user,))
+    if db.one(f"SELECT 1 FROM second_factor_role WHERE role = ?2 AND {LACKS_SECOND_FACTOR}", (user, role)):
+        return True
+    return role == "none" and bool(waiting_grants(db, user)) and not usable_grants(db, user)
 
 
 def has_recovery_code(db: Database, user: str, code_hash: str) -> bool:

@@ -21,9 +21,10 @@ from girginosvm.features.access.auth.user_changes import RemoveUser
 from girginosvm.features.access.customer.project_commands import CreateProject, RemoveProject
 from girginosvm.features.access.grant import commands
 from girginosvm.features.access.grant.commands import GrantAccess, RevokeAccess
-from girginosvm.features.access.grant.records import grants_of
+from girginosvm.features.access.grant.records import grants_of, highest_role, project_roles
 from girginosvm.features.access.identity_provider import commands as providers
 from girginosvm.features.access.identity_provider.records import ProviderSettings
+from girginosvm.features.access.passkey.commands import StorePasskey
 from girginosvm.features.administration.batch.commands import StopVms
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.vm.power import StopVm
@@ -33,6 +34,7 @@ from girginosvm.http.credentials import _as_viewer
 from tests.support.customer_cluster import CustomerCluster
 from tests.support.feature_engine import Engine
 from tests.support.log_recorder import HASH
+from tests.support.passkeys import checked_key
 
 ADA = "ada@example.org"
 
@@ -117,6 +119,19 @@ def test_role_in_a_project_requires_the_second_factor_of_that_role(cluster: Clus
     for role in ("viewer", "operator"):
         cluster.run(cluster.granting("acme", role))
         assert must_set_up(cluster.engine.reader, cluster.ada.id) == (role == "operator")
+
+
+def test_only_the_grant_that_requires_a_second_factor_waits_from_level_5_on(cluster: Cluster) -> None:
+    cluster.run(SetSignInSettings(require_totp=("admin",)))
+    cluster.run(cluster.granting("acme", "operator"))
+    cluster.run(cluster.granting("beta", "admin"))
+    engine, ada = cluster.engine, cluster.ada
+    assert (must_set_up(engine.reader, ada.id), bool(highest_role(engine.reader, ada.id))) == (True, False)
+    engine.raise_level(5)
+    assert (must_set_up(engine.reader, ada.id), highest_role(engine.reader, ada.id)) == (False, Role.OPERATOR)
+    assert project_roles(engine.reader, ada) == {"acme": Role.OPERATOR}
+    engine.run(StorePasskey(user=ada.id, session="", name="key", key=checked_key("a"), hashes=(digest("code"),)))
+    assert project_roles(engine.reader, ada) == {"acme": Role.OPERATOR, "beta": Role.ADMIN}
 
 
 def test_node_that_is_cut_off_makes_no_viewer_of_the_cluster(cluster: Cluster) -> None:

@@ -53,7 +53,8 @@ def browse(chromium, node):
         page = visits.open(url, look)
         debugger = page.context.new_cdp_session(page)
         debugger.send("WebAuthn.enable")
-        debugger.send("WebAuthn.addVirtualAuthenticator", {"options": {"transport": "usb", **device}})
+        key = debugger.send("WebAuthn.addVirtualAuthenticator", {"options": {"transport": "usb", **device}})
+        page.set_pin = lambda has_pin: debugger.send("WebAuthn.setResponseOverrideBits", key | {"isBadUV": not has_pin})
         return page
 
     with portal.portal_visits(chromium, node) as visits:
@@ -170,6 +171,29 @@ def test_key_without_a_pin_is_the_required_second_factor_of_a_tenant(node, brows
     portal.visit(page, "account")
     page.get_by_text("Son kullanım").scroll_into_view_if_needed()
     assert faults_of(page, "passkey-list") == []
+
+
+@pytest.mark.soak
+def test_key_that_gets_its_pin_later_works_alone_after_one_sign_in_with_the_password(node, browse):
+    user = new_operator(node, "ece")
+    page = enter(browse(f"{node.center}/#/settings"), **user)
+    page.set_pin(False)
+    press(page, "Add passkey")
+    send_dialog(page, name="Key", password=PASSWORD)
+    keep_codes(page)
+    expect(page.locator(".entry-line")).to_contain_text("It works alone once it has asked")
+    page.set_pin(True)
+    for needs_password in (True, False):
+        sign_out(page)
+        expect(page.get_by_role("button", name=USE)).to_be_visible()
+        page.goto(f"{node.center}/#/settings")
+        press(page, USE)
+        if needs_password:
+            expect_error(page, "does not work alone yet")
+            expect(enter(page, **user).locator("[name=code]")).to_be_visible()
+            press(page, USE)
+        expect(page.locator(".entry-line")).to_contain_text("Key")
+        expect(page.locator(".passkey-warning")).to_have_count(0)
 
 
 def test_pages_explain_that_a_passkey_needs_a_new_password_once(node, browse):

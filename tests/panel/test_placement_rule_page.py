@@ -54,3 +54,25 @@ def test_rule_is_created_refused_changed_disabled_and_deleted(chromium, start_no
             submit(page)
             expect(entry.filter(has_text="Disabled")).to_have_count(left)
         assert [each["name"] for each in node.call("GET", "/v1/placement-rules")["items"]] == ["licence"]
+
+
+@pytest.mark.soak
+def test_start_against_a_hard_rule_shows_the_refusal_or_the_warning(chromium, start_node):
+    node = start_voters(start_node, 1)["n1"]
+    add_users(node)
+    node.upload_image("tiny", create_qcow2(node.root / "tiny.qcow2"))
+    vm = run_vm({"n1": node}, name="db")
+    node.call("POST", "/v1/nodes/n1/tags", {"tags": ["licensed"]})
+    node.call("POST", "/v1/placement-rules", {"name": "licence", "vms": ["db"], "on": ["tag:licensed"]})
+    node.call("POST", "/v1/nodes/n1/tags", {"tags": ["other"]})
+    node.call("POST", "/v1/vms/db/stop", {"force": True})
+    node.wait_for("/v1/vms/db", lambda answer: answer["state"] == "stopped")
+    with panel_sessions(chromium, node) as open_panel:
+        page = open_panel(f"#/vms/{vm}", "operator")
+        press(page, "Start")
+        expect(page.locator(".toasts")).to_contain_text("girginosvm vm migrate db")
+        node.call("PATCH", "/v1/safeguards/start-rules", {"enabled": False})
+        page = open_panel(f"#/vms/{vm}", "operator", LOOKS[1])
+        press(page, "Başlat")
+        expect(page.locator(".toasts")).to_contain_text("licence kesin yerleşim kuralı")
+        assert check(page, "start-against-rule") == []

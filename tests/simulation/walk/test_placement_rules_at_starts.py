@@ -88,10 +88,8 @@ def test_confirmation_of_a_restore_starts_only_one_of_two_vms_that_are_kept_apar
     async def sequence(run):
         await create(run, "db", node="h1")
         await step(run, "CreatePlacementRule", name="spread", vms=["web", "db"], apart=True)
-        backup = back_up_center(run)
-        for name in ("web", "db"):
-            await step(run, "StopVm", vm=name, force=True)
-        hosts = lose_cluster(run)
+        backup, hosts = back_up_center(run), lose_cluster(run)
+        hosts["h1"][0].lose_power()
         await bring_back(run, backup, hosts, "h1", "h2")
         assert stopped(run) == {"web": "starts", "db": "rule-forbids"}
         await confirm(run)

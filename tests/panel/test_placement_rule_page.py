@@ -68,11 +68,11 @@ def test_start_against_a_hard_rule_shows_the_refusal_or_the_warning(chromium, st
     node.call("POST", "/v1/vms/db/stop", {"force": True})
     node.wait_for("/v1/vms/db", lambda answer: answer["state"] == "stopped")
     with panel_sessions(chromium, node) as open_panel:
-        page = open_panel(f"#/vms/{vm}", "operator")
+        page = open_panel(f"#/machines/{vm}", "operator")
         press(page, "Start")
         expect(page.locator(".toasts")).to_contain_text("girginosvm vm migrate db")
         node.call("PATCH", "/v1/safeguards/start-rules", {"enabled": False})
-        page = open_panel(f"#/vms/{vm}", "operator", LOOKS[1])
+        page = open_panel(f"#/machines/{vm}", "operator", LOOKS[1])
         press(page, "Başlat")
         expect(page.locator(".toasts")).to_contain_text("licence kesin yerleşim kuralı")
         assert check(page, "start-against-rule") == []

@@ -9,7 +9,7 @@ export default {
   "passkey.unused": "Not used yet",
   "passkey.unusable": "It no longer works, since this host name is not in use. Add a new one.",
   "passkey.needs-password": "Only a second factor until you next sign in with it, because of a password reset or a restore. Delete it if it is lost or not yours.",
-  "passkey.not-verified": "Only a second factor. It works alone once it has asked for your PIN, fingerprint or face at a sign-in with your password or link.",
+  "passkey.not-verified": "Only a second factor. It works alone once it has asked for your PIN, fingerprint or face at a sign-in with your password, or with a link if you have none.",
   "passkey.copied": "Refused on {time}, since it may have been copied. Delete it.",
   "passkey.name": "Name, such as that of the device",
   "passkey.recovery-code": "Recovery code",

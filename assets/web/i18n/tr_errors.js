@@ -694,7 +694,7 @@ export default {
   "this passkey is not accepted: it may have been deleted, or belong to another account": "bu geçiş anahtarı kabul edilmedi: silinmiş ya da başka bir hesaba ait olabilir",
   "use another passkey, or your password and a code": "başka bir geçiş anahtarı ya da parolanızla birlikte bir kod kullanın",
   "the request for a passkey has expired or was used already; try again": "geçiş anahtarı isteğinin süresi dolmuş ya da istek daha önce kullanılmış; yeniden deneyin",
-  "this passkey does not work alone yet: sign in once with your password or your link, and then with it": "bu geçiş anahtarı henüz tek başına kullanılamaz: bir kez önce parolanızı veya bağlantınızı, ardından bu anahtarı kullanarak oturum açın",
+  "this passkey does not work alone yet: use it once after your password, or after a link if you have none": "bu geçiş anahtarı henüz tek başına kullanılamaz: bir kez önce parolanızı (parolanız yoksa bağlantınızı), ardından bu anahtarı kullanarak oturum açın",
   "after a password reset or a restore, sign in once with your password and then this passkey": "parola sıfırlama veya geri yükleme sonrasında bir kez önce parolanızı, ardından bu geçiş anahtarını kullanarak oturum açın",
   "this passkey has not asked for a PIN or a fingerprint, so it works only with your password": "bu geçiş anahtarı PIN veya parmak izi sormadığı için yalnızca parolanızla birlikte kullanılabilir",
   "the counter of this passkey has not grown, so someone may have a copy of it": "bu geçiş anahtarının sayacı artmamış; anahtar kopyalanmış olabilir",

@@ -9,7 +9,7 @@ export default {
   "passkey.unused": "Henüz kullanılmadı",
   "passkey.unusable": "Bu alan adı kullanılmadığı için artık çalışmıyor. Yenisini ekleyin.",
   "passkey.needs-password": "Parola sıfırlama veya geri yükleme nedeniyle, onunla yeniden oturum açana kadar tek başına kullanılamaz. Kaybolduysa veya size ait değilse silin.",
-  "passkey.not-verified": "Yalnızca ikinci faktördür. Parolanızla veya bağlantınızla oturum açarken bir kez PIN, parmak izi ya da yüz doğrulaması yaptıktan sonra tek başına da kullanılabilir.",
+  "passkey.not-verified": "Yalnızca ikinci faktördür. Parolanızla (parolanız yoksa bağlantınızla) oturum açarken bir kez PIN, parmak izi ya da yüz doğrulaması yaptıktan sonra tek başına da kullanılabilir.",
   "passkey.copied": "Kopyalanmış olabileceği için {time} tarihinde reddedildi. Bu anahtarı silin.",
   "passkey.name": "Ad (örneğin cihazın adı)",
   "passkey.recovery-code": "Kurtarma kodu",

@@ -36,7 +36,7 @@ def needs_password_once() -> Forbidden:
 def verification_not_trusted() -> Forbidden:
     """Return the error for a passkey whose PIN may have been set by somebody other than its owner."""
     detail = phrase(
-        "this passkey does not work alone yet: sign in once with your password or your link, and then with it"
+        "this passkey does not work alone yet: use it once after your password, or after a link if you have none"
     )
     return Forbidden("passkey-refused", detail)
 

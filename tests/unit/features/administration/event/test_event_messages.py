@@ -57,6 +57,7 @@ NOT_RECORDED = {
     "event.vm.forward-dropped",
     "event.vm.snapshot-on-one-node",
     "event.vm.snapshots-elsewhere",
+    "event.vm.against-rule",
     "event.vm.gone",
     "event.vm.gone.bare",
     "event.vm.new-copy-given-up",

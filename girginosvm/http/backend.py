@@ -51,6 +51,8 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True):
     is_isolated: bool = False
     # Another node forwards the request in the name of ``actor``.
     forwarded: bool = False
+    # The time until the session or API token expires, if it does.
+    expires_in_s: float | None = None
 
 
 class RedeemedTicket(NamedTuple):

@@ -118,9 +118,10 @@ def _as_viewer(caller: Caller, permission: str) -> Caller:
 class AccessRecheck:
     """Checks during a long response whether its caller may still receive it.
 
-    The backend is asked every ``interval_s`` seconds, and at once when ``count_access_changes()`` returns another
-    number: it counts the changes of users, sessions and tokens. A response to another node ends when that node is
-    removed from the cluster. ``vm`` is the VM that the response is about, if any.
+    The backend is asked every ``interval_s`` seconds, when the token expires, and at once when
+    ``count_access_changes()`` returns another number: it counts the changes of users, sessions, tokens and grants. A
+    response to another node ends when that node is removed from the cluster. ``vm`` is the VM that the response is
+    about, if any.
     """
 
     def __init__(
@@ -142,12 +143,17 @@ class AccessRecheck:
         self._vm = vm
         self._count_access_changes = count_access_changes
         self._seen_changes: int | None = None  # the caller may have lost the access since it was authenticated
-        self._checked_at = time.monotonic()
+        self._due_at = 0.0
+        self._plan_check(caller.expires_in_s)
 
     @property
     def remaining_s(self) -> float:
         """The seconds until the next check."""
-        return max(0.0, self._checked_at + self._interval_s - time.monotonic())
+        return max(0.0, self._due_at - time.monotonic())
+
+    def _plan_check(self, expires_in_s: float | None = None) -> None:
+        wait_s = self._interval_s if expires_in_s is None else min(self._interval_s, expires_in_s)
+        self._due_at = time.monotonic() + wait_s
 
     async def still_valid(self) -> bool:
         """Return False if the token or the node's certificate is known to be invalid.
@@ -157,7 +163,7 @@ class AccessRecheck:
         changes = self._count_access_changes()
         if changes == self._seen_changes and self.remaining_s:
             return True
-        self._checked_at = time.monotonic()
+        self._plan_check()
         if not (self._caller.token or self._caller.forwarded):
             return True
         try:
@@ -165,6 +171,7 @@ class AccessRecheck:
                 await self._backend.authenticate_peer(self._certificate)
             else:
                 caller = await self._backend.authenticate(self._caller.token, self._caller.address)
+                self._plan_check(caller.expires_in_s)
                 if caller.must_enable_second_factor or not await self._is_allowed(caller):
                     return False
         except Unauthenticated:

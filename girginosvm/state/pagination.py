@@ -24,6 +24,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import R, to_record
 from girginosvm.state.sqlite import IN_ORDER, Row
+from girginosvm.state.visibility.timeline import Timeline, all_entries, next_entries
 
 MAX_FILTER_CHARACTERS: Final = 1000
 _Integer = Annotated[int, msgspec.Meta(ge=-(2**63), le=2**63 - 1)]  # SQLite's range
@@ -32,6 +33,10 @@ _NUMBER: Final = re.compile(r"-?[0-9]{1,18}(\.[0-9]{1,18})?")
 _LIKE_WILDCARD: Final = re.compile(r"[%_\\]")
 # Another condition inside a value: the user has not separated them with a comma.
 _SECOND_CONDITION: Final = re.compile(r"(?:;|&|\s)\s*(\w+)\s*(?:!=|>=|<=|=|~|<|>)")
+# The columns whose order is that of the log, and how many of their values belong to one entry.
+_VALUES_PER_ENTRY: Final = {"created_index": 1, "position": 1_000_000}
+# How many rows of a timeline are tried for each row of a page. A filter that leaves fewer reads the whole timeline.
+_TIMELINE_ROWS: Final = (2, 16, 128)
 
 
 class ListFields(NamedTuple):
@@ -74,6 +79,7 @@ def fetch_page(
     word_list_fields: frozenset[str] = frozenset(),
     numbered_fields: frozenset[str] = frozenset(),
     sql_params: tuple[str | int, ...] = (),
+    timeline: Timeline = (),
 ) -> tuple[list[Row], str]:
     """One page of a list, and the cursor of the next page ("" at the end).
 
@@ -82,6 +88,7 @@ def fetch_page(
     ``indexed_fields``: fields whose column is a text or a time, never NULL, and has an index followed by the id.
     ``word_list_fields``: fields whose column contains words separated by spaces; ``=`` matches one of them.
     ``numbered_fields``: fields that are sorted by the numbers in their text.
+    ``timeline``: has the ``created_index`` of each row. Rows of other log entries are not read.
 
     Invalid ``list-invalid`` names the wrong parameter.
     """
@@ -97,15 +104,33 @@ def fetch_page(
     key = _sort_column(field, columns, indexed_fields)
     if field in numbered_fields:
         key = f"{IN_ORDER}({key})"
-    if request.cursor:
+    after = decode_cursor(request) if request.cursor else None
+    if after:
         where.append(f"({key}, id) {'<' if descending else '>'} (?, ?)")
-        params += decode_cursor(request)
+        params += after
     order = "DESC" if descending else "ASC"
-    rows = reader.all(
-        f"SELECT *, {key} AS page_key FROM ({sql}) {'WHERE ' + ' AND '.join(where) if where else ''} "
-        f"ORDER BY page_key {order}, id {order} LIMIT ?",
-        [*sql_params, *params, request.limit + 1],
-    )
+
+    def select(entries: str = "", *values: str) -> list[Row]:
+        wanted = [*where, f"created_index IN ({entries})"] if entries else where
+        return reader.all(
+            f"SELECT *, {key} AS page_key FROM ({sql}) {'WHERE ' + ' AND '.join(wanted) if wanted else ''} "
+            f"ORDER BY page_key {order}, id {order} LIMIT ?",
+            [*sql_params, *params, *values, request.limit + 1],
+        )
+
+    def select_next_entries(per_entry: int) -> list[Row] | None:
+        start = after[0] // per_entry if after and isinstance(after[0], int) else None
+        for factor in _TIMELINE_ROWS:
+            entries, is_all = next_entries(reader, timeline, start, factor * (request.limit + 1), descending=descending)
+            found = select("SELECT value FROM json_each(?)", msgspec.json.encode(entries).decode())
+            if is_all or len(found) > request.limit:
+                return found
+        return None
+
+    per_entry = _VALUES_PER_ENTRY.get(columns[field] if field else "created_index")
+    rows = select_next_entries(per_entry) if timeline and per_entry else None
+    if rows is None:
+        rows = select(all_entries(timeline))
     has_more = len(rows) > request.limit
     rows = rows[: request.limit]
     cursor = _encode_cursor(rows[-1]["page_key"], rows[-1]["id"], request) if has_more else ""
@@ -121,11 +146,21 @@ def load_page(
     columns: dict[str, str],
     request: ListParameters,
     *,
+    indexed_fields: frozenset[str] = frozenset(),
     sql_params: tuple[str | int, ...] = (),
+    timeline: Timeline = (),
 ) -> tuple[list[R], str]:
     """Return one page of a list as records, and the cursor of the next page. See ``fetch_page`` for the arguments."""
-    rows, cursor = fetch_page(reader, sql, columns, request, sql_params=sql_params)
+    rows, cursor = fetch_page(
+        reader, sql, columns, request, indexed_fields=indexed_fields, sql_params=sql_params, timeline=timeline
+    )
     return [to_record(kind, row) for row in rows], cursor
+
+
+def wanted_values(request: ListParameters) -> dict[str, str]:
+    """Return the fields that the filter compares with ``=``, and their values. ``fetch_page`` checks the filter."""
+    conditions = filter(None, map(parse_condition, request.filter[:MAX_FILTER_CHARACTERS].split(",")))
+    return {each.field: each.value for each in conditions if each.operator == "="}
 
 
 def _require_field(field: str, columns: dict[str, str], pointer: str) -> None:

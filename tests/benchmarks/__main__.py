@@ -35,6 +35,7 @@ from tests.benchmarks import (
     large_migration,
     level_change,
     list_requests,
+    listeners_and_history,
     load_metrics,
     load_metrics_cluster,
     migration,
@@ -93,6 +94,7 @@ BENCHMARKS = {
     "transfer": "a stopped VM's move, beside qemu-img convert; bytes on the link for a VM with snapshots",
     "backup": "backup and restore of a disk, beside restic and borg; of a center with 100,000 VMs; a frozen guest",
     "history": "a backup, its copy and a scan after 100 and after 1,000 backups of one VM",
+    "events": "the newest events and operations with ten times the history; a change beside 50 streams of teams",
     "import": "a disk file, beside qemu-img convert; the last pass over SSH, beside a full copy",
     "hosts": "three hosts patched, beside a script; encryption between nodes, beside WireGuard by hand",
     "update": "an update of three hosts, beside the same by hand; a failed update; the alert for a lost node",
@@ -114,6 +116,7 @@ _IN_FOLDER = (
     ("crowd", vm_pages),
     ("level", level_change),
     ("history", backup_history),
+    ("events", listeners_and_history),
 )
 _WITHOUT_FOLDER = (
     ("alerts", alert_rules),

@@ -26,7 +26,7 @@ from girginosvm.daemon.agent.cluster_reconcilers import certificate_order_reconc
 from girginosvm.daemon.agent.controllers import ControllerManager, feature_reconcilers
 from girginosvm.daemon.agent.initial_sync import InitialSync
 from girginosvm.daemon.agent.wiring import Components, Dependencies, build_components
-from girginosvm.daemon.api.project_rights.live_events import load_project_events
+from girginosvm.daemon.api.project_rights.live_events import load_audience, load_project_events
 from girginosvm.daemon.cluster import identity
 from girginosvm.daemon.cluster.import_preparation import prepare_import
 from girginosvm.daemon.cluster.node_import import import_node
@@ -235,6 +235,7 @@ class Agent:
             index,
             load_events=lambda index: self._readers.read_inline(lambda reader: events_of_entry(reader, index)),
             filter_events=visible_events,
+            load_audience=lambda index: load_audience(self._readers, index),
             load_project_events=lambda index, actor: load_project_events(self._readers, index, actor),
         )
         await self._applied_index.advance(index)

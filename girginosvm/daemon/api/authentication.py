@@ -150,7 +150,8 @@ class AuthService:
 
     async def authenticate(self, token: str, address: str) -> Caller:
         """See ``Backend.authenticate``."""
-        owner, must_enable_second_factor, _, project_role = await self._find_owner(digest(token))
+        owner, must_enable_second_factor, log_time_ms, project_role = await self._find_owner(digest(token))
+        now_ms = self._context.log_clock.now_ms(log_time_ms)
         return Caller(
             actor=Actor(owner.kind, owner.id, owner.name, owner.role, address, project_role),
             token=token,
@@ -158,6 +159,7 @@ class AuthService:
             must_change_password=owner.must_change,
             must_enable_second_factor=must_enable_second_factor,
             is_isolated=self._is_outdated is not None and await self._is_outdated(),
+            expires_in_s=None if owner.expires_at_ms is None else (owner.expires_at_ms - now_ms) / 1000,
         )
 
     async def _find_owner(self, token_hash: str) -> _FoundOwner:

@@ -22,11 +22,13 @@ class RowFilter(NamedTuple):
     """What a user of ``projects`` sees: for some tables a condition on their rows, and columns that read as empty.
 
     In a condition the row is called ``stored``, and ``main.TABLE`` has all rows of a table.
+    ``history_owners`` is a SELECT for the ``id`` of each object whose events or operations may be visible.
     """
 
     projects: tuple[str, ...]
     conditions: Mapping[str, str]
     blank_columns: Mapping[str, tuple[str, ...]]
+    history_owners: str
 
     def apply(self, db: apsw.Connection, sql: str) -> str:
         """Return a SELECT statement that reads only the visible rows."""

@@ -67,7 +67,7 @@ class GrantAccess(Command, frozen=True, kw_only=True):
             granted_at_ms=tx.log_time_ms,
         )
         text = event_text("access.granted", who=holder.name, role=self.role, project=project)
-        tx.event("access.granted", *holder.subject, text)
+        tx.event("access.granted", *holder.subject, text, **_event_fields(tx, self.project))
         cluster_role = "" if holder.role is Role.NONE else holder.role.value
         answer = AccessChanged(holder.name, project, self.role, cluster_role)
         return _with_reach(tx, answer) if is_first else answer
@@ -95,7 +95,8 @@ class RevokeAccess(Command, frozen=True, kw_only=True):
         if not _delete(tx, holder, project):
             detail = phrase("{who} has no grant of its own in project {project}", who=holder.name, project=project)
             raise NotFound("grant-missing", detail, hint="girginosvm access list")
-        tx.event("access.revoked", *holder.subject, event_text("access.revoked", who=holder.name, project=project))
+        text = event_text("access.revoked", who=holder.name, project=project)
+        tx.event("access.revoked", *holder.subject, text, **_event_fields(tx, self.project))
         roles = [holder.role, *(grant.role for grant in grants_of(tx, holder.id) if grant.project == project)]
         left = max(roles, key=RANKED_ROLES.index)
         return AccessChanged(holder.name, project, "" if left is Role.NONE else left.value)
@@ -106,6 +107,12 @@ def _with_reach(tx: Tx, answer: AccessChanged) -> AccessChanged:
     """Add what the team of the project can use."""
     reaches = {str(kind): list(usable(tx, kind, answer.project).values()) for kind in SHARED_KINDS}
     return replace(answer, reach="offered" if needs_offers(tx) else "all", reaches=reaches)
+
+
+@since(level=5, before=lambda *_: dict[str, str]())
+def _event_fields(tx: Tx, project: str) -> dict[str, str]:
+    """The administrators of the project see an event with its ID (``event_owner``)."""
+    return {"project": get_project(tx, project).id}
 
 
 def _delete(tx: Tx, holder: Holder, project: str) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.access import Actor
+from girginosvm.core.access import Actor, Role
 from girginosvm.features.access.grant.offered import SharedKind, usable_condition
 from girginosvm.state.visibility.row_filter import RowFilter, quote
 
@@ -14,6 +14,11 @@ _OF_VM: Final = "EXISTS (SELECT 1 FROM main.vm own WHERE own.id = stored.vm AND 
 _VMS: Final = """SELECT id FROM main.vm WHERE project IN ({projects}) UNION ALL SELECT vm FROM main.vm_deletion gone
   WHERE project IN ({projects}) AND NOT EXISTS (SELECT 1 FROM main.vm WHERE id = gone.vm)"""
 _CUSTOMERS: Final = "SELECT customer FROM main.project WHERE name IN ({projects})"
+# Only the administrators of a project see the events about its grants.
+_EVENT_OWNERS: Final = f"""{_VMS} UNION ALL SELECT id FROM main.project WHERE {{may_administer}}
+  AND name IN ({{projects}}) AND name IN (SELECT project FROM main.access_grant WHERE role = 'admin'
+    AND holder IN (SELECT {{actor}} UNION ALL SELECT holder FROM main.user_group WHERE user = {{actor}}))"""
+_HISTORY_OWNERS: Final = f"{_EVENT_OWNERS} UNION ALL SELECT {{actor}}"
 _SUBJECT: Final = "substr(stored.subject_id, 1, 36)"  # the ID, without the part that an operation may add
 _HAS_VM: Final = "EXISTS (SELECT 1 FROM main.vm own {} AND own.project IN ({{projects}}))".format
 # Of the objects that projects share, a team sees those that it may use, and those that its VMs have.
@@ -34,7 +39,8 @@ _CONDITIONS: Final = {
     "deleted_backup": "project_id IN (SELECT id FROM main.project WHERE name IN ({projects}))",
     "batch_result": f"vm IN ({_VMS})",
     "alert": f"resource = 'vm' AND object IN ({_VMS})",
-    "event": f"noun = 'vm' AND subject_id IN ({_VMS})",
+    "event": f"""noun = 'vm' AND subject_id IN ({_VMS}) OR EXISTS (SELECT 1 FROM event_owner own
+      WHERE own.log_index = stored.log_index AND own.n = stored.n AND +own.object IN ({_EVENT_OWNERS}))""",
     "operation": f"""{_SUBJECT} IN ({_VMS})
       OR actor_id = {{actor}} AND NOT EXISTS (SELECT 1 FROM main.vm WHERE id = {_SUBJECT})""",
 }
@@ -45,4 +51,6 @@ _BLANK_COLUMNS: Final = {"image": ("source", "origin")}
 def rows_of_projects(actor: Actor, projects: tuple[str, ...]) -> RowFilter:
     """Return the filter that leaves the rows of these projects, and those that all projects share."""
     values = {"projects": ", ".join(map(quote, projects)), "actor": quote(actor.id)}
-    return RowFilter(projects, {table: sql.format(**values) for table, sql in _CONDITIONS.items()}, _BLANK_COLUMNS)
+    values["may_administer"] = "true" if actor.project_role is Role.ADMIN else "false"
+    conditions = {table: sql.format(**values) for table, sql in _CONDITIONS.items()}
+    return RowFilter(projects, conditions, _BLANK_COLUMNS, _HISTORY_OWNERS.format(**values))

@@ -10,13 +10,14 @@ from girginosvm.core.errors import HostError, Invalid
 from girginosvm.core.fields import field
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
+from girginosvm.features.administration.event import timelines
 from girginosvm.features.administration.event.responses import Event, Events, VerifyResult
 from girginosvm.features.administration.event.service import Retention, retention
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.shared.actors import ShownActor, actor_columns, show_actor
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.state.event_chain import ChainPosition
-from girginosvm.state.pagination import load_page
+from girginosvm.state.pagination import load_page, wanted_values
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
 from girginosvm.state.sqlite import SHOWN_TEXT
@@ -37,6 +38,8 @@ _KIND_PERMISSIONS: Final = {
     "membership.token-created": "membership.token",
     "membership.token-revoked": "membership.token",
 }
+# The row filter leaves a user of single projects only those about projects that the user administers.
+_GRANT_KINDS: Final = ("access.granted", "access.revoked")
 
 
 class _StoredEvent(Record, frozen=True, kw_only=True, rename={"resource": "noun", "reason": "why", "number": "n"}):
@@ -58,7 +61,10 @@ class _StoredEvent(Record, frozen=True, kw_only=True, rename={"resource": "noun"
 def visible_events(events: tuple[Event, ...], role: Role) -> tuple[Event, ...]:
     """Return the events that a role may read, with the actor's address only if it may list users."""
     resources, kinds = _hidden_resources_and_kinds(role)
-    visible = tuple(event for event in events if event.noun not in resources and event.kind not in kinds)
+    shown = _GRANT_KINDS if role is Role.NONE else ()
+    visible = tuple(
+        event for event in events if event.kind in shown or (event.noun not in resources and event.kind not in kinds)
+    )
     if is_allowed(role, "user.read"):
         return visible
     return tuple(msgspec.structs.replace(event, actor_address="") for event in visible)
@@ -134,11 +140,21 @@ class ListEvents(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Events:
         resources, kinds = _hidden_resources_and_kinds(reader.role)
-        placeholders = [", ".join("?" * len(names)) for names in (resources, kinds)]
+        shown = _GRANT_KINDS if reader.row_filter else ()
+        marks = [", ".join("?" * len(names)) for names in (resources, kinds, shown)]
         sql = "SELECT *, log_index AS created_index FROM event"
         if resources or kinds:
-            sql += f" WHERE noun NOT IN ({placeholders[0]}) AND kind NOT IN ({placeholders[1]})"
-        rows, next_cursor = load_page(_StoredEvent, reader, sql, COLUMNS, self, sql_params=(*resources, *kinds))
+            sql += f" WHERE noun NOT IN ({marks[0]}) AND kind NOT IN ({marks[1]}) OR kind IN ({marks[2]})"
+        rows, next_cursor = load_page(
+            _StoredEvent,
+            reader,
+            sql,
+            COLUMNS,
+            self,
+            indexed_fields=frozenset({"index"}),
+            sql_params=(*resources, *kinds, *shown) if resources or kinds else (),
+            timeline=timelines.of_list(reader, wanted_values(self)),
+        )
         return Events(list(visible_events(_to_events(reader, rows), reader.role)), next_cursor, reader.applied_index)
 
 

@@ -1,4 +1,4 @@
-"""Tables for the retention settings and for the start of a pruned event log. The state layer owns the event table."""
+"""The retention settings, the start of a pruned log, and owners of events. The state layer owns the event table."""
 
 from typing import Final
 
@@ -22,5 +22,25 @@ CREATE TABLE retention (
   one INTEGER PRIMARY KEY CHECK (one = 1), event_days INTEGER NOT NULL, operation_days INTEGER NOT NULL
 ) STRICT;
 """,
+    ),
+    # The VM or project that an event concerns although it has another subject: a backup, or the holder of a grant.
+    # Users of projects see it with that object's history.
+    SchemaChange(
+        3,
+        """
+CREATE TABLE event_owner (
+  log_index INTEGER NOT NULL, n INTEGER NOT NULL, object TEXT NOT NULL, PRIMARY KEY (log_index, n)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX event_owner_object ON event_owner (object, log_index);
+CREATE TRIGGER event_owner_added AFTER INSERT ON event
+WHEN new.noun = 'vm-backup' OR new.kind IN ('access.granted', 'access.revoked') BEGIN
+  INSERT INTO event_owner SELECT new.log_index, new.n, object
+    FROM (SELECT new.fields ->> iif(new.noun = 'vm-backup', 'vm', 'project') AS object) WHERE object <> '';
+END;
+CREATE TRIGGER event_owner_pruned AFTER DELETE ON event BEGIN
+  DELETE FROM event_owner WHERE log_index = old.log_index AND n = old.n;
+END;
+""",
+        level=5,
     ),
 )

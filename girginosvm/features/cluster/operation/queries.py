@@ -10,12 +10,12 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
-from girginosvm.features.cluster.operation import records
+from girginosvm.features.cluster.operation import records, timelines
 from girginosvm.features.cluster.operation.responses import Operation, OperationRemark, Operations
 from girginosvm.features.cluster.operation.service import part_of
 from girginosvm.features.shared.actors import actor_columns, show_actor
 from girginosvm.features.shared.timestamps import rfc3339
-from girginosvm.state.pagination import load_page
+from girginosvm.state.pagination import load_page, wanted_values
 from girginosvm.state.reader import Reader
 from girginosvm.state.sqlite import SHOWN_TEXT
 from girginosvm.state.versions import since
@@ -137,7 +137,8 @@ class ListOperations(ListQuery, frozen=True, kw_only=True):
     """An operation is a change that takes time, such as creating a VM."""
 
     def fetch(self, reader: Reader) -> Operations:
-        rows, next_cursor = load_page(_ListedOperation, reader, _SQL, _list_columns(reader), self)
+        timeline = timelines.of_list(reader, wanted_values(self))
+        rows, next_cursor = load_page(_ListedOperation, reader, _SQL, _list_columns(reader), self, timeline=timeline)
         return Operations([_to_response(reader, row) for row in rows], next_cursor, reader.applied_index)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from girginosvm.core.tenants import TENANT_KIND
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
@@ -59,9 +60,12 @@ _OWN_TEXTS: Final = {
     "vm.changed": phrase("the settings of VM {name} were changed", name=""),
     **{f"vm.{state}": event_text(f"vm.{state}.bare") for state in ("running", "paused", "stopped", "crashed")},
 }
-# The event of the move to a customer has the name that the VM had before.
-OF_OWNED_VMS: Final = f"""SELECT e.*, e.log_index * 1000000 + e.n AS position FROM vm_owner w
-  CROSS JOIN event e INDEXED BY event_subject ON e.noun = 'vm' AND e.subject_id = w.vm AND e.log_index >= w.since_index
+# The event of the move to a customer has the name that the VM had before. A backup may be that of an earlier customer,
+# so tenants see only their own deletions of backups. This is read along a timeline.
+OF_OWNED_VMS: Final = f"""SELECT e.*, w.vm, e.log_index * 1000000 + e.n AS position, e.log_index AS created_index
+  FROM event e CROSS JOIN vm_owner w ON +e.log_index >= w.since_index AND w.vm = iif(e.noun = 'vm', e.subject_id,
+    (SELECT object FROM event_owner WHERE log_index = e.log_index AND n = e.n))
+  AND (e.noun = 'vm' OR instr(e.actor, '{TENANT_KIND}:' || w.customer || ':') = 1)
   WHERE e.kind IN ({", ".join(map(repr, (*UNCHANGED_KINDS, *_OWN_TEXTS)))})
   AND (e.log_index > w.since_index OR e.kind NOT IN ('vm.changed', 'vm.backup-failed'))
   AND (e.kind <> 'vm.console-opened' OR e.actor GLOB 'tenant:*')"""
@@ -73,7 +77,7 @@ class EventRow(Record, frozen=True, kw_only=True):
     id: str
     at_ms: int
     kind: str
-    subject_id: str
+    vm: str
     text: str
     actor: str
     actor_name: str
@@ -93,7 +97,7 @@ def to_event(reader: Reader, row: EventRow, customer: str) -> Event:
         id=row.id,
         at=rfc3339(row.at_ms),
         kind=row.kind,
-        vm=row.subject_id,
+        vm=row.vm,
         vm_name=name,
         text=text.text,
         text_said=text,

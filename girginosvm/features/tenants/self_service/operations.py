@@ -8,10 +8,12 @@ import msgspec
 
 from girginosvm.core.tenants import actor_id
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.cluster.operation import timelines
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.self_service.errors import failure_for_tenant
 from girginosvm.features.tenants.self_service.responses import ActorKind, Operation
 from girginosvm.state.records import Database, Record
+from girginosvm.state.visibility.timeline import all_entries
 
 _TITLES: Final = {
     "firewall.set": phrase("set the firewall of {name}", name=""),
@@ -39,6 +41,9 @@ _IS_SHOWN: Final = f"o.kind IN ({', '.join(map(repr, _TITLES))})"
 # The subject of an operation is the ID of its VM, or that ID with a slash and a part. A slash sorts before a zero.
 OF_OWNED_VMS: Final = f"""SELECT o.*, w.vm FROM vm_owner w CROSS JOIN operation o INDEXED BY operation_subject
   ON o.subject_id >= w.vm AND o.subject_id < w.vm || '0' WHERE o.created_index >= w.since_index AND {_IS_SHOWN}"""
+# The same rows, for reading along a timeline.
+BY_ENTRY: Final = f"""SELECT o.*, w.vm FROM operation o CROSS JOIN vm_owner w ON w.vm = substr(o.subject_id, 1, 36)
+  WHERE +o.created_index >= w.since_index AND {_IS_SHOWN}"""
 # The deletion of a backup has no VM as its subject. It is found by the tenant who has requested it.
 _BY_ID: Final = f"""SELECT o.*, ifnull(w.vm, '') AS vm FROM operation o LEFT JOIN vm_owner w
   ON w.vm = substr(o.subject_id, 1, 36) AND w.customer = ?2 AND o.created_index >= w.since_index
@@ -68,7 +73,9 @@ def find_operation(db: Database, customer: str, operation: str) -> Operation | N
 
 def running_operations(db: Database, customer: str, vms_json: str) -> dict[str, Operation]:
     """Return the newest running operation of each VM in a JSON list of IDs, if it has one."""
-    sql = f"{OF_OWNED_VMS} AND w.vm IN (SELECT value FROM json_each(?)) AND o.state = 'running'"
+    running = timelines.of_running(db)
+    sql = f"{BY_ENTRY} AND o.created_index IN ({all_entries(running)})" if running else OF_OWNED_VMS
+    sql += f" AND {'+' if running else ''}w.vm IN (SELECT value FROM json_each(?)) AND o.state = 'running'"
     rows = db.load(OperationRow, f"{sql} ORDER BY o.created_index, o.id", (vms_json,))
     return {row.vm: to_operation(row, customer) for row in rows}
 

@@ -11,6 +11,7 @@ from girginosvm.features.access.portal.service import has_strict_contracts
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import R
+from girginosvm.state.visibility.timeline import Timeline
 
 # With strict contracts. The agent does nothing else while it makes a page.
 MAX_ROWS: Final = 100
@@ -22,8 +23,10 @@ class PageQuery(TenantQuery, frozen=True, kw_only=True):
     limit: Annotated[int, field("Maximum number of rows.", ge=1, le=200)] = 50
     cursor: Annotated[str, field("Continue after a page: its `next`.", max_length=4096)] = ""
 
-    def load(self, kind: type[R], reader: Reader, sql: str, *params: str, order: str) -> tuple[list[R], str]:
+    def load(
+        self, kind: type[R], reader: Reader, sql: str, *params: str, order: str, timeline: Timeline = ()
+    ) -> tuple[list[R], str]:
         """Return one page and the cursor of the next. ``order`` is a column, with ``-`` for descending order."""
         limit = MAX_ROWS if self.limit > MAX_ROWS and has_strict_contracts(reader) else self.limit
         column, request = order.removeprefix("-"), ListParameters(limit=limit, cursor=self.cursor, sort=order)
-        return load_page(kind, reader, sql, {column: column}, request, sql_params=params)
+        return load_page(kind, reader, sql, {column: column}, request, sql_params=params, timeline=timeline)

@@ -8,11 +8,14 @@ from girginosvm.core.action import ListParameters
 from girginosvm.core.tenants import Tenant, TenantRole, actor_id
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.stored_messages import decode_message
+from girginosvm.features.administration.event import timelines
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.tenants.tenant.responses import AccountEvent, AccountEvents
 from girginosvm.state.pagination import load_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record
+from girginosvm.state.visibility.row_filter import quote
+from girginosvm.state.visibility.timeline import from_the_start
 
 # Their texts name only the customer, its users, their tokens and passkeys, and the address of a sign-in.
 _KINDS: Final = tuple(
@@ -24,7 +27,8 @@ _KINDS: Final = tuple(
         *("passkey-added", "passkey-used", "passkey-refused", "passkey-renamed", "passkey-removed"),
     )
 )
-_OF_CUSTOMER: Final = f"""SELECT *, log_index * 1000000 + n AS position FROM event INDEXED BY event_subject
+_OF_CUSTOMER: Final = f"""SELECT *, log_index * 1000000 + n AS position, log_index AS created_index
+  FROM event INDEXED BY event_subject
   WHERE noun = 'customer' AND subject_id = ? AND kind IN ({", ".join(map(repr, _KINDS))})"""
 
 
@@ -44,7 +48,10 @@ def list_account_events(reader: Reader, tenant: Tenant, *, limit: int, cursor: s
     if tenant.role is not TenantRole.OWNER:
         sql, params = f"{sql} AND actor = ?", [*params, tenant.actor.id]
     page = ListParameters(limit=limit, cursor=cursor, sort="-position")
-    rows, cursor = load_page(_Row, reader, sql, {"position": "position"}, page, sql_params=tuple(params))
+    timeline = timelines.about("customer", from_the_start(f"SELECT {quote(tenant.customer)} AS id"))
+    rows, cursor = load_page(
+        _Row, reader, sql, {"position": "position"}, page, sql_params=tuple(params), timeline=timeline
+    )
     return AccountEvents([_to_event(row, tenant.customer) for row in rows], cursor)
 
 

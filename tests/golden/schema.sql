@@ -463,6 +463,14 @@ CREATE TABLE ended_import (
 CREATE TABLE enforced_group (
   customer TEXT NOT NULL, name TEXT NOT NULL, applies INTEGER NOT NULL, PRIMARY KEY (customer, name)
 ) STRICT, WITHOUT ROWID;
+CREATE TRIGGER event_owner_added AFTER INSERT ON event
+WHEN new.noun = 'vm-backup' OR new.kind IN ('access.granted', 'access.revoked') BEGIN
+  INSERT INTO event_owner SELECT new.log_index, new.n, object
+    FROM (SELECT new.fields ->> iif(new.noun = 'vm-backup', 'vm', 'project') AS object) WHERE object <> '';
+END;
+CREATE TRIGGER event_owner_pruned AFTER DELETE ON event BEGIN
+  DELETE FROM event_owner WHERE log_index = old.log_index AND n = old.n;
+END;
 CREATE TRIGGER owner_history_pruned AFTER DELETE ON event WHEN old.kind = 'vm.destroyed' BEGIN
   DELETE FROM vm_owner WHERE vm = old.subject_id AND NOT EXISTS (SELECT 1 FROM vm WHERE id = old.subject_id);
 END;
@@ -480,6 +488,10 @@ CREATE TABLE event_anchor (
   one INTEGER PRIMARY KEY CHECK (one = 1), log_index INTEGER NOT NULL, n INTEGER NOT NULL, chain BLOB NOT NULL,
   events INTEGER NOT NULL
 ) STRICT;
+CREATE TABLE event_owner (
+  log_index INTEGER NOT NULL, n INTEGER NOT NULL, object TEXT NOT NULL, PRIMARY KEY (log_index, n)
+) STRICT, WITHOUT ROWID;
+CREATE INDEX event_owner_object ON event_owner (object, log_index);
 CREATE TRIGGER availability_expected_vm_added AFTER INSERT ON expected_vm WHEN true BEGIN
   INSERT INTO availability_change VALUES ('vm', new.vm) ON CONFLICT DO NOTHING;
 END;
@@ -933,6 +945,28 @@ CREATE TRIGGER batch_vm_ended AFTER UPDATE OF state ON operation WHEN new.noun =
   UPDATE batch_result SET state = new.state, problem_code = new.problem_code, problem = new.problem,
     finished_at_ms = new.finished_at_ms WHERE operation = new.id;
 END;
+CREATE TRIGGER operation_key_added AFTER INSERT ON operation BEGIN
+  INSERT INTO operation_key SELECT * FROM (
+    SELECT substr(new.subject_id, 1, 36) AS key, new.created_index AS created_index, new.id AS id
+    UNION ALL SELECT new.actor_id AS key, new.created_index AS created_index, new.id AS id
+    UNION ALL SELECT iif(new.state = 'running', 'running', '') AS key, new.created_index AS created_index, new.id AS id
+    UNION ALL SELECT iif(new.noun = 'batch', 'batch', '') AS key, new.created_index AS created_index, new.id AS id
+  ) WHERE key <> '' ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER operation_key_changed AFTER UPDATE OF subject_id, actor_id, state, noun, created_index ON operation BEGIN
+  DELETE FROM operation_key WHERE created_index = old.created_index AND id = old.id
+    AND key IN (substr(old.subject_id, 1, 36), old.actor_id, iif(old.state = 'running', 'running', ''), iif(old.noun = 'batch', 'batch', ''));
+  INSERT INTO operation_key SELECT * FROM (
+    SELECT substr(new.subject_id, 1, 36) AS key, new.created_index AS created_index, new.id AS id
+    UNION ALL SELECT new.actor_id AS key, new.created_index AS created_index, new.id AS id
+    UNION ALL SELECT iif(new.state = 'running', 'running', '') AS key, new.created_index AS created_index, new.id AS id
+    UNION ALL SELECT iif(new.noun = 'batch', 'batch', '') AS key, new.created_index AS created_index, new.id AS id
+  ) WHERE key <> '' ON CONFLICT DO NOTHING;
+END;
+CREATE TRIGGER operation_key_deleted AFTER DELETE ON operation BEGIN
+  DELETE FROM operation_key WHERE created_index = old.created_index AND id = old.id
+    AND key IN (substr(old.subject_id, 1, 36), old.actor_id, iif(old.state = 'running', 'running', ''), iif(old.noun = 'batch', 'batch', ''));
+END;
 CREATE TABLE operation (
   id TEXT PRIMARY KEY, created_index INTEGER NOT NULL, kind TEXT NOT NULL, noun TEXT NOT NULL,
   subject_id TEXT NOT NULL, subject_name TEXT NOT NULL, node TEXT NOT NULL, generation INTEGER NOT NULL,
@@ -943,6 +977,9 @@ CREATE TABLE operation (
 CREATE INDEX operation_ended ON operation (finished_at_ms, id) WHERE finished_at_ms IS NOT NULL;
 CREATE INDEX operation_order ON operation (created_index, id);
 CREATE INDEX operation_subject ON operation (subject_id, state);
+CREATE TABLE operation_key (
+  key TEXT NOT NULL, created_index INTEGER NOT NULL, id TEXT NOT NULL, PRIMARY KEY (key, created_index, id)
+) STRICT, WITHOUT ROWID;
 CREATE TABLE own_protection (vm TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
 CREATE TABLE package_check (
   id INTEGER PRIMARY KEY CHECK (id = 1), daily INTEGER NOT NULL, asked_at_ms INTEGER NOT NULL

@@ -57,13 +57,43 @@ def test_administrator_licenses_and_disables_modules(open_panel, node):
     assert check(page, "modules-1440") + check(narrow, "modules-390") == []
 
 
+def test_first_grant_leads_to_an_offer_of_several_objects_to_several_projects(open_panel, node):
+    for project in ("shop", "blog"):
+        node.call("POST", "/v1/projects", {"name": project})
+    node.call("POST", "/v1/tokens", {"name": "ci", "role": "none"})
+    page = open_panel("#/settings/access")
+    press(page, "Grant a role…")
+    page.select_option("dialog [name=project]", "shop")
+    send_dialog(page, who="token:ci")
+    expect(page.locator("dialog[open]")).to_contain_text("only what is offered to its project")
+    violations = check(page, "grant-reach")
+    press(page, "Add offer")
+    for field, name in (("networks", "default"), ("pools", "default"), ("projects", "blog")):
+        page.check(f"dialog [name={field}][value={name}]")
+    violations += check(page, "offer-several")
+    submit(page)
+    offers = {(each["kind"], each["project"]) for each in node.call("GET", "/v1/offers")["items"]}
+    assert offers == {(kind, project) for kind in ("network", "pool") for project in ("shop", "blog")}
+    narrow = open_panel("#/customers/offers", "admin", LOOKS[1])
+    press(narrow, "Seçenek ekle")
+    narrow.wait_for_selector("dialog [name=projects]")
+    violations += check(narrow, "offer-dialog-390")
+    page = open_panel("#/customers/offers")
+    for left in (3, 2, 1, 0):
+        line_of(page, "Project ").first.get_by_role("button").click()
+        submit(page)
+        expect(line_of(page, "Project ")).to_have_count(left)
+    assert violations == []
+
+
 def test_administrator_offers_an_image_and_enforces_a_group(open_panel, node):
     node.call("POST", "/v1/security-groups", {"name": "no-smtp", "rules": []})
     page = open_panel("#/customers/offers")
     press(page, "Add offer")
-    page.select_option("dialog [name=object]", "images tiny")
+    page.check("dialog [name=images][value=tiny]")
+    page.check("dialog [name=customers][value=acme]")
     assert check(page, "offer-dialog") == []
-    submit(page, customer="acme")
+    submit(page)
     expect(line_of(page, "tiny")).to_contain_text("acme")
     press(page, "Enforce no-smtp")
     submit(page, **{"except": "acme"})

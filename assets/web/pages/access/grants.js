@@ -21,8 +21,25 @@ const showFailure = (problem) => toast(problem.message, "fault");
 const roleText = (role) => t(`role.${role}`);
 const roleField = () => named("grant-role", { choices: ["viewer", "operator", "admin"].map((role) => [role, roleText(role)]) });
 
-const showGranted = ({ who, cluster_role: role }) =>
-  role ? toast(t("grant.has-more", { who, role: roleText(role) }), "attn") : toast(t("grant.said"));
+/** Show what the team of a project can use, and lead to the dialog that offers it more. */
+async function showReach({ project, reach, reaches }) {
+  const { addOffers } = await import("../customers/offers.js"); // it also loads the names of the kinds
+  const facts = Object.entries(reaches).map(([kind, names]) => fact(t(`field.offer-${kind}s`), names.join(", ") || t("grant-reach.nothing")));
+  const button = (text, onclick) => h("button", { type: "button", class: "btn", onclick }, text);
+  const offer = () => (box.close(), addOffers([project]));
+  const box = dialog(
+    t("grant-reach.title", { project }),
+    [h("p", {}, t(reach === "all" ? "grant-reach.all" : "grant-reach.offered")), h("dl", { class: "facts" }, facts)],
+    [button(t("close"), () => box.close()), button(t("offer-add"), offer)],
+  );
+}
+
+function showGranted(answer) {
+  const { who, cluster_role: role, reach } = answer;
+  if (role) toast(t("grant.has-more", { who, role: roleText(role) }), "attn");
+  else if (!reach) toast(t("grant.said"));
+  if (reach) showReach(answer).catch(showFailure);
+}
 
 /** Open the dialog that gives a role in a project. `who`: the user or token, if it is known already. */
 export async function grantRole(who = "") {

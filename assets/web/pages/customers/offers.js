@@ -1,9 +1,10 @@
-// What tenants may choose from, and the security groups that they cannot escape.
+// What tenants and teams may use, and the security groups that tenants cannot escape.
 import { keyedDialog, named } from "../../components/forms/keyed_dialog.js";
 import { detail, line, tag } from "../../components/lists/entry_lines.js";
 import { loadedList } from "../../components/lists/loaded_list.js";
 import { fetchAll } from "../../http.js";
 import { loadTexts, t } from "../../i18n.js";
+import { severalOf } from "../hosts/controls.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { customersTab } from "./customer_frame.js";
 import { portOffersList } from "./port_offers.js";
@@ -16,36 +17,44 @@ const LISTS = {
   network: "/v1/networks",
   destination: "/v1/backup-destinations",
   pool: "/v1/pools",
+  device: "/v1/device-mappings",
 };
+const RECIPIENTS = { projects: "/v1/projects", customers: "/v1/customers" };
 
-/** The choices of all objects that can be offered: ["plans NAME", text]. */
+/** The names of all that can be offered and of all that can get an offer, by the field of the request. */
 async function loadChoices() {
-  const lists = Object.entries(LISTS).map(async ([kind, path]) =>
-    (await fetchAll(path))
-      .filter((row) => !row.project)
-      .map(({ name }) => [`${kind}s ${name}`, `${t(`offer.kind.${kind}`)}: ${name}`]),
-  );
-  return [...(await Promise.all(lists)).flat(), ["services vpc-gateway", `${t("offer.kind.service")}: ${t("offer.vpc-gateway")}`]];
+  const paths = [...Object.entries(LISTS).map(([kind, path]) => [`${kind}s`, path]), ...Object.entries(RECIPIENTS)];
+  const lists = paths.map(async ([field, path]) => [
+    field,
+    (await fetchAll(path)).filter((row) => field !== "networks" || !row.project).map(({ name }) => [name, name]),
+  ]);
+  const { projects, customers, ...objects } = Object.fromEntries(await Promise.all(lists));
+  return { ...objects, services: customers.length ? [["vpc-gateway", t("offer.vpc-gateway")]] : [], projects, customers };
 }
 
-function add(choices) {
+function add(choices, projects) {
+  const fields = Object.keys(choices).filter((field) => choices[field].length);
+  const control = (field) => severalOf(`offer-${field}`, choices[field], field === "projects" ? projects : []);
   keyedDialog("AddOffers", "offer-add", {}, {
-    extraFields: { object: { type: "string", ...named("offer-object", { choices }) } },
-    formOptions: { only: ["object", "customer"], overrides: { customer: named("offer-customer") } },
-    adjust({ object = "", ...values }) {
-      const [field, ...name] = object.split(" ");
-      return field ? { ...values, [field]: [name.join(" ")] } : values;
-    },
+    formOptions: { only: fields, overrides: Object.fromEntries(fields.map((field) => [field, control(field)])) },
+    isReady: (values) => Object.keys(values).some((field) => !(field in RECIPIENTS)),
+    // A cluster below feature level 5 knows only the field for one customer.
+    adjust: ({ customers = [], ...values }) =>
+      customers.length > 1 ? { ...values, customers } : { ...values, ...(customers.length && { customer: customers[0] }) },
   });
 }
 
+/** Open the dialog for offers, with these projects chosen. */
+export const addOffers = (projects = []) => loadChoices().then((choices) => add(choices, projects), showFailure);
+
 function offerLine(offer) {
-  const fixed = { [`${offer.kind}s`]: [offer.name], ...(offer.customer && { customer: offer.customer }) };
+  const { customer, project } = offer;
+  const fixed = { [`${offer.kind}s`]: [offer.name], ...(customer && { customer }), ...(project && { projects: [project] }) };
   const withdraw = () => keyedDialog("RemoveOffers", "offer-rm", offer, { fixed, formOptions: { only: [] } });
   return line(
     offer.kind === "service" ? t("offer.vpc-gateway") : offer.name,
     [tag(t(`offer.kind.${offer.kind}`))],
-    [detail(offer.customer || t("offer.all-customers"))],
+    [detail(project ? t("offer.to-project", { project }) : customer || t("offer.everybody"))],
     changeButton(t("offer-rm"), "offer.change", withdraw, offer.name),
   );
 }
@@ -76,11 +85,11 @@ export const offersPage = () =>
   customersTab("offers", () => [
     loadedList({
       path: "/v1/offers?sort=kind&limit=1000",
-      tables: ["offer"],
+      tables: ["offer", "project_offer"],
       title: t("customers.tab.offers"),
       lines: (rows, hasMore) => [...rows.map(offerLine), ...(hasMore ? [line(t("customers.more"), [], [])] : [])],
       emptyText: t("offer.none"),
-      button: () => changeButton(t("offer-add"), "offer.change", () => loadChoices().then(add, showFailure)),
+      button: () => changeButton(t("offer-add"), "offer.change", () => addOffers()),
     }),
     portOffersList(),
     loadedList({

@@ -44,3 +44,12 @@ async def test_full_or_lost_pool_is_refused_without_its_name(new_hosting, pool):
         report_shared_pool(new_hosting.engine, pool, NODE, **report)
         answer = await create(new_hosting.ada, "acme", "first")
         assert (answer.code, "hidden-pool" in repr(answer), vms_in(new_hosting, pool)) == (code, False, [])
+
+
+@pytest.mark.parametrize("is_own_pool_offered", [False, True])
+async def test_restore_as_a_new_vm_keeps_to_the_offered_pools(new_hosting, pool, is_own_pool_offered):
+    hosting = new_hosting
+    if is_own_pool_offered:
+        hosting.run(AddOffers(pools=(hosting.id("pool", "default"),)))
+    answer = await hosting.ada.send("POST", f"/v1/backups/{hosting.back_up(hosting.vm)}/restore", {"name": "copy"})
+    assert (answer.code, vms_in(hosting, pool)) == ("", [] if is_own_pool_offered else ["copy"])

@@ -106,7 +106,7 @@ async def test_vm_gets_no_other_object_and_no_other_project_without_an_offer(run
     team = await Team.create(run)
     await step(run, "upload_image", node="h1", name="secret")
     await step(run, "AddNetwork", name="databases", bridge="br20", cidr="10.20.0.0/24")
-    await step(run, "AddPool", name="fast", path=f"{run.world.root}/fast")
+    await step(run, "AddPool", name="fast", path="/srv/fast")
     await step(run, "add_destination", name="vault")
     await run.do("AddPlan", name="large", vcpu=2, memory_mb=512, disk_gb=1)
     await team.do("RunVmBackup", vm="cart")  # only one of the destinations is offered

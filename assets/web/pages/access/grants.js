@@ -29,7 +29,7 @@ async function showReach({ project, reach, reaches }) {
   const offer = () => (box.close(), addOffers([project]));
   const box = dialog(
     t("grant-reach.title", { project }),
-    [h("p", {}, t(reach === "all" ? "grant-reach.all" : "grant-reach.offered")), h("dl", { class: "facts" }, facts)],
+    [h("dl", { class: "facts" }, facts), h("p", {}, t(reach === "all" ? "grant-reach.all" : "grant-reach.offered"))],
     [button(t("close"), () => box.close()), button(t("offer-add"), offer)],
   );
 }

@@ -88,6 +88,21 @@ def test_team_runs_a_vm_from_its_creation_to_its_restore_on_the_command_line(nod
     assert ("app" in run("vm list"), "vault" in run("vm list --json")) == (True, False)
 
 
+def test_first_grant_and_the_refusal_of_a_creation_say_what_is_missing(node: BackupNode) -> None:
+    succeed(node, "POST", "/v1/projects", {"name": "wiki"})
+    succeed(node, "POST", "/v1/offers", {"images": ["tiny"], "projects": ["wiki"]})
+    client = Client(node, succeed(node, "POST", "/v1/tokens", {"name": "wiki", "role": "none"})["token"])
+    line = "access grant token:wiki --role operator --project wiki"
+    command = [sys.executable, "-m", "girginosvm", *line.split(), "--root", str(node.root)]
+    said = " ".join(subprocess.run(command, cwd=REPO, capture_output=True, text=True, check=True).stderr.split())
+    assert "can use images tiny." in said
+    assert "offer create --network NAME --pool NAME --project wiki" in said
+    succeed(node, "POST", "/v1/vpcs", {"name": "wiki-net", "cidr": "10.77.0.0/24", "project": "wiki"})
+    refusal = client.send("POST", "/v1/vms", {"name": "app", "image": "tiny", "memory_mb": 64}).json
+    assert (refusal["code"], refusal["hint"].endswith("one of these: wiki-net")) == ("not-offered", True)
+    assert client.names("/v1/networks") == ["wiki-net"]
+
+
 def test_explanation_names_the_sources_and_agrees_with_the_requests(node: BackupNode) -> None:
     client = new_token(node, "mixed", "viewer", shop="operator")
     for project, role, sources, status in (("shop", "operator", 2, 202), ("vault", "viewer", 1, 403)):

@@ -41,6 +41,7 @@ from girginosvm.state.log_entry_decoder import CommandDecoder, unknown_fields
 from girginosvm.state.schema_changes import MigrateSchema, SchemaChanges, SchemaStep
 from girginosvm.state.sqlite import DETERMINISTIC_ERRORS, SqlAuthorizer, execute_control
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 _INTERNAL_TABLES = frozenset({"machine_state", "request"})
 _Execute = Callable[[bytes, Entry, ChainHead], tuple[bytes, ChainHead]]  # a command: its result, the new chain head
@@ -212,6 +213,7 @@ class EntryExecutor:
             self._authorizer.in_command = False
         if tx.halted_node and tx.halted_node == self._node:
             raise NodeRemoved(f"log entry {entry.index} removes this node from the cluster")
+        _shorten_events(tx)
         return codec.encode(Outcome(entry.index, value=codec.encode(value))), append_events(self._db, tx, head)
 
     def _create_tx(self, envelope: Envelope, entry: Entry) -> Tx:
@@ -285,3 +287,10 @@ class EntryExecutor:
         self._changed_tables.add(table)
         self._hooks.changed_tables.add(table)
         self._vm_recorder.record(table, update)
+
+
+@since(level=5)
+def _shorten_events(tx: Tx) -> None:
+    """No quota counts events, so a tenant or a team could fill the database of every node with long values."""
+    if tx.actor.is_confined:
+        tx.events.hash_long_values()

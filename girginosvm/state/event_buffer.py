@@ -2,9 +2,23 @@
 
 from __future__ import annotations
 
-from typing import Any, NamedTuple
+import hashlib
+from typing import Any, Final, NamedTuple
 
 import msgspec
+
+MAX_VALUE_BYTES: Final = 800  # enough for an SSH key with RSA and 4,096 bits
+
+
+def without_long_values(fields: dict[str, Any]) -> dict[str, Any]:
+    """Return the fields of an event with ``NAME_sha256`` in place of each long text ``NAME``."""
+    kept = {}
+    for name, value in fields.items():
+        if isinstance(value, str) and len(data := value.encode()) > MAX_VALUE_BYTES:
+            kept[f"{name}_sha256"] = hashlib.sha256(data).hexdigest()
+        else:
+            kept[name] = value
+    return kept
 
 
 class Requester(NamedTuple):
@@ -48,6 +62,10 @@ class EventBuffer:
     def attribute(self, subject: Subject, requester: Requester) -> None:
         """Let all events about a subject name ``requester`` in place of the sender of the command."""
         self._requesters.append((subject, requester))
+
+    def hash_long_values(self) -> None:
+        """Replace each long text in the fields of the events by its hash."""
+        self._events = [msgspec.structs.replace(each, fields=without_long_values(each.fields)) for each in self._events]
 
     def mark(self) -> tuple[int, int]:
         """Return the present position, for ``roll_back``."""

@@ -36,6 +36,7 @@ from girginosvm.daemon.api.command_fields import (
 )
 from girginosvm.daemon.api.name_resolver import NameResolver
 from girginosvm.daemon.api.project_rights.admission import admit, authorize_action
+from girginosvm.daemon.api.project_rights.change_limit import TeamChangeLimit
 from girginosvm.daemon.api.project_rights.values import require_open_values
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator, key_reused
 from girginosvm.daemon.api.right_of_way import RightOfWay
@@ -118,6 +119,7 @@ class Executor:
         self._hash = hash_password
         self._hashing_limiter = hashing_limiter or HashingLimiter()
         self._clock = clock
+        self._team_limit = TeamChangeLimit(clock, readers)
         self._random_source = random_source
         # One at a time: several would take all threads that read the database.
         self._streamed_query_lock = asyncio.Lock()
@@ -229,7 +231,9 @@ class Executor:
     async def authorize_and_resolve(self, request: Request, actor: Actor) -> Any:
         """Authorize a request that the agent answers itself, and return it with ids in place of names."""
         authorize_action(actor, type(request))
-        return await self._readers.read_inline(lambda reader: self._names.resolve_for(actor, request, reader))
+        resolved = await self._readers.read_inline(lambda reader: self._names.resolve_for(actor, request, reader))
+        await self._team_limit.count(actor, resolved)
+        return resolved
 
     async def _prepare_and_propose(
         self,
@@ -264,6 +268,7 @@ class Executor:
             return _replay(prepared, digest)
         prepared = prepared._replace(command=await self._run_preflight_check(prepared.command, actor))
         data = await self._encode(prepared, actor, idempotency_key, digest, reason)
+        await self._team_limit.count(actor, prepared.command, len(data))
         try:
             return await self._propose_with_retry(data)
         except PreconditionFailed:

@@ -8,6 +8,9 @@ from girginosvm.state.records import Database, Record
 
 # A condition for rows with the column ``project``, which has the name of a project.
 IS_OF_CUSTOMER: Final = "EXISTS (SELECT 1 FROM project p WHERE p.name = project AND p.customer IS NOT NULL)"
+# The same for the projects in which tenants or teams choose the names of VMs. ``default`` is always the operator's.
+IS_NAMED_BY_OTHERS: Final = f"""({IS_OF_CUSTOMER}
+  OR project <> 'default' AND project IN (SELECT g.project FROM access_grant g WHERE g.role <> 'viewer'))"""
 
 
 class Customer(Record, frozen=True, kw_only=True):

@@ -11,6 +11,7 @@ from girginosvm.core.errors import Conflict, Invalid, NotFound, field_error
 from girginosvm.core.fields import field
 from girginosvm.core.parsing.units import MIB
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS
 from girginosvm.features.backup.copies.service import request_copy
 from girginosvm.features.backup.destination.records import StoredDestination, get_destination
 from girginosvm.features.backup.destination.service import DestinationRef, require_writable
@@ -20,9 +21,11 @@ from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.tx import Tx
 
-_FORMER_VMS_SQL: Final = """SELECT vm FROM vm_backup WHERE vm = ?1
-UNION SELECT vm FROM vm_backup WHERE vm_name = ?2 AND ?1 IN (vm_name, lower(project) || '/' || vm_name)
-  AND vm NOT IN (SELECT id FROM vm) ORDER BY 1 LIMIT 5"""
+# An ID comes before a name, and a name of the operator before one that a tenant or a team has chosen.
+_FORMER_VMS_SQL: Final = f"""WITH found (vm, rank) AS (SELECT vm, 0 FROM vm_backup WHERE vm = ?1
+  UNION SELECT vm, 1 + {IS_NAMED_BY_OTHERS} FROM vm_backup
+  WHERE vm_name = ?2 AND ?1 IN (vm_name, lower(project) || '/' || vm_name) AND vm NOT IN (SELECT id FROM vm))
+SELECT vm FROM found WHERE rank = (SELECT min(rank) FROM found) ORDER BY 1 LIMIT 5"""
 _NODES_SQL: Final = """SELECT node FROM vm_backup WHERE destination = ?1 AND ?2 IN ('', vm)
 UNION SELECT node FROM center_backup WHERE destination = ?1 AND ?2 = '' ORDER BY 1 LIMIT 2"""
 

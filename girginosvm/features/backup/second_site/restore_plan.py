@@ -128,8 +128,14 @@ class _Planner:
         return Plan(vms, addresses, next(filter(None, refusals), None))
 
     def _find_omission(self, text: str, vms: list[PlannedVm]) -> Problem | None:
-        """Return why the plan has nothing for one entry of ``only``. A VM that exists needs nothing."""
+        """Return why one entry of ``only`` fits no VM, or VMs of several projects. A VM that exists needs nothing."""
         named = [each for each in vms if self._has_name(each.vm, (text,))]
+        projects = sorted({each.vm.project for each in named if each.action != "deleted"})
+        if len(projects) > 1:
+            names = ", ".join(f"{project}/{text}" for project in projects[:10])
+            detail = phrase("several projects have a VM named {name}: {names}", name=text, names=names)
+            hint = phrase("add the project, as in {project}/{name}, or use the ID", project=projects[0], name=text)
+            return Conflict("vm-ambiguous", detail, hint=hint)
         if any(each.action != "deleted" or each.vm.here for each in named):
             return None
         if named:

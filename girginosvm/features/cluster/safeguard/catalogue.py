@@ -14,6 +14,7 @@ SafeguardName = Literal[
     "last-write",
     "nested-vms",
     "nfs-qemu",
+    "team-limits",
     "team-offers",
     "vlan-trunk",
 ]
@@ -66,6 +67,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="a VM on NFS fails over only from a node with QEMU 10 or later",
         risk="a failover on NFS from a node with a QEMU before version 10 can damage a disk",
+    ),
+    "team-limits": Safeguard(
+        level=5,
+        rule="the changes and exports of teams, and the deleted backups of teams and tenants, have limits",
+        risk="a team can fill the system disk of a node with exports, and the database with events",
     ),
     "team-offers": Safeguard(
         level=5,

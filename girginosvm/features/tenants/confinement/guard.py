@@ -8,7 +8,7 @@ both belongs here. ``tests/support/confined_actions.py`` has the reason for each
 from __future__ import annotations
 
 from girginosvm.core.action import Command
-from girginosvm.features.tenants.confinement import records, suspended
+from girginosvm.features.tenants.confinement import records, stored_limits, suspended
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -18,4 +18,5 @@ def check(tx: Tx, command: Command) -> None:
     """Raise the reason for which a confined user may not run this command. Commands of other actors pass."""
     if tx.actor.is_confined:
         suspended.require_untouched(tx, command)
+        stored_limits.require_room(tx, command)
     records.note_author(tx, command)

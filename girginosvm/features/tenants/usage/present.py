@@ -41,9 +41,7 @@ class Use(Record, frozen=True, kw_only=True):
     snapshots: int = 0
     snapshot_bytes: int = 0
     backup_bytes: int = 0
-    device_mappings: str = (
-        ""  # one name for each host device, with blanks between them; it is stored in ``usage_device``
-    )
+    device_mappings: str = ""  # a name for each host device, with blanks between them; in ``usage_device``
 
     @property
     def is_billed(self) -> bool:

@@ -2,6 +2,8 @@
 
 from typing import Annotated
 
+import msgspec
+
 from girginosvm.core.action import Command, action
 from girginosvm.core.errors import Conflict, Invalid, field_error
 from girginosvm.core.fields import VmRef, field
@@ -14,7 +16,9 @@ from girginosvm.features.vm.repair.root_password_service import forget_password
 from girginosvm.features.vm.vm import tasks
 from girginosvm.features.vm.vm.options import get_options
 from girginosvm.features.vm.vm.records import Vm
+from girginosvm.state.event_buffer import without_long_values
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 GuestUser = Annotated[
     str,
@@ -40,18 +44,30 @@ def _account(tx: Tx, vm: str, user: str) -> str:
 
 
 class AddSshKeysTask(tasks.Task, frozen=True, kw_only=True):
-    """Adds SSH keys for a user through the guest agent. Keys that the user has already are not added twice."""
+    """Adds SSH keys for a user through the guest agent. Keys that the user has already are not added twice.
+
+    ``is_confined``: a tenant or a team has asked for it, so the event keeps only the hash of a long list of keys.
+    """
 
     kind = "vm.ssh-key"
     runs_beside_backup = True
 
     user: str
     keys: tuple[str, ...]
+    is_confined: bool | msgspec.UnsetType = msgspec.UNSET
 
     def complete(self, tx: Tx, vm: Vm, result: tasks.TaskResult) -> bool:
         text = event_text("vm.ssh-keys-added", name=vm.name, user=self.user)
-        tx.event("vm.ssh-keys-added", "vm", vm.id, text, keys="\n".join(self.keys))
+        fields = {"keys": "\n".join(self.keys)}
+        tx.event(
+            "vm.ssh-keys-added", "vm", vm.id, text, **(without_long_values(fields) if self.is_confined else fields)
+        )
         return False
+
+
+@since(level=5, before=lambda tx: msgspec.UNSET)
+def _is_confined(tx: Tx) -> bool | msgspec.UnsetType:
+    return tx.actor.is_confined or msgspec.UNSET
 
 
 @action(
@@ -82,7 +98,7 @@ class AddSshKeys(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         task = AddSshKeysTask(
-            user=_account(tx, self.vm, self.user), keys=tuple(self.keys.split("\n"))
+            user=_account(tx, self.vm, self.user), keys=tuple(self.keys.split("\n")), is_confined=_is_confined(tx)
         )  # normalized by the preflight check
         return tasks.start_task(tx, _get_vm_with_agent(tx, self.vm), task)
 

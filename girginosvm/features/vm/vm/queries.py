@@ -11,7 +11,7 @@ from girginosvm.core.fields import VmRef, field
 from girginosvm.core.host.vm_types import VmOnHost
 from girginosvm.core.parsing.units import GIB, MIB
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.access.customer.records import IS_OF_CUSTOMER
+from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS, IS_OF_CUSTOMER
 from girginosvm.features.access.customer.vm_external_ids import find_by_external_id
 from girginosvm.features.cluster.node import service as nodes
 from girginosvm.features.cluster.node.messages import shown_text
@@ -45,6 +45,7 @@ from girginosvm.state.pagination import fetch_page
 from girginosvm.state.reader import Reader
 from girginosvm.state.records import Record, to_record
 
+_SHORT_ID_LENGTH: Final = 8
 COLUMNS: Final = {
     name: name
     for name in (
@@ -250,7 +251,8 @@ def find_id(reader: Reader, text: str) -> str | None:
     """Find a VM by id, ``project/name``, name or ``external:ID``. Raises Conflict ``vm-ambiguous`` when several VMs
     fit, because the wrong VM could be deleted.
 
-    Tenants choose the names of their VMs. So a bare name means a customer's VM only if the operator has none of it.
+    Tenants and teams choose the names of their VMs. So a bare name means one of these only if the operator has no VM of
+    that name. A user who sees single projects has no such preference.
     """
     if reader.one("SELECT 1 FROM vm WHERE id = ?", (text,)):
         return text
@@ -259,11 +261,10 @@ def find_id(reader: Reader, text: str) -> str | None:
     project, slash, name = text.rpartition("/")
     where = "project = ? AND name = ?" if slash else "name = ?"
     where += f" AND {IS_OF_CUSTOMER}" if reader.role is Role.BILLING else ""  # it sees no other VMs
-    sql = (
-        f"SELECT id, project, {IS_OF_CUSTOMER} AS is_sold FROM vm WHERE {where} ORDER BY is_sold, project, id LIMIT 10"
-    )
+    is_own = "false" if reader.row_filter else f"NOT {IS_NAMED_BY_OTHERS}"
+    sql = f"SELECT id, project, {is_own} AS is_own FROM vm WHERE {where} ORDER BY is_own DESC, project, id LIMIT 10"
     rows = reader.all(sql, (project, name) if slash else (name,))
-    rows = [row for row in rows if not row["is_sold"]] or rows
+    rows = [row for row in rows if row["is_own"]] or rows
     if len(rows) > 1:
         names = ", ".join(f"{row['project']}/{name}" for row in rows)
         raise Conflict(
@@ -273,7 +274,20 @@ def find_id(reader: Reader, text: str) -> str | None:
                 "add the project, as in {project}/{name}, or use the ID", project=rows[0]["project"], name=name
             ),
         )
+    if rows and not (slash or rows[0]["is_own"] or reader.role is Role.BILLING):
+        _refuse_name_like_id(reader, name, rows[0]["id"], rows[0]["project"])
     return rows[0]["id"] if rows else None
+
+
+def _refuse_name_like_id(reader: Reader, name: str, vm: str, project: str) -> None:
+    """Raise Conflict if the ID of another VM begins with a VM's name. A short name does so by chance, as ``db01``."""
+    sql = "SELECT id FROM vm WHERE id BETWEEN ?1 AND ?1 || 'g' AND id <> ?2 ORDER BY id LIMIT 1"
+    if len(name) >= _SHORT_ID_LENGTH and (other := reader.value(sql, (name, vm))):
+        raise Conflict(
+            "vm-ambiguous",
+            phrase("{name} is the name of one VM, and the beginning of the ID {id} of another", name=name, id=other),
+            hint=phrase("add the project, as in {project}/{name}, or use the ID", project=project, name=name),
+        )
 
 
 def states_on(reader: Reader, node: str) -> list[dict[str, str]]:

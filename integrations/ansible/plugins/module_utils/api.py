@@ -117,6 +117,8 @@ def _decode(status: int, content: bytes) -> Json:
         raise kind("answer-invalid", f"the answer (HTTP {status}) is not one of girginosvm", "check address and port")
     if status < 300:
         return answer
+    if answer["code"] == "too-many":  # a team's changes are limited, and one more is allowed each second
+        kind = TemporaryProblem
     further = [
         f"{error['pointer'].lstrip('/')}: {error['detail']}"
         for error in answer.get("errors", ())

@@ -15,6 +15,7 @@ SafeguardName = Literal[
     "nested-vms",
     "nfs-qemu",
     "start-rules",
+    "team-limits",
     "team-offers",
     "vlan-trunk",
 ]
@@ -72,6 +73,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="a hard placement rule refuses the start of a VM on a node that it forbids",
         risk="a VM can be started on a node that a hard placement rule forbids, with only a warning",
+    ),
+    "team-limits": Safeguard(
+        level=5,
+        rule="the changes and exports of teams, and the deleted backups of teams and tenants, have limits",
+        risk="a team can fill the system disk of a node with exports, and the database with events",
     ),
     "team-offers": Safeguard(
         level=5,

@@ -14,6 +14,7 @@ import { stateReason } from "./components/server_messages.js";
 import { statusKind, statusText } from "./components/status.js";
 import { failoverPolicy, isUnprotected, protectionText } from "./failover_state.js";
 import { bytes, causeText, duration, errorText, language, mebibytes, number, t, timeOfDay } from "./i18n.js";
+import { seesCluster } from "./permissions.js";
 import { replicaNeedsAttention, replicasOf, replicaState, replicaText, takeoverText } from "./replica_state.js";
 import { to } from "./router.js";
 import { loadState, rowsOf, stream } from "./store.js";
@@ -348,7 +349,7 @@ export function attentionItems(halted = "") {
     ...failoverItems(),
     unprotectedItem(),
     ...[...rowsOf("nodes").values()].map(nodeItem),
-    ...[...rowsOf("pools").values()].map(poolItem),
+    ...(seesCluster() ? [...rowsOf("pools").values()].map(poolItem) : []),
     ...[...rowsOf("images").values()].map(imageItem),
     ...[...rowsOf("networks").values()].map(networkItem),
     ...operations.map((operation) => operationItem(operation, operations, new Set(bad.map((vm) => vm.id)))),

@@ -101,7 +101,7 @@ const FORM_PERMISSIONS = {
 // The pages of a user who has only roles in projects: those of the account, and those that need a project.
 const ACCOUNT_PAGES = /^(overview|settings)?$/;
 const PROJECT_PAGES =
-  /^(machines(?!\/imports)(\/.*)?|(operations|events)(\/.*)?|alerts|backups(\/[0-9a-f-]{36})?|settings\/(ssh-keys|access))$/;
+  /^(machines(?!\/imports)(\/.*)?|(operations|events)(\/.*)?|alerts|storage(\/kept)?|backups(\/[0-9a-f-]{36})?|settings\/(ssh-keys|access))$/;
 const NO_ACCESS = { projects: {}, actions: {}, pools: [], destinations: [] };
 let shownProject = "";
 
@@ -150,14 +150,17 @@ export const mayList = (path) =>
 export function withinGrants(name, schema, options) {
   const action = ownAccess().actions[name];
   if (!action || isAllowedEverywhere(action.permission)) return options;
-  const closed = Object.keys(schema.properties).filter((field) => !action.fields.includes(field));
+  // The list of retained disks leads to a new VM on the node of one, which the server allows.
+  const isOpen = (field) => action.fields.includes(field) || (name === "CreateVm" && field === "node" && options.preset?.node);
+  const closed = Object.keys(schema.properties).filter((field) => !isOpen(field));
   const projects = projectsWith(action.permission);
   const choices = projects.map((project) => [project, project]);
   const project = { choices, ...options.overrides?.project };
   // A new VM needs a project. Other actions keep the present one.
   const preset = name === "CreateVm" ? { project: projects[0], ...options.preset } : options.preset;
   if (name === "CreateVm") project["x-form"] = { group: "what" };
-  return { ...options, preset, without: [...(options.without ?? []), ...closed], overrides: { ...options.overrides, project } };
+  const node = preset?.node ? { node: { choices: [[preset.node, preset.node]] } } : {};
+  return { ...options, preset, without: [...(options.without ?? []), ...closed], overrides: { ...options.overrides, project, ...node } };
 }
 
 const pathOf = (address) => address.replace(/^#\/?/, "").split("?")[0];

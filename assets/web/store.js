@@ -1,6 +1,6 @@
 // The daemon's data, kept up to date by an event stream. Pages subscribe to lists and learn which rows have changed.
 import { fetchAll, get, request } from "./http.js";
-import { mayList, ownAccess } from "./permissions.js";
+import { mayList } from "./permissions.js";
 
 /** One row for each VM with replicated disks: {id, name, copies}. */
 const groupCopies = (items) =>
@@ -283,8 +283,7 @@ function updatePrepared() {
 async function load(name) {
   if (name === "prepared") return updatePrepared();
   const kind = kinds.get(name);
-  // Of the cluster's own lists, a user of single projects knows only the names of the pools.
-  if (!mayList(LISTS[name][0])) return replaceRows(kind, name === "pools" ? ownAccess().pools.map((id) => ({ id, name: id })) : []);
+  if (!mayList(LISTS[name][0])) return replaceRows(kind, []);
   if (kind.isLoading) return reloadSoon(name);
   kind.isLoading = true;
   kind.stale = false;

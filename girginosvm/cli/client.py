@@ -92,6 +92,11 @@ class Client:
         """The URL or socket path, for messages."""
         return self._url or self._socket_path
 
+    @property
+    def has_token(self) -> bool:
+        """Whether requests are sent for a user or an API token."""
+        return bool(self._token)
+
     def get(self, path: str, query: dict[str, Any] | None = None) -> Response:
         """Send a GET request. It is repeated if the connection breaks."""
         return self._request("GET", with_query(path, query or {}), None, {})

@@ -96,6 +96,10 @@ class CommandLine:
         try:
             client = self._create_client(invocation.options, command["name"])
             mistakes.refuse(client)
+            if client.has_token:  # root on a node may run everything
+                from girginosvm.cli.own_commands import OwnCommands
+
+                self._console.advise = OwnCommands(client, command["name"]).advise
             if command["name"] in aliases.CREATE_OR_CHANGE.values() and words[name_length - 1] != "set":
                 remote.require_new_name(invocation, client, self._console)
             exit_code = self._run_remote(invocation, client)

@@ -26,7 +26,7 @@ from girginosvm.core.action import (
     StreamedQuery,
     StreamingRequest,
 )
-from girginosvm.core.errors import Invalid, NotFound, PreconditionFailed
+from girginosvm.core.errors import Invalid, NotFound, PreconditionFailed, Problem
 from girginosvm.core.field_selection import selected_fields
 from girginosvm.core.registry import Registry
 from girginosvm.core.texts.phrases import phrase
@@ -47,6 +47,7 @@ _JOIN_TOKEN: Final = re.compile(rb'\s*\{\s*"token"\s*:\s*"([\w.-]{1,200})"')
 _PRINTABLE: Final = re.compile(r"[\x20-\x7e]{1,200}")
 _MAX_REASON_LENGTH: Final = 200
 _MAX_WAIT_S: Final = 300
+_CONFINED_ACTOR: Final = web.RequestKey("confined_actor", Actor)
 
 
 class Routes:
@@ -66,7 +67,20 @@ class Routes:
     def routes(self) -> list[web.RouteDef]:
         """Return all routes. Literal paths come first, so that ``/v1/images/pull`` is not taken for an image name."""
         kinds = sorted(self._registry.actions, key=lambda kind: len(kind.action.path_fields))
-        return [web.route(kind.action.method, kind.action.path, self._handler(kind)) for kind in kinds]
+        return [web.route(kind.action.method, kind.action.path, self._with_adapted_errors(kind)) for kind in kinds]
+
+    def _with_adapted_errors(self, kind: type[Request]) -> Handler:
+        handler = self._handler(kind)
+
+        async def handle(request: web.Request) -> web.StreamResponse:
+            try:
+                return await handler(request)
+            except Problem as problem:
+                if (actor := request.get(_CONFINED_ACTOR)) is None:
+                    raise
+                raise self._backend.adapt_problem(problem, actor, kind) from problem
+
+        return handle
 
     def _handler(self, kind: type[Request]) -> Handler:
         if issubclass(kind, Command):
@@ -86,6 +100,8 @@ class Routes:
         )
         if caller.actor is not None:
             mark_authenticated(request, caller.actor.id)
+            if caller.actor.is_confined:
+                request[_CONFINED_ACTOR] = caller.actor
             if access.needs_grant(caller.actor, action.permission):
                 self._backend.authorize_action(caller.actor, kind)
         return caller

@@ -100,7 +100,7 @@ def sample(kind: Any) -> Any:
     return "a" * (getattr(kind, "min_length", None) or 1)
 
 
-def ask(client: Client, kind: type[Request], ids: dict[str, str], **chosen: Any) -> PortalAnswer:
+def ask(client: Client, kind: type[Request], ids: dict[str, str], /, **chosen: Any) -> PortalAnswer:
     """Send a valid request about the objects ``ids``. ``chosen`` has other objects, or further fields."""
     values = dict(FURTHER.get(kind.action.name, {}))
     for field in msgspec.structs.fields(kind):

@@ -7,6 +7,7 @@ export default {
   "alerts.active": "Active",
   "alerts.of-rule": "Active: {rule}",
   "alerts.ended": "Recently ended",
+  "alerts.none.own": "No alert is active for the VMs of your projects.",
   "alerts.none": "No alert is active. The Rules tab shows what is watched.",
   "alerts.none-ended": "No alert has ended in the last 30 days.",
   "alerts.more": "There are more. All of them:",

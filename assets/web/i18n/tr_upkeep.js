@@ -7,6 +7,7 @@ export default {
   "alerts.active": "Etkin",
   "alerts.of-rule": "Etkin: {rule}",
   "alerts.ended": "Yakın zamanda bitenler",
+  "alerts.none.own": "Projelerinizdeki sanal makineler için etkin alarm yok.",
   "alerts.none": "Etkin alarm yok. Nelerin izlendiğini Kurallar sekmesi gösterir.",
   "alerts.none-ended": "Son 30 günde biten alarm yok.",
   "alerts.more": "Dahası var. Tümü için:",

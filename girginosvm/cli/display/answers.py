@@ -63,7 +63,7 @@ def print_sentence(answer: dict[str, Any], invocation: Invocation, client: Clien
     else:
         text, said = _finished(answer, invocation, client)
     # A command that follows the sentence gets a line of its own, so that it can be copied.
-    text, colon, command = text.partition(": girginosvm ")
+    text, colon, command = console.advise(text, False).partition(": girginosvm ")
     for line in cells.wrap_on_terminal(text + colon[:1], 0, True):
         console.print_line(line)
     if command:

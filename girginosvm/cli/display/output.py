@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import IO, TYPE_CHECKING, Any, Final
 
 from girginosvm.cli.commands import Invocation
@@ -32,6 +32,7 @@ _YAML_PLAIN: Final = re.compile(r"[A-Za-z/][A-Za-z0-9_./@+-]*(?: [A-Za-z0-9_./@+
 _YAML_KEYWORDS: Final = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
 _FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 _ERROR_INDENT: Final = 4
+_WITHOUT_SERVER: Final = ("agent-unreachable", "connection-lost", "locked-out", "too-many")
 # Fields whose released names would mislead as titles.
 _TITLES: Final = {"memory_used_mb": "memory_provisioned", "timeout_s": "limit_s"}
 
@@ -45,19 +46,26 @@ class Console:
         self.stderr = stderr
         self.stdout_is_tty = stdout.isatty()
         self.stderr_is_tty = stderr.isatty()
+        # Takes out of a text the commands that the user may not run. Its second argument says that the text is a hint.
+        self.advise: Callable[[str, bool], str] = lambda text, is_hint: text
 
     def print_message(self, line: str) -> None:
         """Print a line on stderr."""
+        self._write_message(self.advise(line, False))
+
+    def _write_message(self, line: str) -> None:
         self.stderr.write(escape_control_characters(line) + "\n")
 
     def print_error(self, error: CliError, name: str = "") -> None:
         """Print an error on stderr, with the name of the object if the command has several."""
+        if error.family != "Unauthenticated" and error.code not in _WITHOUT_SERVER:
+            error.detail, error.hint = self.advise(error.detail, False), self.advise(error.hint, True)
         first, *others = error.format()
         for line in (f"{self.prog}: {name}: {first}" if name else f"{self.prog}: {first}", *others):
             start, *rest = wrap_on_terminal(escape_control_characters(line), _ERROR_INDENT, self.stderr_is_tty)
-            self.print_message(start)
+            self._write_message(start)
             for part in rest:
-                self.print_message(" " * _ERROR_INDENT + part)
+                self._write_message(" " * _ERROR_INDENT + part)
 
     def print_line(self, line: str) -> None:
         """Print a line on stdout."""
@@ -132,8 +140,8 @@ class Console:
         """Print texts on stderr, below the result."""
         for note in notes:
             self.stdout.flush()
-            for line in ("", *wrap_on_terminal(note, 0, self.stderr_is_tty)):
-                self.print_message(line)
+            for line in ("", *wrap_on_terminal(self.advise(note, False), 0, self.stderr_is_tty)):
+                self._write_message(line)
 
 
 def _shorten_update(status: dict[str, Any]) -> dict[str, Any]:

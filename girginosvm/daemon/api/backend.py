@@ -14,7 +14,7 @@ import msgspec
 from girginosvm.core import access
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, Precondition, Query, Request
-from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, NotFound, Unauthenticated, Unavailable
+from girginosvm.core.errors import Conflict, Forbidden, NoQuorum, NotFound, Problem, Unauthenticated, Unavailable
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.core.ids import member_from_certificate
 from girginosvm.core.texts.phrases import phrase
@@ -26,7 +26,7 @@ from girginosvm.daemon.api.consoles import Consoles
 from girginosvm.daemon.api.executor import Executor
 from girginosvm.daemon.api.image_downloads import download_image
 from girginosvm.daemon.api.operation_progress import OperationProgress
-from girginosvm.daemon.api.project_rights import explanations
+from girginosvm.daemon.api.project_rights import explanations, hints
 from girginosvm.daemon.api.project_rights.admission import actor_for_handler, authorize_action
 from girginosvm.daemon.api.repeated_requests import RequestDeduplicator
 from girginosvm.daemon.api.serial import open_serial_output
@@ -222,6 +222,10 @@ class ApiBackend:
     def authorize_action(self, actor: Actor, kind: type[Request]) -> None:
         """See ``Backend.authorize_action``."""
         authorize_action(actor, kind)
+
+    def adapt_problem(self, problem: Problem, actor: Actor, kind: type[Request]) -> Problem:
+        """See ``Backend.adapt_problem``."""
+        return hints.for_team(problem, actor, kind)
 
     async def has_grant(self, actor: Actor, permission: str, vm: str) -> bool:
         """See ``Backend.has_grant``."""

@@ -25,7 +25,7 @@ const RESOURCES = [
 const findResources = (query) =>
   RESOURCES.flatMap(([kind, page, iconName]) =>
     [...rowsOf(kind).values()]
-      .filter((row) => query && row.name.toLowerCase().includes(query))
+      .filter((row) => query && row.name.toLowerCase().includes(query) && mayOpenForm(to(page, row.id)))
       .slice(0, MAX_RESULTS)
       .map((row) => ({
         mark: icon(iconName),

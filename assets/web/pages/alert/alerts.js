@@ -11,7 +11,7 @@ import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { send } from "../../http.js";
 import { dateTime, duration, number, t } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, seesCluster } from "../../permissions.js";
 import { currentPlace, to } from "../../router.js";
 import { changeButton, showFailure } from "../vm/vm_dialog.js";
 import { alertPage, severityMark, severityText } from "./alert_frame.js";
@@ -133,7 +133,7 @@ export function alertsPage() {
       title: rule ? t("alerts.of-rule", { rule }) : t("alerts.active"),
       lines: (alerts, hasMore) =>
         withRest(alerts.toSorted(byUrgency).map(activeLine), hasMore, "girginosvm alert list"),
-      emptyText: t("alerts.none"),
+      emptyText: t(seesCluster() ? "alerts.none" : "alerts.none.own"),
       button: () => rule && h("a", { class: "btn compact", href: to("alerts") }, t("filter.clear")),
     }),
     loadedList({

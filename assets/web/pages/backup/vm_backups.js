@@ -8,7 +8,7 @@ import { stateMark } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
 import { bytes, causeText, dateTime, number, t } from "../../i18n.js";
-import { isAllowed } from "../../permissions.js";
+import { isAllowed, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { filterList, loadState, rowsOf } from "../../store.js";
 import { backupHeader, isBackupTab } from "./backup_frame.js";
@@ -97,7 +97,7 @@ function backupDetails(backup) {
 
 function noBackups() {
   const button = isAllowed("destination.change") ? t("backups.tab.destinations") : "";
-  return emptyState(t("backups.empty"), t("backups.empty.say"), button, to("backups", "destinations"));
+  return emptyState(t("backups.empty"), t(seesCluster() ? "backups.empty.say" : "backups.empty.own"), button, to("backups", "destinations"));
 }
 
 /** The page. */

@@ -10,6 +10,7 @@ import { stateMark } from "../../components/status.js";
 import { time } from "../../components/time.js";
 import { writeButton } from "../../components/write_buttons.js";
 import { bytes, causeText, number, percent, t } from "../../i18n.js";
+import { isAllowed, isAllowedEverywhere, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { rowsOf } from "../../store.js";
 import { acceptPool, deleteDisk, diskName, forgetDisk, removePool } from "../delete_dialogs.js";
@@ -62,11 +63,21 @@ const diskButton = (disk, key, run) =>
     ),
     "disk.delete",
   );
+/** Users of single projects cannot move a VM to the node of a disk, but can create one there. */
+const newVmLink = ({ node, project }) =>
+  node && !isAllowedEverywhere("vm.create") && isAllowed("vm.create", project) &&
+  h("a", { class: "btn compact", href: `${to("machines", "new")}?${new URLSearchParams({ node, project })}` }, t("disk.new-vm"));
 const diskButtons = (disk) =>
   disk.state === "deleting"
     ? stateMark("destroying", t(disk.problem ? "disk.waits" : "disk.deleting"))
     : disk.state === "snapshot" ? h("span", { class: "tag" }, t("disk.snapshot"))
-    : h("span", { class: "btns" }, diskButton(disk, "disk.delete", deleteDisk), diskButton(disk, "forget", forgetDisk));
+    : h(
+        "span",
+        { class: "btns" },
+        newVmLink(disk),
+        isAllowed("disk.delete", disk.project || "?") && diskButton(disk, "disk.delete", deleteDisk),
+        isAllowedEverywhere("disk.delete") && diskButton(disk, "forget", forgetDisk),
+      );
 
 const acceptButton = (pool, node) =>
   writeButton(
@@ -223,7 +234,7 @@ const retainedDisksPage = () =>
     {
       kind: "disks",
       sort: "since.down",
-      links: storageLinks("kept"),
+      links: storageLinks("kept").filter((link) => seesCluster() || link.isCurrent),
       text: (disk) => [disk.vm, disk.path, disk.pool, disk.image].join(" "),
       footer: (rows) => [
         t("rows", { n: number(rows.length) }),
@@ -243,11 +254,11 @@ const retainedDisksPage = () =>
         { key: "deed", label: t("more"), class: "k-state action-cell", cell: diskButtons },
       ],
     },
-    (rest) => rest[0] === "kept",
+    (rest) => rest[0] === "kept" || !seesCluster(),
   );
 
 /** The page. */
 export function storagePage(rest) {
   if (rest[0] === "disks") return diskUsagePage();
-  return rest[0] === "kept" ? retainedDisksPage() : poolsPage(rest);
+  return rest[0] === "kept" || !seesCluster() ? retainedDisksPage() : poolsPage(rest);
 }

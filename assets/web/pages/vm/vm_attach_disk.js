@@ -2,6 +2,7 @@
 import { toast } from "../../components/toast.js";
 import { fetchAll, get } from "../../http.js";
 import { dateTime, loadTexts, number, t } from "../../i18n.js";
+import { isAllowed } from "../../permissions.js";
 import { rowsOf } from "../../store.js";
 import { described, vmDialog } from "./vm_dialog.js";
 
@@ -14,13 +15,14 @@ function replacementNote(vm, place) {
 }
 
 export async function attachDisk(vm) {
+  const sharedPools = [...rowsOf("pools").values()].filter((pool) => ["ceph", "nfs"].includes(pool.kind));
   const [{ items }, details, ...shared] = await Promise.all([
     get(`/v1/disks?limit=1000&filter=${encodeURIComponent(`node=${vm.node}`)}`),
     get(`/v1/vms/${vm.id}`),
-    ...[...rowsOf("pools").values()].filter((pool) => pool.shared).map(({ name }) => fetchAll("/v1/disks", { filter: `pool=${name}` })),
+    ...sharedPools.map(({ name }) => fetchAll("/v1/disks", { filter: `pool=${name}` })),
   ]);
   const reachable = [...items.filter((disk) => !disk.shared), ...shared.flat()];
-  const disks = reachable.filter((disk) => disk.pool && disk.state === "retained");
+  const disks = reachable.filter((disk) => disk.pool && disk.state === "retained" && isAllowed("disk.attach", disk.project || "?"));
   if (!disks.length) return toast(t("disk-attach.none", { node: vm.node }), "attn");
   const choices = disks.map((disk) => [disk.id, `${disk.vm || disk.path} · ${number(disk.size_gb)} GiB · ${dateTime(disk.since)}`]);
   const places = details.disks.map((disk) => [

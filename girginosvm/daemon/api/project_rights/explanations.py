@@ -8,6 +8,7 @@ from girginosvm.core.access import RANKED_ROLES, Actor, Role, is_allowed
 from girginosvm.core.action import Request
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.daemon.api.project_rights.hints import closed_options
 from girginosvm.features.access.customer.billing import is_open_to_billing
 from girginosvm.features.access.customer.service import customer_of_vm
 from girginosvm.features.access.grant.decision import may_use
@@ -79,6 +80,7 @@ def _own_access(reader: Reader, actor: Actor) -> OwnAccess:
             action.name: ProjectAction(action.method, action.path, action.permission, _names_in_api(kind))
             for kind, action in kinds.items()
         },
+        closed_options=closed_options(actor) if actor.is_confined else {},
         pools=reader.column("SELECT name FROM pool ORDER BY name"),
         destinations=reader.column("SELECT name FROM destination ORDER BY name"),
     )

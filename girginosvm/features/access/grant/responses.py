@@ -73,10 +73,13 @@ class ProjectAction(msgspec.Struct, frozen=True):
 
 class OwnAccess(msgspec.Struct, frozen=True, kw_only=True):
     """``role`` holds in the whole cluster, and ``projects`` has the role in each single project. The other fields are
-    for the latter: actions by their names, and the names of the storage pools and backup destinations."""
+    for the latter: actions by their names, and the names of the storage pools and backup destinations.
+    ``closed_options`` has for each command of the command line the options that no role of the user allows, or null
+    if none allows the command. It is empty for an operator or administrator of the cluster."""
 
     role: str
     projects: dict[str, str]
     actions: dict[str, ProjectAction] = {}
     pools: list[str] = []
     destinations: list[str] = []
+    closed_options: dict[str, list[str] | None] = {}

@@ -6,6 +6,7 @@ Each is the end of a sentence that begins with the node, such as "node h2 is cor
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
@@ -112,6 +113,8 @@ MESSAGES: Final = {
 }
 
 register_messages("placed", MESSAGES)
+_WITH_CORDON_NOTE: Final = ("cordoned-why", "maintenance-why", "drained-why")
+_CORDON_NOTE: Final = re.compile(f"({'|'.join(MESSAGES[code.removesuffix('-why')] for code in _WITH_CORDON_NOTE)}): ")
 
 
 class PlacementMessage(msgspec.Struct, frozen=True):
@@ -134,6 +137,27 @@ class PlacementMessage(msgspec.Struct, frozen=True):
     def stored_text(self) -> str:
         """The text as it is written into the database."""
         return STORED_MESSAGES[self.code].format(**self.values)
+
+
+def without_cordon_note(reason: PlacementMessage) -> PlacementMessage:
+    """Return a reason without the words of the administrator who has closed the node. They are not meant for teams."""
+    return PlacementMessage(reason.code.removesuffix("-why")) if reason.code in _WITH_CORDON_NOTE else reason
+
+
+def without_cordon_notes(text: str, said: Message | None) -> tuple[str, Message | None]:
+    """Return an error without those words. In a mere text their end is not known, so all that follows is cut off."""
+    if not (found := _CORDON_NOTE.search(text)):
+        return text, said
+    if said is None or _CORDON_NOTE.search((said := _without_notes(said)).text):
+        return text[: found.end(1)], None
+    return said.text, said
+
+
+def _without_notes(said: Message) -> Message:
+    if said.code.removeprefix("placed.") in _WITH_CORDON_NOTE:
+        return Message(said.code.removesuffix("-why"))
+    inner = {name: list(map(_without_notes, each)) for name, each in said.values.items() if isinstance(each, list)}
+    return Message(said.code, {**said.values, **inner})
 
 
 def shown_text(stored_text: str, code: str, values: Mapping[str, str | int]) -> str:

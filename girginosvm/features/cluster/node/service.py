@@ -7,6 +7,7 @@ from typing import Final
 import msgspec
 
 from girginosvm.core import feature_levels
+from girginosvm.core.access import Role
 from girginosvm.core.errors import (
     Conflict,
     HostError,
@@ -20,7 +21,7 @@ from girginosvm.core.errors import (
 from girginosvm.core.texts.messages import event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.cluster.node.capabilities import idle_huge_bytes
-from girginosvm.features.cluster.node.messages import PlacementMessage
+from girginosvm.features.cluster.node.messages import PlacementMessage, without_cordon_note
 from girginosvm.features.cluster.node.overcommitted_memory import overcommit_sql
 from girginosvm.features.cluster.node.placement import (
     REPORT_TIMEOUT_MS,
@@ -326,6 +327,8 @@ def _candidates(
     db: Reader | Tx, local_node: str, pools: Mapping[str, PoolSpace], group_members: Mapping[str, GroupMembers]
 ) -> tuple[Candidate, ...]:
     unschedulable = unschedulable_nodes(db)
+    if isinstance(db, Reader) and db.role is Role.NONE:
+        unschedulable = {node: without_cordon_note(reason) for node, reason in unschedulable.items()}
     rows = db.load(
         _NodeWithLoad,
         f"SELECT id, name, node.memory_bytes + {overcommit_sql('node')} AS memory_bytes, "

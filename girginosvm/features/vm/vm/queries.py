@@ -14,7 +14,7 @@ from girginosvm.core.texts.phrases import phrase
 from girginosvm.features.access.customer.records import IS_NAMED_BY_OTHERS, IS_OF_CUSTOMER
 from girginosvm.features.access.customer.vm_external_ids import find_by_external_id
 from girginosvm.features.cluster.node import service as nodes
-from girginosvm.features.cluster.node.messages import shown_text
+from girginosvm.features.cluster.node.messages import PlacementMessage, shown_text, without_cordon_note
 from girginosvm.features.cluster.operation.queries import recent_operations
 from girginosvm.features.cluster.processor import service as processors
 from girginosvm.features.cluster.processor.nesting import nesting_among
@@ -466,6 +466,12 @@ def _placement(reader: Reader, vm: str) -> Placement | None:
     if row is None:  # the VM was created before placements were stored
         return None
     stored_reasons = [PlacementReason(*reason) for reason in msgspec.json.decode(row["reasons"])]
+    if reader.role is Role.NONE:
+        notes = [without_cordon_note(PlacementMessage(reason.word, reason.values)) for reason in stored_reasons]
+        stored_reasons = [
+            msgspec.structs.replace(reason, word=shown.code, values=shown.values)
+            for reason, shown in zip(stored_reasons, notes, strict=True)
+        ]
     reasons = [
         msgspec.structs.replace(reason, text=shown_text(reason.text, reason.word, reason.values))
         for reason in stored_reasons

@@ -89,7 +89,9 @@ def texts() -> set[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("role", ["operator", pytest.param("viewer", marks=pytest.mark.soak)])
-def test_team_can_run_each_command_that_is_left_in_a_text(node: BackupNode, texts: set[tuple[str, str]], role: str) -> None:
+def test_team_can_run_each_command_that_is_left_in_a_text(
+    node: BackupNode, texts: set[tuple[str, str]], role: str
+) -> None:
     team = new_token(node, role, shop=role)
     own = OwnCommands(CliClient(str(node.root / "run/girginosvm/agent.sock"), token=token_of(team)), "")
     refused = {mention: is_refused(team, mention) for mention in {each for text, _ in texts for each in mentions(text)}}
@@ -114,6 +116,17 @@ def test_hints_of_errors_and_answers_lead_a_team_on(node: BackupNode) -> None:
     (disk,) = re.findall(r"/\S+\.qcow2", run(team, hint)[1])
     assert run(team, f"storage disk delete {disk} --yes")[0] == 0
     assert node.call("GET", "/v1/disks")["items"] == []
+
+
+def test_team_lists_only_the_pools_and_destinations_that_it_may_use(node: BackupNode) -> None:
+    team = new_token(node, "listing", shop="viewer")
+    (node.root / "private").mkdir()
+    succeed(node, "POST", "/v1/pools", {"name": "private", "path": "/srv/private"})
+    place = {"name": "private", "kind": "local", "path": str(node.root / "private")}
+    succeed(node, "POST", "/v1/backup-destinations", place)
+    own = team.send("GET", "/v1/access/own").json
+    assert team.names("/v1/pools") == own["pools"] == ["default"]
+    assert team.names("/v1/backup-destinations") == own["destinations"] == ["far", "nas"]
 
 
 def test_server_and_command_line_send_a_team_to_an_administrator(node: BackupNode) -> None:

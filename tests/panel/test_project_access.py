@@ -79,7 +79,7 @@ def test_every_link_of_a_team_leads_to_a_page_that_works(open_panel: OpenPanel, 
         assert (address, page.evaluate(CLOSED_LINKS), "vault" in page.inner_text("body")) == (address, [], False)
         links = page.evaluate("""[...document.querySelectorAll('a[href^="#/"]')].map((a) => a.hash.split("?")[0])""")
         waiting = (waiting | {link for link in links if not link.startswith(skipped)}) - seen
-    assert {"#/alerts", "#/backups", "#/settings/access", "#/machines/new", "#/machines/snapshots"} <= seen
+    assert {"#/alerts", "#/backups", "#/settings/access", "#/machines/new", "#/machines/snapshots", "#/storage"} <= seen
     visit(page, "#/nodes")
     expect(page.locator("h1")).to_have_text("Your projects")
 
@@ -114,6 +114,28 @@ def test_team_creates_changes_and_backs_up_a_vm(open_panel: OpenPanel, node: Bac
     submit(page)
     expect_toast(page, "app2 was backed up.")
     assert node.call("GET", "/v1/vms/app2")["project"] == "shop"
+
+
+def test_team_attaches_and_deletes_its_retained_disks(open_panel: OpenPanel, node: BackupNode) -> None:
+    for name, project in (("lost", "shop"), ("vault-old", "vault")):
+        node.finish("DELETE", f"/v1/vms/{node.create_vm(name, project=project)}", force=True)
+    page = open_panel("#/storage", "team")
+    expect(page.get_by_role("button", name="Delete the file of")).to_have_count(2)
+    expect(page.get_by_role("button", name="from the list")).to_have_count(0)
+    page.get_by_role("button", name="Delete the file of lost").click()
+    page.fill("dialog input", "lost")
+    submit(page)
+    expect(page.get_by_role("button", name="Delete the file of")).to_have_count(1)
+    page.get_by_role("link", name="Create a VM on its node").click()
+    page.fill("#f-name", "back")
+    page.fill("#f-memory_mb", "64M")
+    expect(page.locator("#f-node")).to_have_value(node.call("GET", "/v1/nodes")["items"][0]["name"])
+    press(page, "Create back")
+    expect(page.locator("h1")).to_contain_text("Running", timeout=60_000)
+    visit(page, "#/machines/back/disks")
+    press(page, "Attach")
+    submit(page)
+    node.wait_for("/v1/disks?filter=project=shop", lambda answer: not answer["items"])
 
 
 @pytest.mark.parametrize("role", ["none", "viewer"])

@@ -32,7 +32,9 @@ async def as_team(run, action, /, **fields):
     return code
 
 
-@pytest.mark.parametrize("cause", ["rule", *(pytest.param(each, marks=pytest.mark.soak) for each in ("cordon", "memory"))])
+@pytest.mark.parametrize(
+    "cause", ["rule", *(pytest.param(each, marks=pytest.mark.soak) for each in ("cordon", "memory"))]
+)
 def test_clone_goes_to_another_node_if_that_of_its_source_cannot_take_it(cause):
     async def sequence(run):
         await add_team(run)

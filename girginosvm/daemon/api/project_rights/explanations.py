@@ -13,6 +13,7 @@ from girginosvm.features.access.customer.billing import is_open_to_billing
 from girginosvm.features.access.customer.service import customer_of_vm
 from girginosvm.features.access.grant.decision import may_use
 from girginosvm.features.access.grant.holders import get_holder
+from girginosvm.features.access.grant.offered import usable
 from girginosvm.features.access.grant.open_actions import OPEN_ACTIONS, open_fields
 from girginosvm.features.access.grant.records import grants_of, highest_role, project_roles
 from girginosvm.features.access.grant.requests import ExplainAccess, ShowOwnAccess
@@ -81,8 +82,8 @@ def _own_access(reader: Reader, actor: Actor) -> OwnAccess:
             for kind, action in kinds.items()
         },
         closed_options=closed_options(actor) if actor.is_confined else {},
-        pools=reader.column("SELECT name FROM pool ORDER BY name"),
-        destinations=reader.column("SELECT name FROM destination ORDER BY name"),
+        pools=list(usable(reader, "pool", *projects).values()),
+        destinations=list(usable(reader, "destination", *projects).values()),
     )
 
 

@@ -10,6 +10,7 @@ from typing import Final, Literal, get_args
 
 from girginosvm.features.cluster.safeguard.catalogue import SAFEGUARDS
 from girginosvm.features.cluster.safeguard.service import is_safeguard_on
+from girginosvm.state.reader import Reader
 from girginosvm.state.records import Database
 from girginosvm.state.visibility.row_filter import quote
 
@@ -42,6 +43,14 @@ def usable(db: Database, kind: SharedKind, *projects: str) -> dict[str, str]:
     """Return the name by the ID of each object that a team may use in one of these projects, ordered by name."""
     condition = usable_condition(kind, ", ".join(map(quote, projects)))
     return db.mapping(f"SELECT id, name FROM ({_OBJECTS[kind]}) stored WHERE {condition} ORDER BY name, id")
+
+
+def listed_rows(reader: Reader, kind: SharedKind, sql: str) -> str:
+    """Return a query for the rows of ``sql`` that the user of a reader may use."""
+    if reader.row_filter is None:
+        return sql
+    condition = usable_condition(kind, ", ".join(map(quote, reader.row_filter.projects)))
+    return f"SELECT * FROM ({sql}) stored WHERE {condition}"
 
 
 def name_of_shared(db: Database, kind: SharedKind, object_id: str) -> str | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from girginosvm.core.action import ListQuery, Query, action
+from girginosvm.features.access.grant.offered import listed_rows
 from girginosvm.features.backup.destination import records
 from girginosvm.features.backup.destination.key_commands import KeyId
 from girginosvm.features.backup.destination.responses import Destination, Destinations, ListedRecoveryKey, RecoveryKeys
@@ -85,7 +86,8 @@ class ListDestinations(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Destinations:
         request, columns = msgspec.structs.replace(self, sort=self.sort or "name"), {"name": "name", "kind": "kind"}
-        rows, cursor = load_page(records.StoredDestination, reader, "SELECT * FROM destination", columns, request)
+        sql = listed_rows(reader, "destination", "SELECT * FROM destination")
+        rows, cursor = load_page(records.StoredDestination, reader, sql, columns, request)
         items = [_to_destination(reader, row) for row in rows]
         shown = list(map(_for_projects, items)) if reader.row_filter else items
         return Destinations(shown, cursor, reader.applied_index)

@@ -10,6 +10,7 @@ from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.parsing.units import GIB
 from girginosvm.core.storage.kinds import kind_name_sql
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.features.access.grant.offered import listed_rows
 from girginosvm.features.cluster.node.service import node_names, stale_nodes
 from girginosvm.features.shared.timestamps import rfc3339
 from girginosvm.features.storage.pool import records
@@ -185,7 +186,7 @@ class ListPools(ListQuery, frozen=True, kw_only=True):
 
     def fetch(self, reader: Reader) -> Pools:
         columns = {name: sql for name, sql in COLUMNS.items() if not (reader.row_filter and name == "path")}
-        rows, cursor = load_page(_ListedPool, reader, _sql(), columns, self)
+        rows, cursor = load_page(_ListedPool, reader, listed_rows(reader, "pool", _sql()), columns, self)
         nodes = pools_by_node(reader, *(row.id for row in rows))
         pools = [to_response(reader, row, nodes[row.id]) for row in rows]
         return Pools(list(map(_for_projects, pools)) if reader.row_filter else pools, cursor, reader.applied_index)

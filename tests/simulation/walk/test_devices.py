@@ -213,8 +213,8 @@ async def test_plan_gives_devices_to_new_vms_clones_and_restored_copies(run):
     await run.do("SetPlanContents", plan="render", devices=["GPU", "gpu"])
     assert await run.do("RemoveDeviceMapping", mapping="gpu") == "device-mapping-in-use"
     await create(run, plan="render")
-    assert await run.do("CloneVm", vm="db", name="copy") == "host-device-short"
-    assert await run.do("CloneVm", vm="db", name="copy", node="h2") == ""
+    assert await run.do("CloneVm", vm="db", name="copy", node="h1") == "host-device-short"
+    assert await run.do("CloneVm", vm="db", name="copy") == ""
     assert (f"h2/{FIRST}", "reserved") in bookings(run)
     await run.settle()
     assert guest(run, "copy") == ("h2", [FIRST, SECOND])

@@ -115,7 +115,7 @@ async def test_clones_and_restores_stay_apart_and_a_restored_vm_has_its_rules_ag
     await step(run, "add_destination", name="nas")
     await step(run, "ChangeVm", vm="web", tags=["dns"])
     await step(run, "CreatePlacementRule", name="shop", tags=["dns"], apart=True)
-    assert await run.do("CloneVm", vm="web", name="copy") == "rule-forbids"
+    assert await run.do("CloneVm", vm="web", name="copy", node="h1") == "rule-forbids"
     await step(run, "CloneVm", vm="web", name="copy", node="h2")
     await back_up(run, "web")
     backup = run.cluster.list("ListVmBackups")[0].id

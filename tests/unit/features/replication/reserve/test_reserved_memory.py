@@ -74,7 +74,7 @@ def test_other_vm_cannot_take_the_reserve_until_it_is_released(engine, change):
     run = {
         "create": lambda: create_vm(engine, "new", node=SECOND, memory_mb=4096),
         "enlarge": lambda: engine.run(ChangeVm(vm=there, memory_mb=8192)),
-        "clone": lambda: engine.run(CloneVm(vm=there, name="copy")),
+        "clone": lambda: engine.run(CloneVm(vm=there, name="copy", node=SECOND)),
         "migrate": lambda: engine.run(MigrateVm(vm=elsewhere, target=SECOND)),
     }[change]
     with pytest.raises(Problem, match=r"2 GiB (of )?free (memory )?beside 10 GiB reserved for failovers") as refusal:

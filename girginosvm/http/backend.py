@@ -11,6 +11,7 @@ import msgspec
 
 from girginosvm.core.access import Actor
 from girginosvm.core.action import AgentRequest, Command, Precondition, Query, Request
+from girginosvm.core.errors import Problem
 from girginosvm.core.host.consoles import Channel, ConsoleKind
 from girginosvm.http.etags import TaggedJson, tagged_json
 
@@ -132,6 +133,10 @@ class Backend(Protocol):
 
     def authorize_action(self, actor: Actor, kind: type[Request]) -> None:
         """Raise Forbidden if the actor may not use an action on any object."""
+        ...
+
+    def adapt_problem(self, problem: Problem, actor: Actor, kind: type[Request]) -> Problem:
+        """Return the error of a request as a user of single projects gets it, with a hint that this user can follow."""
         ...
 
     async def has_grant(self, actor: Actor, permission: str, vm: str) -> bool:

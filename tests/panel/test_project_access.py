@@ -156,7 +156,7 @@ def test_pages_of_a_team_are_accessible(open_panel: OpenPanel) -> None:
     violations = []
     for look in LOOKS:
         page = open_panel("#/overview", "team", look)
-        for address in ("overview", "machines", "machines/new", "machines/shop-web", "settings/access"):
+        for address in ("overview", "machines", "machines/new", "machines/shop-web", "settings/access", "storage"):
             visit(page, f"#/{address}")
             violations += check(page, f"team-{address.replace('/', '-')}-{look[0]}")
     assert violations == []

@@ -63,6 +63,8 @@ export default {
   "across.daily": "Daily at {time}",
   "across.next": "Next run",
   "across.last": "Last run",
+  "backups.empty.own": "The backups of your projects are listed here. Operators make one on a VM's Backups tab.",
+  "disk.new-vm": "Create a VM on its node",
   "across.disks": "All disks",
   "across.disks.of-pool": "Show what fills this pool",
   "across.disks.none": "No disks yet",

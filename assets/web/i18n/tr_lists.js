@@ -63,6 +63,8 @@ export default {
   "across.daily": "Her gün {time}",
   "across.next": "Sonraki çalışma",
   "across.last": "Son çalışma",
+  "backups.empty.own": "Projelerinizin yedekleri burada listelenir. Operatörler, sanal makinenin Yedekler sekmesinden yedek alabilir.",
+  "disk.new-vm": "Bu düğümde sanal makine oluştur",
   "across.disks": "Tüm diskler",
   "across.disks.of-pool": "Bu havuzu dolduran diskleri göster",
   "across.disks.none": "Henüz disk yok",

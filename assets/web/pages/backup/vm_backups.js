@@ -7,13 +7,15 @@ import { column, resourcePage } from "../../components/lists/resource_page.js";
 import { stateMark } from "../../components/status.js";
 import { statusNote } from "../../components/status_note.js";
 import { time } from "../../components/time.js";
-import { bytes, causeText, dateTime, number, t } from "../../i18n.js";
+import { bytes, causeText, dateTime, loadTexts, number, t } from "../../i18n.js";
 import { isAllowed, seesCluster } from "../../permissions.js";
 import { to } from "../../router.js";
 import { filterList, loadState, rowsOf } from "../../store.js";
 import { backupHeader, isBackupTab } from "./backup_frame.js";
 import { runningOperations, workNote } from "./running_work.js";
 import { backupButtons, excludedText } from "./vm_backup_actions.js";
+
+await loadTexts("lists");
 
 const stateOf = (backup) => (backup.state === "running" ? "working" : backup.state);
 const deletedTag = (backup) => !backup.vm_exists && [" ", tag(backup.vm_deleted_at ? t("backup.vm-deleted") : t("backup.vm-absent"))];

@@ -4,12 +4,14 @@ from typing import Annotated, Final
 
 import msgspec
 
+from girginosvm.core.access import Role
 from girginosvm.core.action import ListQuery, Query, action
 from girginosvm.core.errors import ErrorInfo, NotFound
 from girginosvm.core.fields import NameOrId, field
 from girginosvm.core.texts.messages import Message
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message
+from girginosvm.features.cluster.node.messages import without_cordon_notes
 from girginosvm.features.cluster.operation import records, timelines
 from girginosvm.features.cluster.operation.responses import Operation, OperationRemark, Operations
 from girginosvm.features.cluster.operation.service import part_of
@@ -66,10 +68,12 @@ def shown_problem(text: str) -> str:
     return text
 
 
-def _problem(row: records.Operation) -> ErrorInfo | None:
+def _problem(reader: Reader, row: records.Operation) -> ErrorInfo | None:
     if not row.problem_code:
         return None
     message = msgspec.json.decode(row.problem_message, type=Message) if row.problem_message else None
+    if reader.role is Role.NONE:
+        return ErrorInfo(row.problem_code, *without_cordon_notes(shown_problem(row.problem), message))
     return ErrorInfo(row.problem_code, shown_problem(row.problem), message)
 
 
@@ -87,7 +91,7 @@ def _to_response(reader: Reader, row: _ListedOperation) -> Operation:
         step=message.text if message else row.step,
         step_said=message,
         progress=None,
-        problem=_problem(row),
+        problem=_problem(reader, row),
         actor=actor.name,
         actor_kind=actor.kind,
         actor_customer=actor.customer,

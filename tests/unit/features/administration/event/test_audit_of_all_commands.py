@@ -62,7 +62,7 @@ SENT_FOR_USERS = {
     "CompareAddresses",
 }
 # Tables that only record requests. A batch writes them even if it is refused for every VM.
-RECORDS = {"event", "operation", "batch_result"}
+RECORDS = {"event", "event_owner", "operation", "operation_key", "batch_result"}
 # Events that a node writes when it has done what a user requested.
 RESULTS = {
     "vm.snapshot-created",

@@ -8,10 +8,12 @@ from girginosvm.core.access import RANKED_ROLES, Actor, Role, is_allowed
 from girginosvm.core.action import Request
 from girginosvm.core.errors import NotFound
 from girginosvm.core.texts.phrases import phrase
+from girginosvm.daemon.api.project_rights.hints import closed_options
 from girginosvm.features.access.customer.billing import is_open_to_billing
 from girginosvm.features.access.customer.service import customer_of_vm
 from girginosvm.features.access.grant.decision import may_use
 from girginosvm.features.access.grant.holders import get_holder
+from girginosvm.features.access.grant.offered import usable
 from girginosvm.features.access.grant.open_actions import OPEN_ACTIONS, open_fields
 from girginosvm.features.access.grant.records import grants_of, highest_role, project_roles
 from girginosvm.features.access.grant.requests import ExplainAccess, ShowOwnAccess
@@ -79,8 +81,9 @@ def _own_access(reader: Reader, actor: Actor) -> OwnAccess:
             action.name: ProjectAction(action.method, action.path, action.permission, _names_in_api(kind))
             for kind, action in kinds.items()
         },
-        pools=reader.column("SELECT name FROM pool ORDER BY name"),
-        destinations=reader.column("SELECT name FROM destination ORDER BY name"),
+        closed_options=closed_options(actor) if actor.is_confined else {},
+        pools=list(usable(reader, "pool", *projects).values()),
+        destinations=list(usable(reader, "destination", *projects).values()),
     )
 
 

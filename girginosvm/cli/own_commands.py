@@ -32,9 +32,11 @@ class OwnCommands:
     @cached_property
     def _closed(self) -> ClosedOptions:
         """It is empty for a user with a role in the whole cluster, and if the server does not say it."""
-        closed = {}
+        closed: dict[str, list[str] | None] = {}
         with contextlib.suppress(CliError):
             answer = self._client.get("/v1/access/own").value
             closed = answer.get("closed_options", {}) if isinstance(answer, dict) else {}
-        local = {each["name"]: () if each["name"] in _FOR_EVERYBODY else None for each in LOCAL_COMMANDS}
+        local: dict[str, list[str] | None] = {
+            each["name"]: [] if each["name"] in _FOR_EVERYBODY else None for each in LOCAL_COMMANDS
+        }
         return closed and local | closed | {uniform_name(name): options for name, options in closed.items()}

@@ -135,7 +135,7 @@ def test_team_attaches_and_deletes_its_retained_disks(open_panel: OpenPanel, nod
     visit(page, "#/machines/back/disks")
     press(page, "Attach")
     submit(page)
-    node.wait_for("/v1/disks?filter=project=shop", lambda answer: not answer["items"])
+    node.wait_for("/v1/disks?filter=vm=shop-old", lambda answer: not answer["items"])
 
 
 @pytest.mark.parametrize("role", ["none", "viewer"])

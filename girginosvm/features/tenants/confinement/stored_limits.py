@@ -15,13 +15,6 @@ from girginosvm.features.vm.vm.service import get_vm
 from girginosvm.state.tx import Tx
 
 DELETED_BACKUPS_PER_VM: Final = 100
-_EXPORTED_BYTES: Final = """SELECT ifnull(sum(e.size_bytes), 0) FROM vm_export e CROSS JOIN vm ON vm.id = e.vm
-  WHERE vm.project = ?"""
-_DISK_BYTES: Final = """SELECT ifnull(sum(d.size_bytes), 0) FROM vm CROSS JOIN vm_disk d ON d.vm = vm.id
-  WHERE vm.project = ?"""
-# A destination that never deletes has no time for that. Its backups would count for ever.
-_DELETED_BACKUPS: Final = """SELECT count(*) FROM deleted_backup WHERE purge_at_ms > 0 AND purge_at_ms > ?2
-  AND project_id = (SELECT id FROM project WHERE name = ?1) AND listed_row ->> 'policy' = ''"""
 
 
 def require_room(tx: Tx, command: Command) -> None:
@@ -37,7 +30,7 @@ def _require_room_for_export(tx: Tx, vm: Vm) -> None:
     count = tx.value("SELECT count(*) FROM vm_export WHERE vm = ?", (vm.id,))
     if count > len(disks_of(tx, vm.id)):
         detail = phrase("VM {name} has {count} exports, which is the limit", name=vm.name, count=count)
-    elif tx.value(_EXPORTED_BYTES, (vm.project,)) > tx.value(_DISK_BYTES, (vm.project,)):
+    elif _exported_bytes(tx, vm.project) > _disk_bytes(tx, vm.project):
         detail = phrase("the exports of project {project} take more space than its disks", project=vm.project)
     else:
         return
@@ -45,9 +38,30 @@ def _require_room_for_export(tx: Tx, vm: Vm) -> None:
     raise ResourceExhausted("quota-exceeded", detail, hint=hint)
 
 
+def _exported_bytes(tx: Tx, project: str) -> int:
+    return (
+        tx.value("SELECT sum(size_bytes) FROM vm_export e CROSS JOIN vm ON vm.id = e.vm WHERE project = ?", (project,))
+        or 0
+    )
+
+
+def _disk_bytes(tx: Tx, project: str) -> int:
+    return (
+        tx.value("SELECT sum(size_bytes) FROM vm CROSS JOIN vm_disk d ON d.vm = vm.id WHERE project = ?", (project,))
+        or 0
+    )
+
+
 def _require_room_for_backup(tx: Tx, project: str) -> None:
-    """A deleted backup frees the quota at once, but keeps its files for some days."""
-    count = tx.value(_DELETED_BACKUPS, (project, tx.log_time_ms))
+    """A deleted backup frees the quota at once, but keeps its files for some days.
+
+    Those at a destination that never deletes are left out, since they would count for ever.
+    """
+    count = tx.value(
+        "SELECT count(*) FROM deleted_backup WHERE purge_at_ms > 0 AND purge_at_ms > ?2 "
+        "AND project_id = (SELECT id FROM project WHERE name = ?1) AND listed_row ->> 'policy' = ''",
+        (project, tx.log_time_ms),
+    )
     if count >= DELETED_BACKUPS_PER_VM * tx.value("SELECT count(*) FROM vm WHERE project = ?", (project,)):
         detail = phrase("{count} deleted backups of this project still take space, which is the limit", count=count)
         hint = phrase("try again when the files of the oldest ones have been deleted, usually within days")

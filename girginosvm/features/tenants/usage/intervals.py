@@ -25,8 +25,9 @@ def record_changes(tx: Tx, command: Command) -> None:
     """Bring the intervals and the quotas up to date with what a command has changed. Raises ``quota-exceeded``."""
     open_intervals = tx.load(
         Use,
-        f"SELECT u.*, {present.DEVICE_MAPPINGS} FROM usage_change c "
-        "CROSS JOIN usage_interval u ON u.object = c.object AND u.until_ms = ? ORDER BY c.kind, c.object",
+        "SELECT i.*, ifnull(d.mappings, '') AS device_mappings FROM usage_change c "
+        "CROSS JOIN usage_interval i ON i.object = c.object AND i.until_ms = ? "
+        "LEFT JOIN usage_device d ON d.object = i.object AND d.from_ms = i.from_ms ORDER BY c.kind, c.object",
         (OPEN_MS,),
     )
     before, after = {use.object: use for use in open_intervals}, use_of_changed(tx)

@@ -65,9 +65,9 @@ class AddSshKeysTask(tasks.Task, frozen=True, kw_only=True):
         return False
 
 
-@since(level=5, before=lambda tx: msgspec.UNSET)
-def _is_confined(tx: Tx) -> bool | msgspec.UnsetType:
-    return tx.actor.is_confined or msgspec.UNSET
+@since(level=5, before=lambda tx: False)
+def _is_confined(tx: Tx) -> bool:
+    return tx.actor.is_confined
 
 
 @action(
@@ -98,7 +98,9 @@ class AddSshKeys(Command, frozen=True, kw_only=True):
 
     def apply(self, tx: Tx) -> OperationStarted:
         task = AddSshKeysTask(
-            user=_account(tx, self.vm, self.user), keys=tuple(self.keys.split("\n")), is_confined=_is_confined(tx)
+            user=_account(tx, self.vm, self.user),
+            keys=tuple(self.keys.split("\n")),
+            is_confined=_is_confined(tx) or msgspec.UNSET,
         )  # normalized by the preflight check
         return tasks.start_task(tx, _get_vm_with_agent(tx, self.vm), task)
 

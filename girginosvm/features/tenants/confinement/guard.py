@@ -8,7 +8,13 @@ both belongs here. ``tests/support/confined_actions.py`` has the reason for each
 from __future__ import annotations
 
 from girginosvm.core.action import Command
-from girginosvm.features.tenants.confinement import records, stored_limits, suspended
+from girginosvm.features.cluster.safeguard.service import is_safeguard_on
+from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.tenants.confinement import decisions, firewall, records, stored_limits, suspended
+from girginosvm.features.vm.hardware.commands import ChangeVm
+from girginosvm.features.vm.schedule.commands import RemoveSchedule
+from girginosvm.features.vm.vm.commands import DestroyVm
+from girginosvm.features.vm.vm.power import StartVm, StopVm
 from girginosvm.state.tx import Tx
 from girginosvm.state.versions import since
 
@@ -19,4 +25,20 @@ def check(tx: Tx, command: Command) -> None:
     if tx.actor.is_confined:
         suspended.require_untouched(tx, command)
         stored_limits.require_room(tx, command)
+        if is_safeguard_on(tx, "operator-decisions"):
+            _require_decisions_kept(tx, command)
     records.note_author(tx, command)
+
+
+def _require_decisions_kept(tx: Tx, command: Command) -> None:
+    match command:
+        case StartVm():
+            decisions.require_work_kept(tx, command.vm, is_forced=False)
+        case StopVm() | DestroyVm():
+            decisions.require_work_kept(tx, command.vm, is_forced=command.force)
+        case ChangeVm():
+            decisions.require_settings_kept(tx, command)
+        case RemoveSchedule():
+            decisions.require_drill_kept(tx, command.schedule)
+        case SetFirewall() | SetPreset():
+            firewall.require_groups_kept(tx, command)

@@ -17,10 +17,8 @@ def keep_decisions(tx: Tx, vm: str) -> None:
     """Keep the suspension, the limits and the firewall of a VM that is being removed, if it can come back."""
     row, was_suspended, firewall = find_vm(tx, vm), is_suspended(tx, vm), find_firewall(tx, vm)
     tx.execute("DELETE FROM deleted_vm WHERE vm = ?", (vm,))
-    has_backups = tx.value(
-        "SELECT EXISTS (SELECT 1 FROM vm_backup WHERE vm = ?1) OR EXISTS (SELECT 1 FROM deleted_backup WHERE vm = ?1)",
-        (vm,),
-    )
+    is_listed = tx.one("SELECT 1 FROM vm_backup WHERE vm = ? LIMIT 1", (vm,))
+    has_backups = is_listed or tx.one("SELECT 1 FROM deleted_backup WHERE vm = ? LIMIT 1", (vm,))
     if row is not None and (was_suspended or has_backups):
         tx.insert(
             "deleted_vm",

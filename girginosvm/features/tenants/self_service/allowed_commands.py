@@ -1,7 +1,8 @@
 """Decides, when a tenant's command is applied, whether the tenant may run it.
 
 The route has resolved all names within the customer. But owners, offers and suspensions can change until the command is
-in the log, and a route can be wrong. So this is the check that counts.
+in the log, and a route can be wrong. So this is the check that counts. What neither tenants nor teams may do is in
+``confinement/guard.py``, which runs afterwards.
 """
 
 from __future__ import annotations
@@ -100,6 +101,11 @@ def require_not_suspended(db: Database, vm: str) -> None:
         raise Conflict("vm-suspended", phrase("the VM is suspended; contact your provider"))
 
 
+@since(level=5, before=require_not_suspended)
+def _check_suspension(tx: Tx, vm: str) -> None:
+    """Leave suspended VMs to the guard of all confined users."""
+
+
 def _given_fields(command: Command) -> set[str]:
     return {each.name for each in msgspec.structs.fields(command) if getattr(command, each.name) != each.default}
 
@@ -109,10 +115,10 @@ def _missing(resource: str, value: str) -> NotFound:
 
 
 def _require_changeable_vm(tx: Tx, customer: Customer, vm: str) -> None:
-    """A tenant's request must not cancel a deletion or a migration, as that of an operator would."""
+    """Tenants see neither deletions nor migrations that wait for a node, so they change nothing meanwhile."""
     if not ownership.owns_vm(tx, customer.id, vm):
         raise _missing("vm", vm)
-    require_not_suspended(tx, vm)
+    _check_suspension(tx, vm)
     require_not_migrating(tx, get_vm(tx, vm, allow_deleting=False))
 
 
@@ -143,7 +149,7 @@ def _get_backup(tx: Tx, customer: Customer, backup: str) -> StoredBackup:
     if row is None or not ownership.owns_project(tx, customer.id, row.project):
         raise _missing("backup", backup)
     if ownership.owns_vm(tx, customer.id, row.vm):
-        require_not_suspended(tx, row.vm)
+        _check_suspension(tx, row.vm)
     return row
 
 

@@ -19,6 +19,7 @@ from tests.architecture.test_holdings import columns_of, create_tables
 HARMLESS = {
     "backup_policy": "its rule `restore` spares all backups from before the restore",
     "center_backup": "its rule `restore` ends each deletion",
+    "deleted_vm": "it only refuses and restricts the restores of tenants and teams",
     "deletion_rules": "they only delay deletions",
     "destination_deletion": "it has the result of a test",
     "disk_client": "a fence destroys nothing, and only the client's own host ends it",

@@ -24,6 +24,7 @@ from tests.simulation.walk.test_vm_restores import ACTIONS
 from tests.simulation.walk.walk import Walk
 from tests.simulation.walk.world import simulate
 
+_MAX_FURTHER_STEPS = 100
 _GROUP, _LIMIT = "blocked", 1
 _CHANGES = (*[{"network_mbit_s": _LIMIT}] * 2, {"delete_protection": True}, {"delete_protection": False})
 _COPIES = tuple(REGISTRY.commands[name] for name in ("CloneVm", "ExportVm"))
@@ -72,7 +73,7 @@ class ConfinedRun(Run):
         if actor.kind != "token" or not self.has_users:
             return await self._execute(command, actor, **options)
         before, source = self._read_decisions(), self._source_of(command)
-        kind = self._random.choice(("team", "team", "tenant" if type(command) in RULES else "team", "operator"))
+        kind = self._random.choice(("team", "operator", *["tenant" if type(command) in RULES else "team"] * 2))
         if kind != "operator":
             if source in before:
                 self.met |= {name for name, is_set in before[source]._asdict().items() if is_set}
@@ -139,7 +140,15 @@ class ConfinedRun(Run):
             self._violations.append(f"decisions: {command} was accepted for a suspended VM")
 
 
-def walk_with_confined_users(seed, steps):
+class _Walk(Walk):
+    async def continue_until_met(self, decisions):
+        """Take further steps until both users have had success, and have met these decisions, which a seed can miss."""
+        for _ in range(_MAX_FURTHER_STEPS):
+            if len(self.run.accepted) < 2 or not self.run.met >= decisions:
+                await self._step()
+
+
+def walk_with_confined_users(seed, steps, decisions=frozenset()):
     async def scenario(world):
         run = await ConfinedRun.start(world)
         request = run.audit.new_request("RecordToken")
@@ -152,7 +161,9 @@ def walk_with_confined_users(seed, steps):
         await run.do("add_destination", name="nas")
         await offer_all(run)
         run.has_users = True
-        await Walk(run, _ACTIONS).take(steps)
+        walk = _Walk(run, _ACTIONS)
+        await walk.take(steps)
+        await walk.continue_until_met(decisions)
         return run
 
     return simulate(scenario, seed)

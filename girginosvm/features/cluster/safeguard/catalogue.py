@@ -16,6 +16,7 @@ SafeguardName = Literal[
     "nfs-qemu",
     "start-rules",
     "team-limits",
+    "operator-decisions",
     "team-offers",
     "vlan-trunk",
 ]
@@ -78,6 +79,11 @@ SAFEGUARDS: Final[dict[SafeguardName, Safeguard]] = {
         level=5,
         rule="the changes and exports of teams, and the deleted backups of teams and tenants, have limits",
         risk="a team can fill the system disk of a node with exports, and the database with events",
+    ),
+    "operator-decisions": Safeguard(
+        level=5,
+        rule="teams and tenants cannot end the security groups, protections, migrations and deletions of an operator",
+        risk="a team can take its VM out of a security group, end its delete protection, or cancel its migration",
     ),
     "team-offers": Safeguard(
         level=5,

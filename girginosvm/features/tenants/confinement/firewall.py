@@ -9,7 +9,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from girginosvm.core.texts.phrases import phrase
-from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.network.firewall.commands import ConfirmFirewall, SetFirewall, SetPreset
 from girginosvm.features.network.firewall.records import find_firewall, group_named
 from girginosvm.features.network.firewall.rules import (
     PRESETS,
@@ -36,22 +36,31 @@ class _Traffic(NamedTuple):
         return any(first <= end and start <= last for first, last in mine for start, end in theirs)
 
 
-def require_groups_kept(tx: Tx, command: SetFirewall | SetPreset) -> None:
+def require_groups_kept(tx: Tx, command: SetFirewall | SetPreset | ConfirmFirewall) -> None:
     """Raise Invalid ``rules-invalid`` if the new firewall of a VM lacks a group, or accepts what one blocks.
 
     Only operators put a VM into a group, or write a rule that names one. The VM's own rules come before its groups.
     """
     if (stored := find_firewall(tx, command.vm)) is None:
         return
-    present = stored.policy_at(tx.log_time_ms)
-    new = PRESETS[command.name] if isinstance(command, SetPreset) else replace(present, **command.parts())
+    new = present = stored.policy_at(tx.log_time_ms)
+    if isinstance(command, SetPreset):
+        new = PRESETS[command.name]
+    elif isinstance(command, SetFirewall):
+        new = replace(present, **command.parts())
+    _require_kept(tx, present, new)
+    if stored.confirmed_policy != present:  # an operator's trial must not become permanent either
+        _require_kept(tx, stored.confirmed_policy, new)
+
+
+def _require_kept(tx: Tx, present: FirewallPolicy, new: FirewallPolicy) -> None:
     named = [rule for rule in present.rules if named_groups([rule])]
     if new.groups != present.groups or not set(named) <= set(new.rules):
         reason = phrase(
             "an operator has given the VM security groups, or rules that name one; keep these, and set only your "
             "own rules"
         )
-        raise invalid("/name" if isinstance(command, SetPreset) else "/rules", reason)
+        raise invalid("/rules", reason)
     of_groups = [rule for name in present.groups if (group := group_named(tx, name)) for rule in group.rules]
     blocks = {replace(rule, comment="") for rule in (*named, *of_groups) if rule.action != "accept"}
     if blocks and (added := _overriding(new, blocks) - _overriding(present, blocks)):

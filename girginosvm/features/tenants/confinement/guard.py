@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from girginosvm.core.action import Command
 from girginosvm.features.cluster.safeguard.service import is_safeguard_on
-from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.network.firewall.commands import ConfirmFirewall, SetFirewall, SetPreset
 from girginosvm.features.tenants.confinement import decisions, firewall, records, stored_limits, suspended
+from girginosvm.features.tenants.self_service import offer_checks
 from girginosvm.features.vm.hardware.commands import ChangeVm
 from girginosvm.features.vm.schedule.commands import RemoveSchedule
 from girginosvm.features.vm.vm.commands import DestroyVm
@@ -25,6 +26,7 @@ def check(tx: Tx, command: Command) -> None:
     if tx.actor.is_confined:
         suspended.require_untouched(tx, command)
         stored_limits.require_room(tx, command)
+        offer_checks.require_offers(tx, command)
         if is_safeguard_on(tx, "operator-decisions"):
             _require_decisions_kept(tx, command)
     records.note_author(tx, command)
@@ -40,5 +42,5 @@ def _require_decisions_kept(tx: Tx, command: Command) -> None:
             decisions.require_settings_kept(tx, command)
         case RemoveSchedule():
             decisions.require_drill_kept(tx, command.schedule)
-        case SetFirewall() | SetPreset():
+        case SetFirewall() | SetPreset() | ConfirmFirewall():
             firewall.require_groups_kept(tx, command)

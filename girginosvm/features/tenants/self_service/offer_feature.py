@@ -4,7 +4,7 @@ from typing import Final
 
 from girginosvm.core.holdings import Delete, Holding
 from girginosvm.core.registry import Feature
-from girginosvm.features.tenants.self_service import offer_checks, offer_commands, offer_queries, offer_schema
+from girginosvm.features.tenants.self_service import offer_commands, offer_queries, offer_schema
 
 _WITH_OBJECT: Final = Delete(where="object = ?1")
 
@@ -31,7 +31,6 @@ MANIFEST: Final = Feature(
             project=Delete(),
         ),
     ),
-    before_command=offer_checks.require_offers,
     event_messages={
         "offer.added": "{kind} {name} is offered to all customers",
         "offer.added.customer": "{kind} {name} is offered to customer {customer}",

@@ -6,7 +6,7 @@ from girginosvm.features.administration.batch.commands import StopVms
 from girginosvm.features.backup.vm_backup.commands import ProtectVmBackup, RemoveVmBackup
 from girginosvm.features.backup.vm_restore.commands import RestoreBackup
 from girginosvm.features.cluster.safeguard.commands import SetSafeguard
-from girginosvm.features.network.firewall.commands import SetFirewall, SetPreset
+from girginosvm.features.network.firewall.commands import ConfirmFirewall, SetFirewall, SetPreset
 from girginosvm.features.network.firewall.groups import RemoveGroup, SetGroup
 from girginosvm.features.network.firewall.records import find_firewall
 from girginosvm.features.network.firewall.rules import FirewallRule
@@ -135,6 +135,15 @@ async def test_team_takes_no_vm_out_of_a_group(hosting, team):
     ):
         assert refusal(hosting, command, team) == "rules-invalid", command
     assert refusal(hosting, SetFirewall(vm=hosting.vm, rules=(stranger, SSH)), team) == ""
+
+
+async def test_team_does_not_make_the_trial_of_an_operator_permanent(hosting, team):
+    restrict(hosting)
+    send(hosting, SetFirewall(vm=hosting.vm, rules=(SSH,), confirm_within="1m"), team)
+    assert refusal(hosting, ConfirmFirewall(vm=hosting.vm), team) == ""
+    hosting.run(SetPreset(vm=hosting.vm, name="web", confirm_within="1m"))
+    for command in (ConfirmFirewall(vm=hosting.vm), SetPreset(vm=hosting.vm, name="web")):
+        assert refusal(hosting, command, team) == "rules-invalid"
 
 
 async def test_team_ends_only_its_own_protection_against_deletion(hosting, team):

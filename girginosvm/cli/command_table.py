@@ -1471,7 +1471,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist dismiss alerts --why "Prometheus alerts us"',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -1487,7 +1487,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm checklist restore alerts',
         ],
         'fields': [
-            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
+            {'name': 'line', 'help': 'The line, as `checklist show` names it.', 'flag': 'line', 'type': 'str', 'choices': ['acceptance-test', 'alerts', 'backups', 'boot-quorum', 'center-backup', 'ceph-redundancy', 'default-quota', 'deletion-delay', 'device-driver', 'failover', 'first-vm', 'image', 'join-level', 'key-rotation', 'last-write', 'nested-vms', 'network', 'nfs-qemu', 'operator-decisions', 'recovery-key', 'restore-test', 'second-factor', 'start-rules', 'strict-contracts', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
         ],
         'idempotent': True,
     },
@@ -5772,7 +5772,7 @@ COMMANDS: Final[tuple[CliCommand, ...]] = (
             'girginosvm safeguard set join-level --no-enabled',
         ],
         'fields': [
-            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'ceph-redundancy', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'start-rules', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
+            {'name': 'safeguard', 'help': 'The safeguard, as `safeguard list` names it.', 'flag': 'safeguard', 'type': 'str', 'choices': ['boot-quorum', 'ceph-redundancy', 'device-driver', 'join-level', 'last-write', 'nested-vms', 'nfs-qemu', 'operator-decisions', 'start-rules', 'team-limits', 'team-offers', 'vlan-trunk'], 'required': True},
             {'name': 'enabled', 'help': 'Whether the rule holds.', 'flag': 'enabled', 'type': 'bool', 'optional': True},
         ],
         'idempotent': True,

@@ -74,6 +74,7 @@ const LISTS = {
 const SINGLE_ROWS = ["failover", "outages", "restored", "restoreState"];
 // These answer with all their items, and take no query.
 const UNPAGED = ["numa", "modules"];
+const OFFERED_LISTS = ["plans", "images", "networks", "pools"];
 // Database tables, and the lists that depend on them.
 const LISTS_BY_TABLE = {
   vm: ["vms", "nodes", "pools", "replicas", "protections", "numa", "backups", "backupStatus", "restored", "forwards"],
@@ -90,6 +91,10 @@ const LISTS_BY_TABLE = {
   project: ["vms"],
   vm_pinning: ["numa"],
   plan: ["plans"],
+  // What a team sees of these lists follows from its offers.
+  offer: OFFERED_LISTS,
+  project_offer: OFFERED_LISTS,
+  safeguard: OFFERED_LISTS,
   plan_content: ["plans"],
   node_tag: ["nodes"],
   node: ["nodes", "restored"],

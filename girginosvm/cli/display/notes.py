@@ -32,6 +32,8 @@ _QUOTA_SIZES: Final = (("memory_mb", "memory", MIB), ("disk_gb", "disk space", G
 
 def without_needless_fields(command: str, result: Any) -> Any:
     """Return a result without the fields that a table leaves out: warnings, and an order's `repeat` if it is false."""
+    if command == "access grant" and isinstance(result, dict):  # a note has them
+        return {name: item for name, item in result.items() if name not in ("reach", "reaches")}
     if not isinstance(result, dict) or command not in (*_WITH_WARNINGS, "vm order rm"):
         return result
     return {name: item for name, item in result.items() if name != "warnings" and (name != "repeat" or item)}
@@ -119,6 +121,8 @@ def result_notes(command: str, result: Any) -> list[str]:
         return list(dict.fromkeys(filter(None, map(_destination_warning, result.get("items", ())))))
     if not isinstance(result, dict):
         return []
+    if command == "access grant" and result.get("reach"):
+        return _reach_notes(result)
     if command == "ha arm" and "dead_after_ms" in result:
         return _arm_notes(result)
     if command == "membership remove" and (moved := ", ".join(result.get("moved", ()))):
@@ -172,6 +176,23 @@ def result_notes(command: str, result: Any) -> list[str]:
     if command == "backup key show" and not result.get("confirmed"):
         return ["Keep this key outside the cluster. Then type it from your copy: girginosvm backup key confirm"]
     return []
+
+
+def _reach_notes(result: dict[str, Any]) -> list[str]:
+    """Say what the team of a project can use, after its first grant."""
+    project, reaches = result["project"], sorted(result["reaches"].items())
+    usable = "; ".join(f"{kind}s {', '.join(names)}" for kind, names in reaches if names) or "nothing yet"
+    notes = [f"The team of {project} can use {usable}."]
+    if result["reach"] == "all":
+        return [
+            *notes,
+            "Warning: that includes the networks of your own VMs. To limit teams to what is offered to them: "
+            "girginosvm safeguard set team-offers --enabled",
+        ]
+    if lacking := [kind for kind, names in reaches if kind in ("image", "network", "pool") and not names]:
+        options = " ".join(f"--{kind} NAME" for kind in lacking)
+        notes.append(f"Before it can create a VM: girginosvm offer create {options} --project {project}")
+    return notes
 
 
 def _update_notes(command: str, result: dict[str, Any]) -> list[str]:

@@ -111,12 +111,14 @@ async def test_vm_gets_no_other_object_and_no_other_project_without_an_offer(run
     await run.do("AddPlan", name="large", vcpu=2, memory_mb=512, disk_gb=1)
     await team.do("RunVmBackup", vm="cart")  # only one of the destinations is offered
     backup = backups(run)[0].id
+    await team.offer(project="blog", images="secret", networks="databases", plans="large")  # so the team sees them
+    elsewhere = {"backup": backup, "name": "new", "networks": ["default=databases"]}
+    assert (await team.refusal("RestoreBackup", **elsewhere)).code == "network-missing"
     for lacking, action, fields in (
         ("plan large", "ChangeVm", {"vm": "cart", "plan": "large"}),
         ("image secret", "ChangeVm", {"vm": "cart", "iso": "secret"}),
         ("image secret", "RebuildVm", {"vm": "cart", "image": "secret", "confirm": True}),
         ("network databases", "ChangeInterface", {"vm": "cart", "network": "databases"}),
-        ("network databases", "RestoreBackup", {"backup": backup, "name": "new", "networks": ["default=databases"]}),
         ("pool fast", "RestoreBackup", {"backup": backup, "replace": True, "pool": "fast"}),
         ("pool fast", "CloneVm", {"vm": "cart", "name": "new", "pool": "fast"}),
         ("pool default", "ChangeVm", {"vm": "cart", "project": "blog"}),

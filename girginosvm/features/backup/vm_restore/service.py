@@ -17,6 +17,7 @@ from girginosvm.features.backup.vm_restore.new_vm import create_vm
 from girginosvm.features.backup.vm_restore.older_backups import log_remarks, newer_damage
 from girginosvm.features.backup.vm_restore.request import RestoreRequest, RestoreStarted, as_remarks
 from girginosvm.features.backup.vm_restore.task import Fallback, as_stored
+from girginosvm.features.storage.pool.service import get_pool
 from girginosvm.features.vm.expected_vm import lost_settings
 from girginosvm.features.vm.placement_rule.starts import check_start, with_warning
 from girginosvm.features.vm.vm import tasks
@@ -62,9 +63,9 @@ def _in_offered_pools(tx: Tx, backup: StoredBackup, request: RestoreRequest) -> 
     """Put a disk of a tenant's new VM into the pool that a creation would get, unless its own one is offered."""
     if request.replace or not request.for_tenant:
         return request
-    sql = """SELECT pool.name FROM offer JOIN pool ON pool.id = offer.object WHERE offer.kind = 'pool'
-      AND offer.customer IN ('', ?) ORDER BY offer.customer DESC, offer.created_index, offer.id"""
-    offered = tx.column(sql, (customer_of(tx.actor),)) or ["default"]
+    sql = """SELECT object FROM offer WHERE customer IN ('', ?) AND kind = 'pool'
+      ORDER BY customer DESC, created_index, id"""
+    offered = [get_pool(tx, pool).name for pool in tx.column(sql, (customer_of(tx.actor),))] or ["default"]
     return replace(request, pools={disk.pool: offered[0] for disk in backup.spec.disks if disk.pool not in offered})
 
 

@@ -42,7 +42,6 @@ NOT_RECORDED = {
     "event.sign-in.slowed.account",
     "event.sign-in.slowed.address",
     "event.network.replaced",
-    "event.offer.removed.customer",
     "event.pool.checked",
     "event.pool.replaced",
     "event.vm.copy-returned",

@@ -33,7 +33,11 @@ AND (f.state IN ('running', 'paused')
 ORDER BY id"""
 
 
-@since(level=5, before=lambda *_: None)
+def _no_warning(*_: object) -> Message | None:
+    return None
+
+
+@since(level=5, before=_no_warning)
 def check_start(tx: Tx, vm: Vm) -> Message | None:
     """Return the warning for a start that breaks a hard rule, and log it.
 

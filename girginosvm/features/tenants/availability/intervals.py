@@ -12,6 +12,7 @@ from girginosvm.features.tenants.availability.reasons import VmFacts
 from girginosvm.features.tenants.availability.records import DELETING, NEW, UP, Interval
 from girginosvm.features.tenants.usage.intervals import OPEN_MS, RETENTION_MS
 from girginosvm.state.tx import Tx
+from girginosvm.state.versions import since
 
 
 def record_changes(tx: Tx, command: Command) -> None:
@@ -54,11 +55,17 @@ def _follow(tx: Tx, vm: VmFacts, old: Interval | None) -> None:
         _record_outage(tx, vm.vm, _failure_ms(tx, vm.vm, old.node))
 
 
+@since(level=5, before=lambda tx, old: "stopped")
+def _stop_reason_for_new_owner(tx: Tx, old: Interval | None) -> str:
+    """A customer who gets a VM that is off has no failure by that. A guest's own shutdown keeps its reason."""
+    return "" if old and old.reason == "shut-down" else "stopped"
+
+
 def _stop_reason(tx: Tx, vm: VmFacts, old: Interval | None) -> str:
     """Return on whose behalf a VM is switched off; empty if it is on, or if nobody has asked for that."""
     if vm.power == "on":
         return ""
-    earlier = old.stop_reason if old and old.customer == vm.customer else "stopped"
+    earlier = old.stop_reason if old and old.customer == vm.customer else _stop_reason_for_new_owner(tx, old)
     if vm.is_suspended or not tx.one(
         "SELECT 1 FROM operation WHERE subject_id = ? AND state = 'running' AND kind = 'vm.stop' AND created_index = ?",
         (vm.vm, tx.index),

@@ -281,6 +281,17 @@ def test_time_before_the_feature_level_is_unknown() -> None:
         assert (site.interruptions(), round(site.statement().up_s)) == ([("unknown", "not-recorded", 600)], 100)
 
 
+def test_guest_that_has_shut_itself_down_keeps_that_reason_with_its_next_owner(site: Site) -> None:
+    add_customer(site.engine, "beta")
+    site.report("stopped", "shutdown", then_s=60)
+    site.engine.run(ChangeVm(vm=site.vm, vcpu=2))  # from now on, the VM is meant to be off
+    site.report("stopped", "shutdown", then_s=60)
+    site.engine.run(ChangeVm(vm=site.vm, project="beta"))
+    site.report("stopped", "shutdown", then_s=60)
+    interruptions = ShowVmAvailability(vm=site.vm).fetch(site.engine.reader).interruptions
+    assert {(each.cause, each.reason) for each in interruptions} == {("guest", "shut-down")}
+
+
 def test_each_owner_sees_its_own_time_and_a_tenant_no_node(site: Site) -> None:
     beta = add_customer(site.engine, "beta")
     for project, name in (("default", "spare"), ("beta", "shop"), ("beta", "shop2")):

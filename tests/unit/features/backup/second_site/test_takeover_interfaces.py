@@ -5,13 +5,19 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from girginosvm.features.administration.batch.restores import RestoreVms
 from girginosvm.features.backup.second_site.queries import ListOriginals
 from girginosvm.features.backup.vm_backup.manifest import SavedNic
 from girginosvm.features.backup.vm_backup.vm_spec import saved_nics
 from girginosvm.features.network.firewall.records import find_firewall
 from girginosvm.features.network.firewall.rules import PRESETS
 from girginosvm.features.network.network.commands import AddNetwork
+from girginosvm.features.vm.hardware.interfaces import AddInterface
+from girginosvm.features.vm.interface.commands import ChangeInterface, CommitInterfaceChange
 from girginosvm.features.vm.vm.options import VmOptions, get_options
+from girginosvm.features.vm.vm.tasks import ReportTask
+from tests.support.member_records import FIRST, THIRD
+from tests.unit.features.backup.cluster_restore.test_recovered_settings import Site
 from tests.unit.features.backup.second_site.test_takeover_plan import Takeover, id_of, says
 
 DB = id_of("db")
@@ -97,3 +103,18 @@ def test_port_forward_and_external_id_are_the_last_ones(site):
     site.take_over()
     assert site.engine.reader.column("SELECT port FROM port_forward") == [2223]
     assert site.value("SELECT external_id FROM vm") == "order-2"
+
+
+@pytest.mark.parametrize("change", [AddInterface, ChangeInterface])
+def test_missing_vm_has_the_interfaces_of_an_archive_that_is_newer_than_its_backup(engine, change):
+    site = Site(engine)
+    site.back_up()
+    engine.run(change(vm=site.vm, network=engine.reader.value("SELECT id FROM network WHERE name = 'public'")))
+    for task in engine.rows("SELECT vm, created_index AS task FROM vm_task"):
+        engine.run(CommitInterfaceChange(node=THIRD, **task), node=THIRD)
+        engine.run(ReportTask(node=THIRD, **task, result={}), node=THIRD)
+    last = saved_nics(engine.reader, site.vm)
+    assert "public" in {nic.network for nic in last}
+    site.lose_cluster(archive_at_ms=site.written.taken_at_ms + 1000)
+    engine.run(RestoreVms(), node=FIRST)
+    assert saved_nics(engine.reader, site.vm) == last

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from girginosvm.core.tenants import TENANT_KIND
+from girginosvm.core.access import TENANT_KIND
 from girginosvm.core.texts.messages import Message, event_text
 from girginosvm.core.texts.phrases import phrase
 from girginosvm.core.texts.stored_messages import decode_message

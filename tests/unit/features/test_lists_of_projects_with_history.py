@@ -110,6 +110,7 @@ def all_pages(cluster: HistoryCluster, who: str, query: Any) -> list[str]:
 
 @pytest.mark.parametrize("is_upgraded", [False, True], ids=["new", "upgraded"])
 def test_pages_have_each_visible_row_once(is_upgraded: bool) -> None:
+    """Fails if the pages differ from a plain query of the visible rows, before, during or after the backfill."""
     cluster = HistoryCluster(level=4 if is_upgraded else 0)
     with contextlib.closing(cluster.engine):
         cluster.run(StopVm(vm=cluster.vms[1]), actor=cluster.team)

@@ -1365,8 +1365,7 @@ export default {
   "run girginosvm storage health on that node": "o düğümde girginosvm storage health komutunu çalıştırın",
   "name the new VM with --name, or restore in place with --replace": "yeni sanal makineye --name ile ad verin ya da --replace ile yerinde geri yükleyin",
   "name one of your projects: {names}": "projelerinizden birini belirtin: {names}",
-  "attach it to a VM on that node; a new one gets there with --node":
-    "diski o düğümdeki bir sanal makineye bağlayın; yeni bir sanal makineyi --node ile orada oluşturabilirsiniz",
+  "attach it to a VM on that node; a new one gets there with --node": "diski o düğümdeki bir sanal makineye bağlayın; yeni bir sanal makineyi --node ile orada oluşturabilirsiniz",
   "name the new VM with --name": "yeni sanal makineye --name ile ad verin",
   "its node is unreachable; to run it elsewhere: girginosvm vm recover {name}; for a copy, use --name": "düğümüne erişilemiyor; başka bir düğümde çalıştırmak için: girginosvm vm recover {name}; kopya için --name kullanın",
   "create it, or choose another one with --network {old}=NETWORK": "ağı oluşturun ya da --network {old}=AĞ ile başka bir ağ seçin",

@@ -251,8 +251,9 @@ def find_id(reader: Reader, text: str) -> str | None:
     """Find a VM by id, ``project/name``, name or ``external:ID``. Raises Conflict ``vm-ambiguous`` when several VMs
     fit, because the wrong VM could be deleted.
 
-    Tenants and teams choose the names of their VMs. So a bare name means one of these only if the operator has no VM of
-    that name. A user who sees single projects has no such preference.
+    Tenants and teams choose the names of their VMs. So a bare name means the operator's VM before that of a customer,
+    and the VM in ``default`` before that of a team. No other project goes before a team's, which may be the operator's
+    own with a token for a script. A user who sees single projects has no such preference.
     """
     if reader.one("SELECT 1 FROM vm WHERE id = ?", (text,)):
         return text
@@ -262,11 +263,14 @@ def find_id(reader: Reader, text: str) -> str | None:
     where = "project = ? AND name = ?" if slash else "name = ?"
     where += f" AND {IS_OF_CUSTOMER}" if reader.role is Role.BILLING else ""  # it sees no other VMs
     is_own = "false" if reader.row_filter else f"NOT {IS_NAMED_BY_OTHERS}"
-    sql = f"SELECT id, project, {is_own} AS is_own FROM vm WHERE {where} ORDER BY is_own DESC, project, id LIMIT 10"
+    sql = f"""SELECT id, project, {is_own} AS is_own, {IS_OF_CUSTOMER} AS is_sold FROM vm WHERE {where}
+      ORDER BY is_own DESC, is_sold, project, id LIMIT 10"""
     rows = reader.all(sql, (project, name) if slash else (name,))
-    rows = [row for row in rows if row["is_own"]] or rows
+    own = [row for row in rows if row["is_own"]]
+    if any(row["project"] == "default" for row in own) or all(row["is_own"] or row["is_sold"] for row in rows):
+        rows = own or rows
     if len(rows) > 1:
-        names = ", ".join(f"{row['project']}/{name}" for row in rows)
+        names = ", ".join(sorted(f"{row['project']}/{name}" for row in rows))
         raise Conflict(
             "vm-ambiguous",
             phrase("several projects have a VM named {name}: {names}", name=name, names=names),

@@ -25,12 +25,20 @@ def cluster() -> Iterator[TeamCluster]:
         yield cluster
 
 
-@pytest.mark.parametrize("project", ["default", "lab"])
-def test_plain_name_means_the_vm_of_the_operator(cluster: TeamCluster, project: str) -> None:
-    cluster.add_token("ci", default="operator", lab="viewer")
-    vms = {each: cluster.add_vm("db01", each) for each in ("acme", "shop", project)}
-    assert find_id(cluster.engine.reader, "db01") == vms[project]
+def test_plain_name_means_the_vm_of_the_operator(cluster: TeamCluster) -> None:
+    cluster.add_token("ci", default="operator")
+    vms = {each: cluster.add_vm("db01", each) for each in ("acme", "shop", "default")}
+    assert find_id(cluster.engine.reader, "db01") == vms["default"]
     assert find_id(cluster.engine.reader, "shop/db01") == vms["shop"]
+
+
+def test_grant_does_not_turn_an_ambiguous_name_into_the_vm_of_another_project(cluster: TeamCluster) -> None:
+    cluster.add_token("ci", lab="viewer")
+    vms = {each: cluster.add_vm("db01", each) for each in ("acme", "lab")}
+    assert find_id(cluster.engine.reader, "db01") == vms["lab"]
+    cluster.add_vm("db01", "shop")
+    with pytest.raises(Conflict, match=r"lab/db01, .*shop/db01"):
+        find_id(cluster.engine.reader, "db01")
 
 
 def test_team_does_not_take_the_name_of_a_customers_vm(cluster: TeamCluster) -> None:

@@ -30,12 +30,12 @@ _IN_USE: Final[dict[SharedKind, str]] = {
         " WHERE stored.id IN (own.image, o.options ->> 'iso', o.options ->> 'second_iso')"
     ),
 }
-_CONDITIONS: Final = {
+_CONDITIONS: Final[dict[str, str]] = {
     **dict.fromkeys(("vm", "vm_backup", "disk_kept", "quota", "access_grant"), _IN_PROJECTS),
     **dict.fromkeys(("vm_disk", "schedule", "backup_run", "vm_export", "port_forward", "port_forward_range"), _OF_VM),
     "project": "name IN ({projects})",
     "customer": f"id IN ({_CUSTOMERS})",
-    **{kind: usable_condition(kind, "{projects}", or_else=used) for kind, used in _IN_USE.items()},
+    **{str(kind): usable_condition(kind, "{projects}", or_else=used) for kind, used in _IN_USE.items()},
     "deleted_backup": "project_id IN (SELECT id FROM main.project WHERE name IN ({projects}))",
     "batch_result": f"vm IN ({_VMS})",
     "alert": f"resource = 'vm' AND object IN ({_VMS})",
